@@ -1,5 +1,8 @@
 //! corelog: a drop-in replacement for the Apache Kafka broker.
 //!
+//! Only [`protocol`] is a library for other programs: its paths and names stay from release to release. All other
+//! modules are the inside of the program. They are public for its tests and its bench, and may change at any time.
+//!
 //! The modules from the bottom up; imports point down only (a test proves it).
 //!
 //! ```text
@@ -9,9 +12,10 @@
 //! protocol     the wire codec, generated from the schema
 //! config       server.properties and topic configurations, typed
 //! doctor       looking at the machine: what deviates from tuning/
-//! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! log          one partition's segments on disk
 //! metadata     KRaft records -> immutable image -> published to the shards
+//! security     principals, TLS, SASL mechanisms, the authorizer
+//! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
 //! commands     the tools that ask a running broker: topics, configs, consumer-groups and so on
@@ -46,6 +50,7 @@ pub mod protocol;
 pub mod record;
 pub mod ring;
 pub mod router;
+pub mod security;
 pub mod shard;
 pub mod share;
 pub mod storage;

@@ -3,7 +3,9 @@
 use super::data::produce_in_transaction::KnownOpen;
 use super::traffic::Traffic;
 use crate::base::{BrokerId, Now};
+use crate::config::SecurityProtocol;
 use crate::protocol::{ApiKey, Message, Str};
+use crate::security::Principal;
 use crate::shard::Shard;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -37,7 +39,9 @@ pub struct ConnectionInfo {
     /// The library's name and version, as ApiVersions told them.
     pub software: RefCell<Option<(String, String)>>,
     /// Who the client is; `User:ANONYMOUS` on a PLAINTEXT listener.
-    pub principal: Arc<str>,
+    pub principal: RefCell<Principal>,
+    /// The listener's security protocol.
+    pub security_protocol: SecurityProtocol,
     /// What is done when it ends.
     pub ending: Ending,
     /// Whose partitions it reads and writes.

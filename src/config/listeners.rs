@@ -36,7 +36,18 @@ impl SecurityProtocol {
         }
     }
 
-    fn by_name(name: &str) -> Option<Self> {
+    /// True for SSL and SASL_SSL.
+    pub fn uses_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// True for SASL_PLAINTEXT and SASL_SSL.
+    pub fn uses_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
+    /// By Kafka's name for it, in any letter case.
+    pub fn by_name(name: &str) -> Option<Self> {
         [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl]
             .into_iter()
             .find(|protocol| protocol.name().eq_ignore_ascii_case(name))
@@ -119,6 +130,11 @@ impl Listeners {
             ));
         }
         Ok(Self { broker, controller, controller_advertised, advertised, inter_broker })
+    }
+
+    /// The security protocol of the broker's listener `name`.
+    pub fn protocol_of(&self, name: &str) -> Option<SecurityProtocol> {
+        self.broker.iter().find(|listener| listener.name == name).map(|listener| listener.protocol)
     }
 
     /// Clients of a listener without a host are told this machine's name.

@@ -97,8 +97,6 @@ fn is_guard(name: &str, text: &str) -> bool {
     };
     let known = Table::broker().get(plain);
     let guards = known.is_some_and(|key| key.treatment == Treatment::Guard)
-        || plain.starts_with("ssl.")
-        || plain.starts_with("sasl.")
         || matches!(plain, "super.users" | "delegation.token.master.key")
         || (plain == "security.inter.broker.protocol" && text.trim() != "PLAINTEXT")
         || (name.starts_with("listener.name.") && name.ends_with("principal.builder.class"));

@@ -7,6 +7,7 @@ use crate::api::ConnectionInfo;
 use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::net::{Listener, ListenerOptions, Stream};
 use crate::ring::runtime;
+use crate::security::Principal;
 use crate::shard::Shard;
 use crate::shard::connection_limits::{Acceptor, Admission, Permit};
 use crate::shard::placement::stay::Stay;
@@ -19,9 +20,6 @@ use std::time::Duration;
 
 /// A connection that waits for a place asks again at the latest after this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
-
-/// Who everyone is on a PLAINTEXT listener.
-const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// A named listener's address, as bound.
 #[derive(Clone, Debug)]
@@ -125,11 +123,13 @@ impl Served {
 
     fn begin(&self, stream: Stream, peer: SocketAddr, name: &Arc<str>, permit: Permit) {
         let shard = &self.shard;
+        let Some(security_protocol) = shard.shared.config.listeners.protocol_of(name) else { return };
         let info = ConnectionInfo {
             listener: name.clone(),
             peer,
             software: RefCell::default(),
-            principal: ANONYMOUS.into(),
+            principal: RefCell::new(Principal::anonymous()),
+            security_protocol,
             ending: Default::default(),
             traffic: Default::default(),
             transaction: Default::default(),

@@ -2,8 +2,10 @@
 
 use crate::api::ConnectionInfo;
 use crate::api::Traffic;
+use crate::config::SecurityProtocol;
 use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::net::Detached;
+use crate::security::Principal;
 use crate::shard::connection_limits::Permit;
 use crate::shard::fetch_session::Session;
 use crate::shard::placement::stay::Stay;
@@ -20,7 +22,8 @@ pub struct Moved {
     listener: Arc<str>,
     peer: SocketAddr,
     software: Option<(String, String)>,
-    principal: Arc<str>,
+    principal: Principal,
+    security_protocol: SecurityProtocol,
     session: Option<(i32, Session)>,
 }
 
@@ -51,7 +54,8 @@ impl Moved {
             listener: info.listener.clone(),
             peer: info.peer,
             software: info.software.borrow().clone(),
-            principal: info.principal.clone(),
+            principal: info.principal.borrow().clone(),
+            security_protocol: info.security_protocol,
             session,
         }
     }
@@ -65,7 +69,8 @@ impl Moved {
             listener: self.listener,
             peer: self.peer,
             software: RefCell::new(self.software),
-            principal: self.principal,
+            principal: RefCell::new(self.principal),
+            security_protocol: self.security_protocol,
             ending: Default::default(),
             traffic: Traffic::arrived(session),
             transaction: Default::default(),

@@ -16,7 +16,8 @@ pub async fn handle(
     ctx: &RequestContext,
     request: CreateDelegationTokenRequest,
 ) -> Result<CreateDelegationTokenResponse, Close> {
-    let (kind, name) = ctx.connection.principal.split_once(':').unwrap_or(ANONYMOUS);
+    let principal = ctx.connection.principal.borrow().clone();
+    let (kind, name) = principal.as_str().split_once(':').unwrap_or(ANONYMOUS);
     let owner = request.owner_principal_name.filter(|owner| !owner.is_empty());
     if owner.is_some() && ctx.api_version >= REQUESTER_FROM && request.owner_principal_type.is_none() {
         return Ok(untyped_owner());

@@ -1,0 +1,6 @@
+//! Who a client is and what it may do. Bytes, the metadata image and the time go in, decisions come out; sockets are in
+//! `network`.
+
+mod principal;
+
+pub use principal::Principal;
