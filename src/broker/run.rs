@@ -66,6 +66,7 @@ fn shared(config: Config, opened: Opened, held: &Held, open_files_max: usize) ->
         identity,
         log_dirs: Arc::new(log_dirs),
         open_files_max,
+        tls: Default::default(),
         connection_limits,
         fetch_sessions: slots(config.network.fetch_session_cache_slots),
         share_sessions: slots(config.share.sessions_max),
@@ -190,6 +191,11 @@ async fn start(
     let log = super::metadata_log::open(shard, peeked).await?;
     let image = Arc::new(log.image().clone());
     shard.take_metadata_log(log);
+    if let Err(why) = shard.load_certificates(&image).await {
+        shard.shared.log_dirs.interrupt();
+        close_recovered(shard).await;
+        return Err(Failure(why));
+    }
     keep_missing_partitions(shard, &image, known_dirs).await;
     open_logs(shard, &image).await;
     if shard.shared.log_dirs.is_interrupted() {

@@ -88,18 +88,20 @@ pub(super) fn loopback(settings: &Settings, listeners: &Listeners) -> Vec<String
     .collect()
 }
 
+/// The key behind `listener.name.<listener>.` or `listener.name.<listener>.<mechanism>.`, where it is one of security.
+fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
+    const FAMILIES: [&str; 4] = ["ssl.", "sasl.", "principal.builder.class", "connections.max.reauth.ms"];
+    let rest = name.strip_prefix("listener.name.")?;
+    let tails = rest.match_indices('.').map(|(at, _)| &rest[at + 1..]);
+    tails.filter(|tail| FAMILIES.iter().any(|family| tail.starts_with(family))).find_map(|key| Table::broker().get(key))
+}
+
 /// Whether a key guards something.
 fn is_guard(name: &str, text: &str) -> bool {
-    // What stands behind `listener.name.<listener>.` guards that listener.
-    let plain = match name.strip_prefix("listener.name.") {
-        Some(rest) => rest.find("ssl.").or_else(|| rest.find("sasl.")).map_or("", |at| &rest[at..]),
-        None => name,
-    };
+    let plain = key_of_listener(name).map_or(name, |key| key.name);
     let known = Table::broker().get(plain);
     let guards = known.is_some_and(|key| key.treatment == Treatment::Guard)
-        || matches!(plain, "super.users" | "delegation.token.master.key")
-        || (plain == "security.inter.broker.protocol" && text.trim() != "PLAINTEXT")
-        || (name.starts_with("listener.name.") && name.ends_with("principal.builder.class"));
+        || matches!(plain, "super.users" | "delegation.token.master.key");
     guards && !known.is_some_and(|key| is_default(key, text)) && !text.trim().is_empty()
 }
 
@@ -188,8 +190,12 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     if !later.is_empty() {
         told.push(format!("known, but without effect yet: {}", later.join(", ")));
     }
-    let told_or_acts =
-        |name: &str| name == ZOOKEEPER || is_kafkas_own(name) || connection_limits::is_limit_of_listener(name);
+    let told_or_acts = |name: &str| {
+        name == ZOOKEEPER
+            || is_kafkas_own(name)
+            || connection_limits::is_limit_of_listener(name)
+            || key_of_listener(name).is_some()
+    };
     let unknown = unknown().filter(|name| !told_or_acts(name));
     let (old, unknown): (Vec<_>, Vec<_>) = unknown.partition(|name| is_of_older_kafka(name));
     if !old.is_empty() {

@@ -46,6 +46,18 @@ impl SecuritySettings {
         self
     }
 
+    /// Without the keys of other listeners, and without those for whose full name `keep` is false.
+    pub fn only(mut self, keep: impl Fn(&str) -> bool) -> Self {
+        let own = &self.prefixes[0];
+        self.given.retain(|key, _| keep(key) && (key.starts_with(own) || !key.starts_with("listener.name.")));
+        self
+    }
+
+    /// True where a key of this full name is set.
+    pub fn sets(&self, name: &str) -> bool {
+        self.given.contains_key(name)
+    }
+
     fn find(&self, key: &str) -> Option<(&String, &Zeroizing<String>)> {
         self.prefixes.iter().find_map(|prefix| self.given.get_key_value(&format!("{prefix}{key}")))
     }

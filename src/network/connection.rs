@@ -3,12 +3,13 @@
 use super::frame::{Assembler, SIZE_BYTES, Step};
 use super::pending::{InFlight, Pending};
 use super::send;
+use super::transport::{DetachedTransport, Transport};
 use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
 use crate::base::Instant;
 use crate::config;
 use crate::protocol::ApiKey;
 use crate::ring::clock;
-use crate::ring::net::{Detached, FetchPath, Stream};
+use crate::ring::net::FetchPath;
 use crate::ring::runtime;
 use crate::shard::placement::stay::{CONNECTION_PATIENCE, Stay};
 use crate::shard::{Shard, ShardIndex};
@@ -42,7 +43,7 @@ struct Answered {
 pub struct Connection {
     /// What its requests are told of it.
     pub info: Rc<ConnectionInfo>,
-    stream: Stream,
+    stream: Transport,
     stay: Stay,
     pending: Pending,
     last_active: Cell<Instant>,
@@ -60,7 +61,7 @@ enum End {
 
 impl Connection {
     /// Wraps an accepted socket.
-    pub fn new(stream: Stream, info: ConnectionInfo, stay: Stay, now: Instant) -> Rc<Self> {
+    pub fn new(stream: Transport, info: ConnectionInfo, stay: Stay, now: Instant) -> Rc<Self> {
         let (info, pending) = (Rc::new(info), Pending::default());
         let look_again_at = Cell::new(CONNECTION_PATIENCE);
         Rc::new(Self { info, stream, stay, pending, last_active: Cell::new(now), look_again_at })
@@ -88,7 +89,7 @@ impl Connection {
     }
 
     /// Serves until either side ends it, or it goes to another core.
-    pub async fn serve(self: Rc<Self>, shard: Rc<Shard>) -> Option<(ShardIndex, Detached)> {
+    pub async fn serve(self: Rc<Self>, shard: Rc<Shard>) -> Option<(ShardIndex, DetachedTransport)> {
         let writer = runtime::spawn(self.clone().write(shard.clone()));
         let leaves = match self.clone().read(&shard).await {
             Ok(End::Leaves(to, rest)) => Some((to, rest)),

@@ -3,6 +3,7 @@
 use super::connection::Connection;
 use super::idle::Connections;
 use super::moving::{self, Moved, Ways};
+use super::{TlsStream, Transport};
 use crate::api::ConnectionInfo;
 use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::net::{Listener, ListenerOptions, Stream};
@@ -13,6 +14,7 @@ use crate::shard::connection_limits::{Acceptor, Admission, Permit};
 use crate::shard::placement::stay::Stay;
 use futures_lite::future;
 use std::cell::RefCell;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,6 +22,9 @@ use std::time::Duration;
 
 /// A connection that waits for a place asks again at the latest after this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+/// A TLS handshake may take this long, or `connections.max.idle.ms` where that is shorter.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A named listener's address, as bound.
 #[derive(Clone, Debug)]
@@ -136,7 +141,37 @@ impl Served {
             holds_up: Default::default(),
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
-        self.go_on(stream, info, Stay::connection(shard.index), permit);
+        let stay = Stay::connection(shard.index);
+        if !security_protocol.uses_tls() {
+            return self.go_on(Transport::Plain(stream), info, stay, permit);
+        }
+        let this = self.clone();
+        runtime::spawn(async move {
+            match this.handshake(stream, &info).await {
+                Ok(stream) if !this.shard.is_stopping() => this.go_on(Transport::Tls(stream), info, stay, permit),
+                Err(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) => {
+                    this.warn("tls", &format!("TLS handshake with {peer} on {} failed: {e}", info.listener));
+                }
+                // Health checks of load balancers connect and leave.
+                _ => {}
+            }
+        })
+        .detach();
+    }
+
+    /// On an SSL listener the client's certificate names the principal; on a SASL_SSL listener the login does.
+    async fn handshake(&self, stream: Stream, info: &ConnectionInfo) -> std::io::Result<TlsStream> {
+        let shared = &self.shard.shared;
+        let tls = shared.tls.get(&info.listener).ok_or(ErrorKind::NotConnected)?;
+        let timeout = match u64::try_from(shared.config.network.connections_max_idle_ms) {
+            Ok(max_idle @ 1..) => HANDSHAKE_TIMEOUT.min(Duration::from_millis(max_idle)),
+            _ => HANDSHAKE_TIMEOUT,
+        };
+        let stream = TlsStream::accept(stream, &tls, timeout).await?;
+        if !info.security_protocol.uses_sasl() {
+            info.principal.replace(stream.principal(&tls)?);
+        }
+        Ok(stream)
     }
 
     /// Takes in connections that other cores send.
@@ -147,12 +182,12 @@ impl Served {
             }
             let (detached, info, stay, permit) = moved.arrive(&self.shard);
             self.shard.stats.connections_moved.set(self.shard.stats.connections_moved.get() + 1);
-            self.go_on(Stream::attach(detached), info, stay, permit);
+            self.go_on(Transport::attach(detached), info, stay, permit);
         }
     }
 
     /// Serves a connection until it ends or leaves for another core.
-    fn go_on(&self, stream: Stream, info: ConnectionInfo, stay: Stay, permit: Permit) {
+    fn go_on(&self, stream: Transport, info: ConnectionInfo, stay: Stay, permit: Permit) {
         let connection = Connection::new(stream, info, stay, self.shard.now().mono);
         self.connections.add(&connection);
         let (shard, ways) = (self.shard.clone(), self.ways.clone());

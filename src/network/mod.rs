@@ -7,6 +7,10 @@ mod listener;
 mod moving;
 mod pending;
 mod send;
+mod tls;
+mod transport;
 
 pub use listener::{BoundListener, serve};
 pub use moving::Ways;
+pub use tls::TlsStream;
+pub use transport::Transport;

@@ -1,10 +1,10 @@
 //! A connection on its way from one core to another: between two requests, with nothing in flight.
 
+use super::transport::DetachedTransport;
 use crate::api::ConnectionInfo;
 use crate::api::Traffic;
 use crate::config::SecurityProtocol;
 use crate::ring::mailbox::{self, Receiver, Sender};
-use crate::ring::net::Detached;
 use crate::security::Principal;
 use crate::shard::connection_limits::Permit;
 use crate::shard::fetch_session::Session;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// What travels.
 pub struct Moved {
-    pub(super) detached: Detached,
+    pub(super) detached: DetachedTransport,
     pub(super) stay: Stay,
     pub(super) permit: Permit,
     listener: Arc<str>,
@@ -44,7 +44,13 @@ impl Ways {
 
 impl Moved {
     /// `info`'s connection leaves `shard`, and its fetch session with it.
-    pub fn leaving(shard: &Shard, info: &ConnectionInfo, detached: Detached, stay: Stay, permit: Permit) -> Self {
+    pub fn leaving(
+        shard: &Shard,
+        info: &ConnectionInfo,
+        detached: DetachedTransport,
+        stay: Stay,
+        permit: Permit,
+    ) -> Self {
         let session = info.traffic.session();
         let session = session.and_then(|id| Some((id, shard.fetch_sessions.borrow_mut().take(id)?)));
         Self {
@@ -61,7 +67,7 @@ impl Moved {
     }
 
     /// What its requests are told of it on `shard`, where it arrives.
-    pub fn arrive(self, shard: &Shard) -> (Detached, ConnectionInfo, Stay, Permit) {
+    pub fn arrive(self, shard: &Shard) -> (DetachedTransport, ConnectionInfo, Stay, Permit) {
         // Where the id is taken the client is told so at its next fetch and opens another.
         let put = |(id, session)| shard.fetch_sessions.borrow_mut().put(id, session).then_some(id);
         let session = self.session.and_then(put);

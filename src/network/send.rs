@@ -1,8 +1,9 @@
 //! Answers on their way out: runs of memory leave in one vectored send, file ranges by the path
 //! the ring chooses.
 
+use super::Transport;
 use crate::api::{Part, Response, ResponseHeader};
-use crate::ring::net::{FetchPath, Stream};
+use crate::ring::net::FetchPath;
 use bytes::{BufMut, Bytes};
 use std::io;
 
@@ -49,7 +50,13 @@ impl Batch {
     }
 
     /// Sends everything. The socket carries nothing else meanwhile.
-    pub async fn send(mut self, stream: &Stream, path: FetchPath) -> io::Result<()> {
+    pub async fn send(mut self, transport: &Transport, path: FetchPath) -> io::Result<()> {
+        let stream = match transport {
+            Transport::Plain(stream) => stream,
+            Transport::Tls(tls) => {
+                return tls.send(self.parts.into_iter().chain([Part::Bytes(self.copied.into())])).await;
+            }
+        };
         if self.parts.is_empty() {
             return if self.copied.is_empty() { Ok(()) } else { stream.send_one(self.copied.into()).await };
         }

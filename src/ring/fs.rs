@@ -64,6 +64,15 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     while_scarce(|| fs::read(path))
 }
 
+/// Reads a file that a setting names. A pipe or a device, which might never end, is refused, as is a larger file.
+pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    match fs::metadata(path)? {
+        found if !found.is_file() => Err(io::Error::other("it is not a regular file")),
+        found if found.len() > bytes_max => Err(io::Error::other(format!("it is larger than {bytes_max} bytes"))),
+        _ => read(path),
+    }
+}
+
 /// Replaces a file so that a crash leaves the old or the new one: `<path>.tmp`, fsync, rename, fsync of the directory.
 pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();

@@ -5,6 +5,7 @@
 
 mod auto_create;
 mod calls;
+mod certificates;
 mod changes;
 pub mod connection_limits;
 mod coordinator_log;

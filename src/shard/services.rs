@@ -5,6 +5,7 @@ use super::slots::Slots;
 use crate::base::{BrokerId, Instant, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
+use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -95,7 +96,9 @@ pub struct SharedServices {
     pub metadata_dir: Option<crate::log::dir::LogDir>,
     /// So many files of logs may be open in the process; beyond, idle ones are closed.
     pub open_files_max: usize,
-    /// PartitionLocations for connections.
+    /// The certificates of the listeners that use TLS.
+    pub tls: TlsListeners,
+    /// How many connections there may be.
     pub connection_limits: Arc<ConnectionLimits>,
     /// Slots for fetch sessions (`max.incremental.fetch.session.cache.slots`).
     pub fetch_sessions: Arc<Slots>,

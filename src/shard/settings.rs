@@ -27,6 +27,7 @@ impl Shard {
         let before = self.live();
         self.settle(image);
         if self.index == CONTROLLER {
+            self.configure_tls(&self.live());
             self.limit_connections().await;
             if before.log_dirs.cordoned != self.live().log_dirs.cordoned {
                 self.cordon();

@@ -89,7 +89,7 @@ class Broker:
             "controller.quorum.voters": f"{properties.get('node.id', '1')}@{controller}",
             "controller.listener.names": "CONTROLLER",
             "listeners": f"{properties['listeners']},CONTROLLER://{controller}",
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+            "listener.security.protocol.map": properties.get("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"),
             "offsets.topic.replication.factor": "1",
             "transaction.state.log.replication.factor": "1",
             "transaction.state.log.min.isr": "1",

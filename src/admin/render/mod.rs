@@ -1,5 +1,6 @@
 //! A scrape: what the cores and the machine told, as text.
 
+mod certificates;
 mod clients;
 mod coordinators;
 mod cores;
@@ -51,6 +52,7 @@ pub(super) struct Snapshot {
     dirs: Vec<DirFacts>,
     /// Logs and bytes.
     left_to_recover: (usize, u64),
+    certificates: certificates::CertificateFacts,
     machine: MachineFacts,
     pooled_idle_bytes: usize,
 }
@@ -75,6 +77,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             image,
             dirs: dirs(&shared.log_dirs),
             left_to_recover: shared.log_dirs.left_to_recover(),
+            certificates: certificates::CertificateFacts::of(&shared.tls),
             machine: super::machine::ask(),
             pooled_idle_bytes: stats::pooled_idle_bytes(),
         };
@@ -124,6 +127,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     share::write(snapshot, &mut out);
     clients::write(&snapshot.cores, &mut out);
     cores::write(snapshot, &mut out);
+    snapshot.certificates.write(&mut out);
     machine::write(snapshot, &mut out);
     out.finish()
 }

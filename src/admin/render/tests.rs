@@ -112,6 +112,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         dirs: vec![dir],
         left_to_recover: (3, 1000),
         machine: MachineFacts::default(),
+        certificates: Default::default(),
         pooled_idle_bytes: 0,
     }
 }

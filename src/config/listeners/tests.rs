@@ -124,7 +124,7 @@ fn advertised_names_must_be_listened_on_and_stand_once() {
 
 #[test]
 fn guarded_listeners_refuse_the_start() {
-    for protocol in ["SSL", "SASL_PLAINTEXT", "SASL_SSL"] {
+    for protocol in ["SASL_PLAINTEXT", "SASL_SSL"] {
         let listener = format!("{protocol}://127.0.0.1:9093,PLAINTEXT://127.0.0.1:9092");
         let told = read(&[("listeners", &listener)]).unwrap_err();
         assert!(told.contains(protocol) && told.contains("unguarded"), "{told}");

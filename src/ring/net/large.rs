@@ -1,5 +1,6 @@
 //! Large frames: received into one buffer of the frame's size, without a detour through provided buffers.
 
+use super::budget::Ticket;
 use super::stream::Stream;
 use crate::ring::buffer::Buffer;
 use crate::ring::errno;
@@ -22,7 +23,66 @@ const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
 /// `IORING_RECVSEND_POLL_FIRST`.
 const POLL_FIRST: u16 = 1;
 
+/// A large frame whose bytes the caller puts in, because they arrive encrypted. Charged to the core's budget like one
+/// of [`Stream::recv_exact`].
+pub struct LargeFrame {
+    buffer: Buffer,
+    len: usize,
+    ticket: Ticket,
+}
+
+impl LargeFrame {
+    /// An empty frame that will have `len` bytes.
+    pub fn new(len: usize) -> Self {
+        let ticket = Core::with(|core| core.budget.begin());
+        let mut buffer = Buffer::with_capacity(len.min(ROOM_AT_ONCE_BYTES_MAX));
+        buffer.charge_to(ticket.charge());
+        Self { buffer, len, ticket }
+    }
+
+    /// Bytes still to come.
+    pub fn missing(&self) -> usize {
+        self.len - self.buffer.len()
+    }
+
+    /// Takes as many of `bytes` as are missing, and says how many.
+    pub fn fill(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let taken = bytes.len().min(self.missing());
+        let doubled = self.buffer.len().clamp(taken, self.missing());
+        if self.buffer.spare().1 < taken && !self.buffer.make_room_for(doubled) {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        self.buffer.extend(&bytes[..taken]);
+        Ok(taken)
+    }
+
+    /// What was put in.
+    pub fn finish(self) -> Bytes {
+        self.buffer.freeze()
+    }
+}
+
 impl Stream {
+    /// The next bytes received, once the budget has room for more of `frame`.
+    ///
+    /// # Errors
+    /// As [`Self::recv_exact`].
+    pub async fn recv_for(&self, frame: &LargeFrame) -> io::Result<Bytes> {
+        if poll_fn(|cx| Poll::Ready(frame.ticket.poll_piece(cx).is_pending())).await {
+            // A frame that waits must not hold the ring's buffers: the one that may go on needs them.
+            self.receive().disarm().await;
+            if let Some(chunk) = self.try_recv() {
+                return Ok(chunk);
+            }
+            poll_fn(|cx| frame.ticket.poll_piece(cx)).await;
+        }
+        let chunk = match self.try_recv() {
+            Some(chunk) => chunk,
+            None => self.unless_stalled(self.recv(), Core::with(|core| core.config.large_frame_stalls_after)).await??,
+        };
+        if chunk.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(chunk) }
+    }
+
     /// A frame of `len` bytes in one buffer. `already` is what of it has been received so far, in order; the rest
     /// is received straight into the buffer. What was received beyond the frame stays for [`Self::recv`].
     ///
@@ -35,9 +95,7 @@ impl Stream {
     /// connection. Close the connection after each.
     pub async fn recv_exact(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
         let core = Core::with(Clone::clone);
-        let ticket = core.budget.begin();
-        let mut buffer = Buffer::with_capacity(len.min(ROOM_AT_ONCE_BYTES_MAX));
-        buffer.charge_to(ticket.charge());
+        let LargeFrame { mut buffer, ticket, .. } = LargeFrame::new(len);
         self.receive().disarm().await;
         self.receive().enter_large_mode();
         for chunk in already {
@@ -77,7 +135,7 @@ impl Stream {
     }
 
     /// The operation's outcome, or `TimedOut` when `limit` passes in which nothing arrives.
-    async fn unless_stalled(&self, receive: Op, limit: Duration) -> io::Result<(i32, Keep)> {
+    async fn unless_stalled<T>(&self, receive: impl Future<Output = T>, limit: Duration) -> io::Result<T> {
         let mut receive = pin!(receive);
         let mut left = limit;
         loop {

@@ -14,6 +14,7 @@ mod tests;
 pub(crate) use budget::{Budget, Charge};
 pub(crate) use receive::Receive;
 
+pub use large::LargeFrame;
 pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve};
 pub use stream::{Detached, Stream};
-pub use transmit::FetchPath;
+pub use transmit::{FetchPath, FileChunks};

@@ -5,6 +5,7 @@ use crate::ring::errno;
 use crate::ring::uring::{Core, Keep, Op, Owner, SendParts};
 use bytes::Bytes;
 use io_uring::{opcode, types};
+use nix::sys::socket::{MsgFlags, sendmsg};
 use std::io;
 
 /// No SIGPIPE, and the kernel itself goes on after a short send.
@@ -43,6 +44,12 @@ impl Stream {
             }
             _ => self.send_with(parts, libc::MSG_MORE).await,
         }
+    }
+
+    /// Sends by plain calls, from memory that the ring cannot own. A write returns 0 while the socket is full: wait
+    /// for [`Self::writable`] then.
+    pub fn direct(&self) -> impl io::Write {
+        Direct(self)
     }
 
     async fn send_with(&self, mut parts: Vec<Bytes>, flags: i32) -> io::Result<()> {
@@ -93,6 +100,23 @@ impl Stream {
             let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
             parts = vectors.rest(unless_passing(errno::of(result))?);
         }
+        Ok(())
+    }
+}
+
+struct Direct<'a>(&'a Stream);
+
+impl io::Write for Direct<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.send_now(bytes, 0)
+    }
+
+    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
+        unless_passing(sendmsg::<()>(self.0.socket().fd(), parts, &[], flags, None).map_err(io::Error::from))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }

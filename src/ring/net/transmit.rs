@@ -9,6 +9,7 @@ use crate::ring::errno;
 use crate::ring::file::{ColdBytes, File};
 use crate::ring::runtime::yield_now;
 use crate::ring::uring::{Core, Keep, Op, Owner};
+use bytes::Bytes;
 use io_uring::{opcode, types};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -68,6 +69,46 @@ impl Seen {
             *self = Self { until: position + chunk, at: now };
         }
         Some(left.min(self.until - position) as usize)
+    }
+}
+
+/// A range of a file in memory, piece by piece: for a sender that has to encrypt it.
+pub struct FileChunks<'a> {
+    file: &'a File,
+    position: u64,
+    left: u64,
+    seen: Seen,
+}
+
+impl<'a> FileChunks<'a> {
+    /// `len` bytes of `file` from `position`.
+    pub fn new(file: &'a File, position: u64, len: u64) -> Self {
+        Self { file, position, left: len, seen: Seen::default() }
+    }
+
+    /// The next piece: up to `cached_max` bytes from the page cache, or what was read ahead from the disk.
+    ///
+    /// # Errors
+    /// As [`Stream::send_file`].
+    pub async fn next(&mut self, cached_max: usize) -> io::Result<Option<Bytes>> {
+        let Self { file, position, left, .. } = *self;
+        let cached = match left {
+            0 => return Ok(None),
+            1..SENDFILE_BYTES_MIN => Some(left as usize),
+            _ => self.seen.resident(file, position, left),
+        };
+        let read = if let Some(len) = cached.map(|len| len.min(cached_max)) {
+            file.read_into(Buffer::with_capacity(len), position, len, ColdBytes::PassThrough).await.map(Buffer::freeze)
+        } else {
+            ahead::read(file, position, left.min(CHUNK_BYTES as u64) as usize, left > CHUNK_BYTES as u64).await
+        };
+        let bytes = read.map_err(|e| unreadable(file, &e))?;
+        if bytes.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.position += bytes.len() as u64;
+        self.left -= bytes.len() as u64;
+        Ok(Some(bytes))
     }
 }
 
@@ -145,7 +186,7 @@ impl Stream {
     }
 
     /// Waits until the socket takes more.
-    async fn writable(&self) -> io::Result<()> {
+    pub async fn writable(&self) -> io::Result<()> {
         let core = Core::with(Clone::clone);
         let fd = types::Fd(self.socket().fd());
         let entry = opcode::PollAdd::new(fd, libc::POLLOUT as u32).build();

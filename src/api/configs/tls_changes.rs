@@ -1,0 +1,48 @@
+//! Changes of `ssl.*` keys. The stores are loaded before the change is stored, which the controller cannot do: it reads
+//! no files.
+
+use crate::base::ErrorCode;
+use crate::config::LiveSettings;
+use crate::controller::{AlterContext, Alteration, Refusal, alter_configs};
+use crate::metadata::{MetadataRecord, ResourceType};
+use crate::ring::runtime;
+use crate::security::tls::TlsListeners;
+use crate::shard::Shard;
+
+/// Whether `alteration` may change the certificates of this broker. Setting the same path again counts: it reloads.
+pub fn concerns_tls(alteration: &Alteration) -> bool {
+    ResourceType::of(alteration.resource_type) == Some(ResourceType::Broker)
+        && !alteration.resource_name.is_empty()
+        && (alteration.replaces_all || alteration.changes.iter().any(|change| change.key.contains("ssl.")))
+}
+
+/// Refuses `alteration` where a listener could not go on with the stores that it names.
+pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal> {
+    if !concerns_tls(alteration) {
+        return Ok(());
+    }
+    let (shared, image) = (shard.shared.clone(), shard.image());
+    let (config, node) = (&*shard.shared.config, shared.identity.node_id);
+    let decision = alter_configs(&image, std::slice::from_ref(alteration), false, AlterContext { config, node });
+    if decision.response.iter().any(Result::is_err) {
+        // The controller refuses it, and says why.
+        return Ok(());
+    }
+    let (own, all) = image.broker_configs(node);
+    let mut own = (*own).clone();
+    for record in decision.records {
+        let MetadataRecord::Config(record) = record else { continue };
+        match &record.value {
+            Some(value) => own.insert(record.name.to_string(), value.to_string()),
+            None => own.remove(&*record.name),
+        };
+    }
+    let before = TlsListeners::settings(&config.listeners, &shard.live());
+    let mut after = TlsListeners::settings(&config.listeners, &LiveSettings::new(config, &own, &all));
+    // Another listener's broken file must not stand in the way.
+    after.retain(|listener, settings| {
+        before.get(listener) != Some(settings) || alteration.changes.iter().any(|change| settings.sets(&change.key))
+    });
+    let load = move || after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop));
+    runtime::blocking(load).await.map_err(|why| Refusal::new(ErrorCode::InvalidRequest, why))
+}

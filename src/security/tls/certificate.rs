@@ -1,0 +1,124 @@
+//! What a certificate says: its names as Java writes them, and how long it is valid.
+
+use super::der::{self, Element};
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use x509_parser::asn1_rs::{FromDer, Oid};
+use x509_parser::certificate::X509Certificate;
+
+const DAY_SECONDS: i64 = 86_400;
+/// A certificate expires soon within this time, or within the last quarter of its life where that is shorter.
+const SOON_SECONDS: i64 = 30 * DAY_SECONDS;
+
+/// The attributes that RFC 2253 has a keyword for. All others are written as OID and hexadecimal DER.
+const KEYWORDS: &[(&str, &str)] = &[
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+/// What operators and principals need of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateInfo {
+    /// As `X500Principal.getName` writes it.
+    pub subject: String,
+    /// Subject alternative names.
+    pub alternative_names: BTreeSet<String>,
+    /// Seconds since 1970.
+    pub not_before: i64,
+    /// Seconds since 1970.
+    pub not_after: i64,
+}
+
+impl CertificateInfo {
+    pub(super) fn of(encoded: &[u8]) -> Result<Self, String> {
+        let certificate = parse(encoded)?;
+        let names = certificate.subject_alternative_name().ok().flatten();
+        Ok(Self {
+            subject: rfc2253(certificate.subject().as_raw()).ok_or("a certificate has a malformed subject")?,
+            alternative_names: names.iter().flat_map(|n| &n.value.general_names).map(ToString::to_string).collect(),
+            not_before: certificate.validity().not_before.timestamp(),
+            not_after: certificate.validity().not_after.timestamp(),
+        })
+    }
+
+    /// What is worth a warning at `now`, in seconds since 1970.
+    pub fn validity_warning(&self, now: i64) -> Option<String> {
+        let left = self.not_after - now;
+        let state = match left {
+            ..0 => "has expired".to_owned(),
+            _ if now < self.not_before => "is not valid yet".to_owned(),
+            _ if left > SOON_SECONDS.min((self.not_after - self.not_before) / 4) => return None,
+            _ if left < 2 * DAY_SECONDS => format!("expires in {} minutes", left / 60),
+            _ => format!("expires in {} days", left / DAY_SECONDS),
+        };
+        Some(format!("the certificate {:?} {state}", self.subject))
+    }
+}
+
+pub(super) fn parse(encoded: &[u8]) -> Result<X509Certificate<'_>, String> {
+    match X509Certificate::from_der(encoded) {
+        Ok(([], certificate)) => Ok(certificate),
+        _ => Err("a certificate is not valid X.509".into()),
+    }
+}
+
+/// The last component first, as RFC 2253 has it.
+fn rfc2253(name: &[u8]) -> Option<String> {
+    let component = |set: &Element| {
+        let attributes: Option<Vec<_>> = der::children(set.encoded)?.iter().map(attribute).collect();
+        Some(attributes?.join("+"))
+    };
+    let components: Option<Vec<_>> = der::children(name)?.iter().rev().map(component).collect();
+    Some(components?.join(","))
+}
+
+fn attribute(pair: &Element) -> Option<String> {
+    let [oid, value] = der::children(pair.encoded)?[..] else { return None };
+    let oid = Oid::from_der(oid.encoded).ok()?.1.to_id_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+    if let Some((keyword, text)) = keyword.zip(text_of(value)) {
+        return Some(format!("{keyword}={}", escaped(&text)));
+    }
+    let mut out = format!("{}=#", keyword.unwrap_or(&oid));
+    value.encoded.iter().try_for_each(|byte| write!(out, "{byte:02x}")).ok()?;
+    Some(out)
+}
+
+fn text_of(value: Element) -> Option<String> {
+    const UTF8: u8 = 0x0C;
+    const PRINTABLE: u8 = 0x13;
+    const T61: u8 = 0x14;
+    const IA5: u8 = 0x16;
+    const GENERAL: u8 = 0x1B;
+    const BMP: u8 = 0x1E;
+    match *value.encoded.first()? {
+        UTF8 | PRINTABLE | IA5 | GENERAL => String::from_utf8(value.content.to_vec()).ok(),
+        T61 => Some(value.content.iter().copied().map(char::from).collect()),
+        BMP => {
+            let units = value.content.chunks(2).map(|unit| Some(u16::from_be_bytes(unit.try_into().ok()?)));
+            String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
+        }
+        _ => None,
+    }
+}
+
+fn escaped(text: &str) -> String {
+    const BLANK: [char; 2] = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(BLANK).len()..text.trim_end_matches(BLANK).len();
+    let mut out = String::new();
+    for (at, c) in text.char_indices() {
+        match c {
+            '\0' => out.push_str("\\00"),
+            _ if ",=+<>#;\"\\".contains(c) || !inner.contains(&at) => out.extend(['\\', c]),
+            _ => out.push(c),
+        }
+    }
+    out
+}

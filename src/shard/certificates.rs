@@ -1,0 +1,79 @@
+//! Loading the listeners' certificates, renewing them while the broker runs, and warning before they expire.
+
+use super::Shard;
+use crate::config::LiveSettings;
+use crate::metadata::MetadataImage;
+use crate::ring::runtime;
+use crate::security::tls::{ServerTls, TlsListeners};
+use std::rc::Rc;
+use std::time::Duration;
+
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
+/// A trust store may hold hundreds of old certificates.
+const EXPIRY_WARNINGS_MAX: usize = 10;
+
+impl Shard {
+    /// Loads the stores at the start, with what `image` sets over the properties file, and watches them from then on.
+    pub async fn load_certificates(self: &Rc<Self>, image: &MetadataImage) -> Result<(), String> {
+        let (own, all) = image.broker_configs(self.shared.identity.node_id);
+        self.configure_tls(&LiveSettings::new(&self.shared.config, &own, &all));
+        let errors = self.load_changed_stores().await;
+        if !errors.is_empty() {
+            return Err(errors.join("\n"));
+        }
+        if !self.shared.tls.all().is_empty() {
+            runtime::spawn_background(self.clone().watch_stores()).detach();
+            runtime::spawn_background(self.clone().watch_expiry()).detach();
+        }
+        Ok(())
+    }
+
+    pub(super) fn configure_tls(&self, live: &LiveSettings) {
+        self.shared.tls.configure(TlsListeners::settings(&self.shared.config.listeners, live));
+    }
+
+    /// New connections use the stores as they are now.
+    pub async fn reload_certificates(&self) {
+        for why in self.load_changed_stores().await {
+            tracing::warn!("{why}; the previous certificates stay in use");
+        }
+    }
+
+    /// Returns what went wrong.
+    async fn load_changed_stores(&self) -> Vec<String> {
+        let shared = self.shared.clone();
+        let outcomes = runtime::blocking(move || shared.tls.reload()).await;
+        for listener in outcomes.iter().flatten() {
+            let Some(tls) = self.shared.tls.get(listener) else { continue };
+            for own in tls.chains.iter().filter_map(|chain| chain.first()) {
+                tracing::info!("listener {listener}: loaded the certificate {:?}", own.subject);
+            }
+            tls.warnings.iter().for_each(|warning| tracing::warn!("listener {listener}: {warning}"));
+            self.warn_of_expiry(listener, &tls);
+        }
+        outcomes.into_iter().filter_map(Result::err).collect()
+    }
+
+    async fn watch_stores(self: Rc<Self>) {
+        let interval = Duration::from_millis(self.shared.config.settings.number("corelog.ssl.reload.interval.ms"));
+        while !interval.is_zero() && !self.is_stopping() {
+            runtime::sleep(interval).await;
+            self.reload_certificates().await;
+        }
+    }
+
+    async fn watch_expiry(self: Rc<Self>) {
+        while !self.is_stopping() {
+            runtime::sleep(EXPIRY_WARNING_INTERVAL).await;
+            self.shared.tls.all().iter().for_each(|(listener, tls)| self.warn_of_expiry(listener, tls));
+        }
+    }
+
+    fn warn_of_expiry(&self, listener: &str, tls: &ServerTls) {
+        let now = self.now().wall.0 / 1000;
+        let certificates = tls.chains.iter().flatten().chain(&tls.trusted);
+        for warning in certificates.filter_map(|one| one.validity_warning(now)).take(EXPIRY_WARNINGS_MAX) {
+            tracing::warn!("listener {listener}: {warning}");
+        }
+    }
+}
