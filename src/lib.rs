@@ -15,6 +15,8 @@
 //! log          one partition's segments on disk
 //! metadata     KRaft records -> immutable image -> published to the shards
 //! security     principals, TLS, SASL mechanisms, the authorizer
+//! quota        token buckets of users, client ids and addresses, pure
+//! audit        the audit log: refused requests and administrative changes
 //! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
@@ -34,6 +36,7 @@
 
 pub mod admin;
 pub mod api;
+pub mod audit;
 pub mod base;
 pub mod broker;
 pub mod client;
@@ -47,6 +50,7 @@ pub mod metadata;
 pub mod network;
 pub mod partition;
 pub mod protocol;
+pub mod quota;
 pub mod record;
 pub mod ring;
 pub mod router;

@@ -1,5 +1,6 @@
 //! HTTP/1.1, as little of it as a scrape needs (pure): a request's head in, an answer's head out.
 
+use super::access::Credential;
 use bytes::Bytes;
 
 /// A request's head may be this long.
@@ -16,6 +17,8 @@ pub struct Request {
     pub close: bool,
     /// The client takes answers packed with gzip.
     pub gzip: bool,
+    /// From `Authorization`.
+    pub credential: Option<Credential>,
 }
 
 /// What stands behind an answer's head.
@@ -51,6 +54,8 @@ pub enum Status {
     Ok,
     /// 400: not HTTP, or with a body.
     BadRequest,
+    /// 401: without the token or password.
+    Unauthorized,
     /// 404: no such path.
     NotFound,
     /// 405: neither GET nor HEAD.
@@ -68,6 +73,7 @@ impl Status {
         match self {
             Self::Ok => "200 OK",
             Self::BadRequest => "400 Bad Request",
+            Self::Unauthorized => "401 Unauthorized",
             Self::NotFound => "404 Not Found",
             Self::MethodNotAllowed => "405 Method Not Allowed",
             Self::RequestTimeout => "408 Request Timeout",
@@ -118,13 +124,14 @@ fn request(head: &str) -> Result<Request, Status> {
     if !is_word || !target.starts_with('/') || !matches!(version, "HTTP/1.1" | "HTTP/1.0") {
         return Err(Status::BadRequest);
     }
-    let (mut close, mut gzip) = (version == "HTTP/1.0", false);
+    let (mut close, mut gzip, mut credential) = (version == "HTTP/1.0", false, None);
     for line in lines.filter(|line| !line.is_empty()) {
         let (name, value) = line.split_once(':').ok_or(Status::BadRequest)?;
         let value = value.trim();
         match name.to_ascii_lowercase().as_str() {
             "connection" if value.eq_ignore_ascii_case("close") => close = true,
             "connection" if value.eq_ignore_ascii_case("keep-alive") => close = false,
+            "authorization" => credential = Some(Credential::of_header(value)),
             "accept-encoding" => gzip |= takes_gzip(value),
             // A request with a body is none of ours, and where the next one begins would have to be found out.
             "content-length" if value != "0" => return Err(Status::BadRequest),
@@ -138,7 +145,7 @@ fn request(head: &str) -> Result<Request, Status> {
         _ => return Err(Status::MethodNotAllowed),
     };
     let path = target.split('?').next().unwrap_or_default().to_owned();
-    Ok(Request { head_only, path, close, gzip })
+    Ok(Request { head_only, path, close, gzip, credential })
 }
 
 /// `gzip`, `deflate, gzip;q=0.5`: named, and not with the weight 0. What says `*` alone gets plain text, as it may.
@@ -154,7 +161,11 @@ fn takes_gzip(value: &str) -> bool {
 /// The bytes of an answer.
 pub fn answer(status: Status, content_type: &str, body: Body, request: Option<&Request>) -> Vec<Bytes> {
     let closes = request.is_none_or(|request| request.close);
-    let allow = if status == Status::MethodNotAllowed { "Allow: GET, HEAD\r\n" } else { "" };
+    let allow = match status {
+        Status::MethodNotAllowed => "Allow: GET, HEAD\r\n",
+        Status::Unauthorized => "WWW-Authenticate: Basic realm=\"corelog\"\r\nWWW-Authenticate: Bearer\r\n",
+        _ => "",
+    };
     let coding = if body.gzip { "Content-Encoding: gzip\r\nVary: Accept-Encoding\r\n" } else { "" };
     let head = format!(
         "HTTP/1.1 {}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{coding}{allow}Connection: {}\r\n\r\n",
@@ -190,7 +201,7 @@ mod tests {
         for cut in 0..whole {
             assert_eq!(parse_text(&text[..cut]), Parsed::NeedMore, "{cut}");
         }
-        let request = Request { head_only: false, path: "/metrics".into(), close: false, gzip: true };
+        let request = Request { head_only: false, path: "/metrics".into(), close: false, gzip: true, credential: None };
         assert_eq!(parse_text(text), Parsed::Request(request, whole));
     }
 
@@ -203,7 +214,7 @@ mod tests {
             ("GET /a HTTP/1.1\r\nconnection: close\r\nContent-Length: 0\r\n\r\n", false, "/a", true),
         ];
         for (text, head_only, path, close) in cases {
-            let request = Request { head_only, path: path.into(), close, gzip: false };
+            let request = Request { head_only, path: path.into(), close, gzip: false, credential: None };
             assert_eq!(parse_text(text), Parsed::Request(request, text.len()), "{text}");
         }
     }
@@ -277,7 +288,7 @@ mod tests {
 
     #[test]
     fn an_answer_tells_its_length_also_without_its_body() {
-        let request = Request { head_only: true, path: "/".into(), close: false, gzip: false };
+        let request = Request { head_only: true, path: "/".into(), close: false, gzip: false, credential: None };
         let parts = answer(Status::Ok, "text/plain", "abc".to_owned().into(), Some(&request));
         assert_eq!(parts.len(), 1);
         let head = String::from_utf8(parts[0].to_vec()).unwrap();

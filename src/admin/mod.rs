@@ -5,6 +5,7 @@
 //! Kafka exporters (the JMX exporter's `kafka_server_*`, kafka_exporter's `kafka_consumergroup_*`) where there is a
 //! counterpart, else they begin with `corelog_`.
 
+mod access;
 mod coordinators;
 mod groups;
 mod health;
@@ -16,7 +17,9 @@ mod survey;
 mod text;
 
 use crate::base::Now;
+use crate::config::AdminAccess;
 use crate::shard::Shard;
+use access::Access;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -34,6 +37,7 @@ pub enum Phase {
 /// What the admin listener is told of the broker. Lives on the first core.
 pub struct Admin {
     shard: Rc<Shard>,
+    access: Access,
     started: Now,
     serving: Cell<bool>,
     /// One scrape at a time; others wait for their turn.
@@ -44,13 +48,17 @@ impl Admin {
     /// Serves the listener of `corelog.admin.listener`, if there is one, until the process ends. Returns at once; an
     /// address that cannot be had is told in the log, and the broker goes on.
     pub fn start(shard: &Rc<Shard>) -> Rc<Self> {
+        let config = AdminAccess::of(&shard.shared.config.settings);
         let admin = Rc::new(Self {
+            access: Access::new(&config),
             shard: shard.clone(),
             started: shard.now(),
             serving: Cell::new(false),
             scraping: crate::base::local::Lock::default(),
         });
         if let Some(address) = shard.shared.config.admin_listener.clone() {
+            // Loaded, checked and renewed with the certificates of the other listeners.
+            shard.shared.tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
             crate::ring::runtime::spawn(server::run(admin.clone(), address)).detach();
         }
         admin

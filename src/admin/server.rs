@@ -1,8 +1,10 @@
 //! Accepting, receiving heads, answering: bounded in connections, bytes and time.
 
+use super::access::LISTENER;
 use super::http::{self, Parsed, Request, Status};
 use super::{Admin, health, render};
 use crate::config::AdminListener;
+use crate::network::{TlsStream, Transport};
 use crate::ring::net::{self, Listener, ListenerOptions, Stream};
 use crate::ring::runtime;
 use bytes::{Bytes, BytesMut};
@@ -21,6 +23,8 @@ const HEAD_TIME: Duration = Duration::from_secs(10);
 const IDLE_TIME: Duration = Duration::from_secs(120);
 /// An answer must be taken within this time.
 const SEND_TIME: Duration = Duration::from_secs(30);
+/// A wrong credential is answered after this time, which slows guessing.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 /// What Prometheus expects.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -37,22 +41,51 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
     let held = runtime::blocking(move || net::reserve(net::resolve(&host, port)?)).await?;
     let options = ListenerOptions { backlog: CONNECTIONS_MAX as i32, ..ListenerOptions::default() };
     let listener = Listener::bind(held.address(), options)?;
-    tracing::info!("metrics on http://{0}/metrics, health on http://{0}/health", held.address());
+    if let Some(exposure) = admin.access.exposure().filter(|_| !held.address().ip().to_canonical().is_loopback()) {
+        tracing::warn!("corelog.admin.listener={wanted} can be reached from other machines {exposure}");
+    }
+    let scheme = if admin.access.uses_tls { "https" } else { "http" };
+    tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
     let open = Rc::new(Cell::new(0));
     loop {
         let (stream, peer) = listener.accept().await?;
         if open.get() >= CONNECTIONS_MAX {
-            let _ = within(SEND_TIME, stream.send(http::plain(Status::Unavailable, None))).await;
+            if !admin.access.uses_tls {
+                let _ = within(SEND_TIME, stream.send(http::plain(Status::Unavailable, None))).await;
+            }
             stream.shutdown();
             continue;
         }
         let (admin, place) = (admin.clone(), Place::take(&open));
         runtime::spawn(async move {
-            converse(&admin, &stream, peer).await;
-            stream.shutdown();
+            if let Some(stream) = secure(&admin, stream, peer).await {
+                converse(&admin, &stream, peer).await;
+                stream.shutdown();
+            }
             drop(place);
         })
         .detach();
+    }
+}
+
+/// Does the handshake if the listener uses TLS. Until its certificate is loaded, connections are closed.
+async fn secure(admin: &Admin, stream: Stream, peer: SocketAddr) -> Option<Transport> {
+    if !admin.access.uses_tls {
+        return Some(Transport::Plain(stream));
+    }
+    let tls = admin.shard.shared.tls.get(LISTENER)?;
+    let accepted = TlsStream::accept(stream, &tls, HEAD_TIME).await;
+    if let Some(e) = accepted.as_ref().err().filter(|e| e.kind() == io::ErrorKind::InvalidData) {
+        refused(admin, peer, "SSL", &e.to_string());
+    }
+    accepted.ok().map(Transport::Tls)
+}
+
+fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
+    let shared = &admin.shard.shared;
+    shared.log_limits.warn("admin", &format!("admin listener: refused {peer}: {reason}"), admin.shard.now().mono);
+    if let Some(audit) = &shared.audit {
+        audit.login_failed(LISTENER, peer, mechanism, None, reason);
     }
 }
 
@@ -73,7 +106,7 @@ impl Drop for Place {
 }
 
 /// Answers the requests of one connection until either side has had enough.
-async fn converse(admin: &Rc<Admin>, stream: &Stream, peer: SocketAddr) {
+async fn converse(admin: &Rc<Admin>, stream: &Transport, peer: SocketAddr) {
     let mut received = BytesMut::new();
     loop {
         let request = match next_request(stream, &mut received).await {
@@ -85,6 +118,14 @@ async fn converse(admin: &Rc<Admin>, stream: &Stream, peer: SocketAddr) {
                 return;
             }
         };
+        if !admin.access.admits(&request) {
+            let reason = if request.credential.is_some() { "wrong credentials" } else { "no credentials" };
+            refused(admin, peer, "HTTP", reason);
+            runtime::sleep(REFUSAL_DELAY).await;
+            let refusal = http::plain(Status::Unauthorized, Some(&Request { close: true, ..request }));
+            let _ = within(SEND_TIME, stream.send(refusal)).await;
+            return;
+        }
         let answer = respond(admin, &request).await;
         if !matches!(within(SEND_TIME, stream.send(answer)).await, Some(Ok(()))) || request.close {
             return;
@@ -93,7 +134,7 @@ async fn converse(admin: &Rc<Admin>, stream: &Stream, peer: SocketAddr) {
 }
 
 /// The next request; `None` where there is none, a status where it is none.
-async fn next_request(stream: &Stream, received: &mut BytesMut) -> Result<Option<Request>, Status> {
+async fn next_request(stream: &Transport, received: &mut BytesMut) -> Result<Option<Request>, Status> {
     loop {
         match http::parse(received) {
             Parsed::Request(request, len) => {

@@ -1,6 +1,8 @@
 //! What a handler knows of the request beside its body.
 
+use super::audit::{Denials, RecentCommit};
 use super::data::produce_in_transaction::KnownOpen;
+use super::throttle::Throttle;
 use super::traffic::Traffic;
 use crate::base::{BrokerId, Now};
 use crate::config::SecurityProtocol;
@@ -27,6 +29,8 @@ pub struct RequestContext {
     pub client_id: Option<Str>,
     /// When the request was read.
     pub now: Now,
+    /// What the authorizer refused, for the audit log.
+    pub denials: Denials,
 }
 
 /// What stays the same for all requests of one connection.
@@ -50,6 +54,10 @@ pub struct ConnectionInfo {
     pub transaction: KnownOpen,
     /// Set by a request that begins where those behind it have to wait for its answer.
     pub holds_up: Cell<bool>,
+    /// Its quotas, and its pause.
+    pub throttle: Throttle,
+    /// Tells offset resets from a consumer's commits, for the audit log.
+    pub recent_commit: RecentCommit,
 }
 
 /// What is done when a connection ends, by a key of whoever wants it done.

@@ -3,6 +3,7 @@
 use super::context::{ConnectionInfo, RequestContext};
 use super::reply::Close;
 use super::table::{self, ReplyFuture};
+use super::{audit, throttle};
 use crate::base::Instant;
 use crate::protocol::messages::RequestHeader;
 use crate::protocol::{ApiKey, Decoder, Message};
@@ -58,6 +59,7 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
     if !supported && api.key != ApiKey::ApiVersions {
         return Err(Close::UnsupportedVersion { key, version });
     }
+    let frame_bytes = frame.len();
     let mut decoder = Decoder::new(frame);
     let header_version = if supported { api.key.request_header_version(version) } else { 1 };
     let header = RequestHeader::decode(&mut decoder, header_version).map_err(Close::Malformed)?;
@@ -69,13 +71,19 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
         api_version: version,
         client_id: header.client_id,
         now,
+        denials: Default::default(),
     });
     let flexible = supported && api.key.response_header_version(version) >= 1;
+    let request_time = throttle::begin(&context, frame_bytes);
+    let mut reply = audit::handle(api, context, decoder.rest());
+    if let Some(bucket) = request_time {
+        reply = throttle::timed(shard.clone(), bucket, reply);
+    }
     Ok(Started {
         response_header: ResponseHeader::new(header.correlation_id, flexible),
         key: api.key,
         began: now.mono,
-        reply: (api.handle)(context, decoder.rest()),
+        reply,
     })
 }
 

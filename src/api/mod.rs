@@ -1,6 +1,7 @@
 //! One file per API key, in folders by subject; [`table`] names them all. A handler gets its decoded request and returns
 //! the response as a value; the connection sends the responses in request order.
 
+mod audit;
 mod by_topic;
 mod cluster;
 mod configs;
@@ -9,6 +10,7 @@ mod data;
 mod groups;
 mod security;
 mod share;
+mod throttle;
 mod topics;
 mod transactions;
 

@@ -38,7 +38,7 @@ macro_rules! api {
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
                     match super::$($module)::+::handle(&ctx, request).await {
-                        Ok(response) => encode(&response, &ctx),
+                        Ok(response) => encode(response, &ctx),
                         Err(close) => Reply::Close(close),
                     }
                 })
@@ -59,9 +59,10 @@ macro_rules! raw_api {
     };
 }
 
-fn encode<M: protocol::Message>(response: &M, ctx: &RequestContext) -> Reply {
-    ctx.count_errors(response);
-    match Response::of(response, ctx.api_version) {
+fn encode<M: protocol::Message>(mut response: M, ctx: &RequestContext) -> Reply {
+    ctx.count_errors(&response);
+    ctx.throttle(&mut response);
+    match Response::of(&response, ctx.api_version) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
     }

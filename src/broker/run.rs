@@ -18,6 +18,7 @@ use crate::ring::{clock, probe, process, runtime};
 use crate::shard::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{
     Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots, open_files_budget,
+    quota_registry,
 };
 use crate::storage::{self, KnownDirs, MissingPartitions, Opened};
 use futures_lite::future::or;
@@ -45,7 +46,12 @@ pub fn run(config: Config) -> Result<(), Failure> {
     let (peeked, known_dirs) = (opened.metadata.take(), std::mem::take(&mut opened.known));
     let shared = shared(config, opened, &held, open_files_budget(nofile))?;
     super::banner::print(&shared, &held.listeners, &cores);
-    serve(shared, held, &cores, FirstSeat { signals, peeked, known_dirs })
+    let audit = shared.audit.clone();
+    let served = serve(shared, held, &cores, FirstSeat { signals, peeked, known_dirs });
+    if let Some(audit) = audit {
+        audit.flush();
+    }
+    served
 }
 
 fn shared(config: Config, opened: Opened, held: &Held, open_files_max: usize) -> Result<Arc<SharedServices>, Failure> {
@@ -72,6 +78,8 @@ fn shared(config: Config, opened: Opened, held: &Held, open_files_max: usize) ->
         share_sessions: slots(config.share.sessions_max),
         log_limits: LogLimits::new(),
         moves: MoveLimits::default(),
+        quotas: quota_registry(&config),
+        audit: crate::audit::open(&config).map_err(Failure)?,
         metadata_dir: opened.metadata_dir,
         config: Arc::new(config),
     }))

@@ -6,6 +6,7 @@ use super::settings::Settings;
 use super::table::Table;
 use super::value::Value;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const MAX: &str = "max.connections";
 const RATE: &str = "max.connection.creation.rate";
@@ -19,6 +20,8 @@ pub struct ConnectionLimitSettings {
     pub broker: ConnectionLimit,
     /// Of each listener, by its name: its own, or the broker's.
     pub listeners: BTreeMap<String, ConnectionLimit>,
+    /// `quota.window.*`, less one sample: after a pause, the connections of so long a time may come at once.
+    pub burst: Duration,
     /// `max.connections.per.ip`.
     pub per_ip: usize,
     /// `max.connections.per.ip.overrides`: hosts or addresses and their limits.
@@ -57,6 +60,8 @@ impl ConnectionLimitSettings {
         let read = Self {
             broker,
             listeners: limits,
+            burst: Duration::from_secs(settings.number("quota.window.size.seconds"))
+                * settings.number::<u32>("quota.window.num").saturating_sub(1),
             per_ip: settings.number(PER_IP),
             overrides: overrides(settings.text(OVERRIDES).unwrap_or_default())?,
             protected: names().any(|name| *name != listeners.inter_broker).then(|| listeners.inter_broker.clone()),

@@ -2,6 +2,7 @@
 //! defaults. Pure: files and the environment are handed in as functions ([`Outside`]).
 
 mod admin;
+mod admin_access;
 pub mod arguments;
 mod broker;
 mod cleaner;
@@ -36,6 +37,7 @@ mod typing;
 pub mod value;
 
 pub use admin::AdminListener;
+pub use admin_access::AdminAccess;
 pub use broker::{
     Config, CoreSelection, FetchPath, GroupConfig, LogManagerConfig, NetworkConfig, NodeConfig, OWN_SEND_BUFFER_BYTES,
     TopicPolicy, TransactionConfig,

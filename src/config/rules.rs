@@ -194,6 +194,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
         name == ZOOKEEPER
             || is_kafkas_own(name)
             || connection_limits::is_limit_of_listener(name)
+            || super::admin_access::is_tls_key(name)
             || key_of_listener(name).is_some()
     };
     let unknown = unknown().filter(|name| !told_or_acts(name));

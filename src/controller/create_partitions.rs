@@ -6,6 +6,7 @@ use crate::base::ErrorCode;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use crate::quota::MutationQuota;
 use std::collections::HashSet;
 
 /// Raises partition counts; each topic by itself succeeds or fails. `start` (any number) decides where replicas begin.
@@ -13,6 +14,7 @@ pub fn create_partitions(
     image: &MetadataImage,
     request: &CreatePartitionsRequest,
     start: usize,
+    quota: &MutationQuota,
 ) -> Decision<Vec<CreatePartitionsTopicResult>> {
     let mut seen = HashSet::new();
     let twice: HashSet<&str> =
@@ -28,10 +30,7 @@ pub fn create_partitions(
                 let text = "Unable to perform excessively large batch operation.";
                 Some(Refusal::new(ErrorCode::PolicyViolation, text))
             }
-            Ok(mut new) => {
-                records.append(&mut new);
-                None
-            }
+            Ok(mut new) => super::charge(quota, new.len()).map(|()| records.append(&mut new)).err(),
             Err(refusal) => Some(refusal),
         };
         results.push(result(&topic.name, refusal));

@@ -11,6 +11,7 @@ use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
 use crate::protocol::messages::TopicRecord;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
+use crate::quota::MutationQuota;
 use std::collections::{HashMap, HashSet};
 
 /// What the node's configuration says of new topics.
@@ -20,6 +21,8 @@ pub struct TopicContext<'a> {
     pub policy: &'a TopicPolicy,
     /// The topic-level defaults in force.
     pub defaults: &'a TopicDefaults,
+    /// The requester's `controller_mutation_rate`.
+    pub quota: &'a MutationQuota,
 }
 
 /// Creates topics: each by itself succeeds or fails, the records of all that succeed go in together. Names given twice
@@ -101,6 +104,7 @@ fn create_topic(
     } else {
         place_manually(topic, placer)?
     };
+    super::charge(context.quota, partitions.len())?;
     let topic_id = new_topic_id(image, random);
     let mut records = vec![TopicRecord { name: topic.name.clone(), topic_id }.into()];
     records.extend(configs);

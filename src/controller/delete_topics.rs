@@ -7,6 +7,7 @@ use crate::protocol::Str;
 use crate::protocol::messages::RemoveTopicRecord;
 use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
+use crate::quota::MutationQuota;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub fn delete_topics(
     request: &DeleteTopicsRequest,
     version: i16,
     enabled: bool,
+    quota: &MutationQuota,
 ) -> Decision<Vec<DeletableTopicResult>> {
     let mut decision = Decision { records: Vec::new(), response: Vec::new() };
     let mut named = Vec::new();
@@ -46,11 +48,16 @@ pub fn delete_topics(
         decision.response.extend(named.iter().map(|named| refused(named, &refusal)));
         return decision;
     }
-    delete_named(image, named, &mut decision);
+    delete_named(image, named, quota, &mut decision);
     decision
 }
 
-fn delete_named(image: &MetadataImage, named: Vec<Named>, decision: &mut Decision<Vec<DeletableTopicResult>>) {
+fn delete_named(
+    image: &MetadataImage,
+    named: Vec<Named>,
+    quota: &MutationQuota,
+    decision: &mut Decision<Vec<DeletableTopicResult>>,
+) {
     let mut seen = HashSet::new();
     let twice: HashSet<Named> = named.iter().filter(|named| !seen.insert((*named).clone())).cloned().collect();
     for named in &twice {
@@ -70,8 +77,14 @@ fn delete_named(image: &MetadataImage, named: Vec<Named>, decision: &mut Decisio
                 DeletableTopicResult { topic_id: topic.id, ..result }
             }
             Ok(topic) => {
-                decision.records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id }));
-                DeletableTopicResult { name: Some((&*topic.name).into()), topic_id: topic.id, ..Default::default() }
+                let result = match super::charge(quota, topic.partitions.len()) {
+                    Ok(()) => {
+                        decision.records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: topic.id }));
+                        DeletableTopicResult::default()
+                    }
+                    Err(refusal) => refused(&named, &refusal),
+                };
+                DeletableTopicResult { name: Some((&*topic.name).into()), topic_id: topic.id, ..result }
             }
         });
     }

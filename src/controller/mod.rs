@@ -37,6 +37,7 @@ pub use unregister_broker::unregister_broker;
 
 use crate::base::ErrorCode;
 use crate::metadata::MetadataRecord;
+use crate::quota::MutationQuota;
 
 /// The most records one request of a user may cause (`MAX_RECORDS_PER_USER_OP`).
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
@@ -75,6 +76,14 @@ impl Refusal {
     pub fn text(&self) -> Option<crate::protocol::Str> {
         self.message.as_deref().map(Into::into)
     }
+}
+
+/// Charges the partitions that one topic gains or loses.
+fn charge(quota: &MutationQuota, partitions: usize) -> Result<(), Refusal> {
+    if quota.admit(partitions) {
+        return Ok(());
+    }
+    Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded."))
 }
 
 impl From<ErrorCode> for Refusal {

@@ -12,6 +12,7 @@ use crate::protocol::messages::create_partitions_request::*;
 use crate::protocol::messages::create_topics_request::*;
 use crate::protocol::messages::delete_topics_request::*;
 use crate::protocol::messages::{FeatureLevelRecord, PartitionChangeRecord};
+use crate::quota::MutationQuota;
 
 const DIR_A: Uuid = Uuid([0xa; 16]);
 const DIR_B: Uuid = Uuid([0xb; 16]);
@@ -66,7 +67,11 @@ impl Node {
     }
 
     fn create_with(&mut self, request: CreateTopicsRequest) -> Vec<(i16, String)> {
-        let context = TopicContext { policy: &self.config.topics, defaults: &self.config.log_defaults };
+        let context = TopicContext {
+            policy: &self.config.topics,
+            defaults: &self.config.log_defaults,
+            quota: &MutationQuota::Unlimited,
+        };
         let draws = &mut self.draws;
         let mut random = || {
             *draws += 1;
@@ -82,7 +87,7 @@ impl Node {
         let assignments = assignments.map(|all| all.into_iter().map(assignment).collect());
         let topic = CreatePartitionsTopic { name: name.into(), count, assignments };
         let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
-        let decision = create_partitions(self.image(), &request, 0);
+        let decision = create_partitions(self.image(), &request, 0, &MutationQuota::Unlimited);
         self.apply(decision.records);
         decision.response[0].error_code
     }
@@ -192,13 +197,13 @@ fn topics_are_deleted_by_name_and_by_id_but_not_twice() {
         by(Some("c"), id("c")),
     ];
     let request = DeleteTopicsRequest { topics, ..Default::default() };
-    let decision = delete_topics(node.image(), &request, 6, true);
+    let decision = delete_topics(node.image(), &request, 6, true, &MutationQuota::Unlimited);
     let codes: Vec<_> = decision.response.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [42, 42, 0, 100, 0, 42, 3]);
     node.apply(decision.records);
     assert_eq!(node.image().topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>(), ["c"]);
     let twice = DeleteTopicsRequest { topic_names: vec!["c".into(), "c".into()], ..Default::default() };
-    let decision = delete_topics(node.image(), &twice, 5, true);
+    let decision = delete_topics(node.image(), &twice, 5, true, &MutationQuota::Unlimited);
     assert_eq!((decision.response.len(), decision.response[0].error_code, decision.records.len()), (1, 42, 0));
 }
 
@@ -207,7 +212,9 @@ fn deletion_can_be_switched_off() {
     let mut node = Node::new(&[DIR_A]);
     node.create(vec![topic("t", 1, 1)]);
     let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
-    let code = |version| delete_topics(node.image(), &request, version, false).response[0].error_code;
+    let code = |version| {
+        delete_topics(node.image(), &request, version, false, &MutationQuota::Unlimited).response[0].error_code
+    };
     assert_eq!((code(2), code(3)), (42, 73));
 }
 

@@ -29,6 +29,22 @@ pub struct FileRange {
     pub len: u32,
 }
 
+impl FileRange {
+    /// The length without a last batch that is cut off. The range must begin with a batch.
+    ///
+    /// # Errors
+    /// The headers of the batches cannot be read.
+    pub async fn whole_batches_len(&self) -> io::Result<u32> {
+        let start = u32::try_from(self.position).map_err(io::Error::other)?;
+        let mut walk = Walk::new(self.file.clone(), start, start.saturating_add(self.len));
+        let mut len = 0;
+        while let Some(batch) = walk.next().await?.filter(|batch| batch.size <= self.len - len) {
+            len += batch.size;
+        }
+        Ok(len)
+    }
+}
+
 /// What answers a fetch.
 #[derive(Clone, Debug)]
 pub struct ReadPlan {

@@ -144,7 +144,12 @@ impl Connection {
         if !self.pending.is_idle() && self.info.traffic.only_writes() {
             self.pending.until_idle().await;
         }
-        self.pending.is_idle()
+        self.pending.is_idle() && self.info.throttle.remaining().is_none()
+    }
+
+    /// Waits out a quota's throttle time, unless the connection is closed first.
+    async fn pause(&self, time: Duration) {
+        future::or(runtime::sleep(time), self.pending.until_closed()).await;
     }
 
     async fn read(self: Rc<Self>, shard: &Rc<Shard>) -> Result<End, String> {
@@ -170,7 +175,13 @@ impl Connection {
                     }
                     continue;
                 }
-                Step::Large { len, arrived } => self.stream.recv_exact(len, arrived).await.map_err(|e| quiet(&e))?,
+                Step::Large { len, arrived } => {
+                    // A paused connection must not hold memory that the frames of others wait for.
+                    if let Some(left) = self.info.throttle.remaining() {
+                        self.pause(left).await;
+                    }
+                    self.stream.recv_exact(len, arrived).await.map_err(|e| quiet(&e))?
+                }
             };
             let (api_key, _) = api::peek(&frame).map_err(|e| e.to_string())?;
             if !self.may_start(shard, api_key, &mut assembler).await {
@@ -186,6 +197,10 @@ impl Connection {
         loop {
             let begins = self.pending.may_begin_now(api_key)
                 || future::or(self.pending.may_begin(api_key), self.abandoned(api_key, assembler)).await;
+            if begins && let Some(left) = self.info.throttle.remaining() {
+                self.pause(left).await;
+                continue;
+            }
             if !begins || shard.is_gate_open() {
                 return begins;
             }

@@ -1,6 +1,7 @@
 //! Listening: each address is bound once, then every core accepts on it with SO_REUSEPORT.
 
 use super::connection::Connection;
+use super::connection_rate::ConnectionRate;
 use super::idle::Connections;
 use super::moving::{self, Moved, Ways};
 use super::{TlsStream, Transport};
@@ -75,9 +76,11 @@ impl Served {
         let (bell, mut rung) = mailbox::channel();
         // Who rings finds the listener gone where the broker stops.
         let acceptor = self.shard.shared.connection_limits.add_acceptor(Box::new(move || _ = bell.send(())));
+        let rate = ConnectionRate::default();
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
+                    let Some(stream) = rate.admit(&self.shard, stream, peer) else { continue };
                     if let Some(permit) = self.permit(listener, name, peer, (acceptor, &mut rung)).await {
                         self.begin(stream, peer, name, permit);
                     }
@@ -139,6 +142,8 @@ impl Served {
             traffic: Default::default(),
             transaction: Default::default(),
             holds_up: Default::default(),
+            throttle: Default::default(),
+            recent_commit: Default::default(),
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
         let stay = Stay::connection(shard.index);

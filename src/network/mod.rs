@@ -1,6 +1,7 @@
 //! Connections: frames in, replies out in request order, all of it bounded.
 
 mod connection;
+mod connection_rate;
 mod frame;
 mod idle;
 mod listener;

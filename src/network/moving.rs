@@ -81,6 +81,8 @@ impl Moved {
             traffic: Traffic::arrived(session),
             transaction: Default::default(),
             holds_up: Default::default(),
+            throttle: Default::default(),
+            recent_commit: Default::default(),
         };
         (self.detached, info, self.stay, self.permit)
     }

@@ -204,6 +204,13 @@ impl Pending {
         self.closed.get()
     }
 
+    /// Waits until it is closed.
+    pub async fn until_closed(&self) {
+        while !self.closed.get() {
+            self.settled.listen().await;
+        }
+    }
+
     /// True when nothing is in flight, the request being waited for included.
     pub fn is_idle(&self) -> bool {
         self.frame_bytes.get() == 0

@@ -54,6 +54,9 @@ pub trait Message: Element + Default + Clone + PartialEq + std::fmt::Debug {
         self.write(e, version)
     }
 
+    /// Sets `throttle_time_ms`, in a response that has it.
+    fn set_throttle_time_ms(&mut self, _ms: i32) {}
+
     /// How many bytes `encode` writes, with those of gaps.
     fn size(&self, version: i16) -> Result<usize, EncodeError> {
         let mut counter = Encoder::counter();

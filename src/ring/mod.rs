@@ -32,6 +32,7 @@ mod pool;
 pub mod probe;
 pub mod process;
 mod residency;
+pub mod rotating_file;
 pub mod runtime;
 pub mod selftest;
 pub mod stats;

@@ -1,7 +1,7 @@
 //! Topics that come into being because somebody asked for them. Nobody waits: the first answer is "unknown, try again",
 //! and creation follows on the controller's core.
 
-use super::Shard;
+use super::{Requester, Shard};
 use crate::base::topic::is_internal;
 use crate::controller::{Decision, InternalTopics, TopicContext, creatable, create_topics};
 use crate::protocol::Str;
@@ -26,15 +26,17 @@ impl Shard {
     /// Starts the creation of those of `names` that do not exist and may. Failures are logged, rate-limited.
     /// Internal topics, which have many partitions, hold the others up no longer than they must.
     pub fn create_on_demand(self: &Rc<Self>, names: Vec<Str>) {
+        let requester = Requester::BROKER;
         let mut asked = self.auto_create.asked.borrow_mut();
         // Copies: a slice of the request would keep its frame.
         let fresh = names.iter().map(Str::copied).filter(|name| asked.insert(name.clone()));
         let (internal, others): (Vec<_>, Vec<_>) = fresh.partition(|name| is_internal(name));
         drop(asked);
-        for names in [others, internal].into_iter().filter(|names| !names.is_empty()) {
+        let batches = [(others, requester), (internal, Requester::BROKER)];
+        for (names, requester) in batches.into_iter().filter(|(names, _)| !names.is_empty()) {
             let shard = self.clone();
             runtime::spawn(async move {
-                shard.create_missing(names.clone()).await;
+                shard.create_missing(names.clone(), requester).await;
                 let mut asked = shard.auto_create.asked.borrow_mut();
                 asked.retain(|name| !names.contains(name));
             })
@@ -42,7 +44,7 @@ impl Shard {
         }
     }
 
-    async fn create_missing(self: &Rc<Self>, names: Vec<Str>) {
+    async fn create_missing(self: &Rc<Self>, names: Vec<Str>, Requester { quota, actor }: Requester) {
         let shared = self.shared.clone();
         let created = self.change_metadata(move |image, circumstances| {
             let config = &shared.config;
@@ -55,11 +57,13 @@ impl Shard {
                 return Decision::unchanged(Vec::new());
             }
             let request = CreateTopicsRequest { topics, ..Default::default() };
-            let context = TopicContext { policy: &config.topics, defaults: &shared.topic_defaults(image) };
+            let context =
+                TopicContext { policy: &config.topics, defaults: &shared.topic_defaults(image), quota: &quota };
             create_topics(image, &request, context, &mut || (circumstances.random)())
         });
         match created.await {
             Ok(results) => {
+                self.audit_created(actor.as_ref(), &results);
                 for result in results.iter().filter(|result| result.error_code != 0) {
                     let why = result.error_message.as_deref().unwrap_or("refused");
                     let text = format!("topic {} could not be created on demand: {why}", result.name);

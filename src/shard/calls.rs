@@ -9,7 +9,8 @@ use crate::ring::runtime;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::rc::Rc;
 
 /// What a mailbox carries: work to do on the shard that reads it.
@@ -80,11 +81,13 @@ impl Shard {
         }
         let home = self.index;
         let (call, rx) = self.calls.register::<R>();
+        let mut quota = self.request_time_bucket();
         self.post(to, move |shard| {
             let shard = shard.clone();
-            let running = work(shard.clone());
+            let running = shard.charge_time(&mut quota, || work(shard.clone()));
             runtime::spawn(async move {
-                let answer = running.await;
+                let mut running = pin!(running);
+                let answer = poll_fn(|cx| shard.charge_time(&mut quota, || running.as_mut().poll(cx))).await;
                 // The way home is part of the same hop.
                 shard.mail(home, Box::new(move |home: &Rc<Shard>| home.calls.answer(call, Box::new(answer))));
             })

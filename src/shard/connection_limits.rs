@@ -9,9 +9,6 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// After a pause so many seconds' connections may come at once (`quota.window.num` less one).
-const BURST: Duration = Duration::from_secs(10);
-
 /// The limits, with the addresses that their hosts have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bounds {
@@ -184,7 +181,8 @@ impl Open {
         }
         let due = self.due.get(listener).copied().unwrap_or_default();
         let due = if protected { due } else { due.max(self.due_at_broker) };
-        (due > now.plus(BURST)).then(|| now.plus(due.since(now.plus(BURST))))
+        let allowed = now.plus(self.bounds.settings.burst);
+        (due > allowed).then(|| now.plus(due.since(allowed)))
     }
 
     /// The rates count every connection that was accepted, those too that are closed at once.

@@ -34,6 +34,7 @@ impl Shard {
         self.open(&image, gained).await;
         let gone = delta.deleted_topics().map(|(id, _)| id).collect::<Vec<_>>();
         let version = self.transaction_version();
+        self.take_quotas(&image);
         *self.image.borrow_mut() = image;
         if version != self.transaction_version() {
             self.configure_transactions();

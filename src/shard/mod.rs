@@ -18,6 +18,8 @@ mod opening;
 mod partitions;
 pub mod placement;
 mod producer_ids;
+mod quotas;
+mod requester;
 mod services;
 mod settings;
 pub mod share;
@@ -35,6 +37,8 @@ pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
+pub use quotas::quota_registry;
+pub use requester::Requester;
 pub use services::{Endpoint, Identity, LogLimits, SharedServices};
 pub use share::ShareFacts;
 pub use slots::Slots;
@@ -45,6 +49,7 @@ use crate::base::{Now, TopicIdPartition};
 use crate::config::LiveSettings;
 use crate::metadata::MetadataImage;
 use crate::partition::Partition;
+use crate::quota::Bucket;
 use crate::ring;
 use crate::ring::mailbox::Sender;
 use crate::telemetry::{Telemetry, TelemetryConfig};
@@ -91,6 +96,8 @@ pub struct Shard {
     auto_create: auto_create::AutoCreate,
     streams_topics: streams_topics::StreamsTopics,
     producer_ids: producer_ids::ProducerIds,
+    /// The `request_percentage` bucket of the request that runs at this moment.
+    request_time: RefCell<Option<Arc<Bucket>>>,
     image_taken: Event,
     stop: stop::StopState,
 }
@@ -131,6 +138,7 @@ impl Shard {
             auto_create: auto_create::AutoCreate::default(),
             streams_topics: streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
+            request_time: RefCell::default(),
             image_taken: Event::default(),
             stop: stop::StopState::default(),
         })

@@ -2,9 +2,11 @@
 
 use super::connection_limits::ConnectionLimits;
 use super::slots::Slots;
+use crate::audit::AuditLog;
 use crate::base::{BrokerId, Instant, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
+use crate::quota::QuotaRegistry;
 use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
 use std::borrow::Cow;
@@ -104,6 +106,10 @@ pub struct SharedServices {
     pub fetch_sessions: Arc<Slots>,
     /// Slots for share sessions (`group.share.max.share.sessions`).
     pub share_sessions: Arc<Slots>,
+    /// Client quotas and their usage.
+    pub quotas: QuotaRegistry,
+    /// `None` where it is off.
+    pub audit: Option<Arc<AuditLog>>,
     /// Moves between log dirs.
     pub moves: MoveLimits,
     /// Bounded complaints.

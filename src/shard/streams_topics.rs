@@ -2,7 +2,7 @@
 //! waits: the heartbeat is told that they are missing, the next ones why, should that not change
 //! (`AutoTopicCreationManager.createStreamsInternalTopics`).
 
-use super::Shard;
+use super::{Requester, Shard};
 use crate::base::{ErrorCode, Instant};
 use crate::controller::{Decision, TopicContext, create_topics};
 use crate::protocol::Str;
@@ -61,12 +61,20 @@ impl Shard {
         }
         if !fresh.is_empty() {
             let shard = self.clone();
-            runtime::spawn(async move { shard.create_streams_topics_now(fresh, keep_failures_ms).await }).detach();
+            runtime::spawn(
+                async move { shard.create_streams_topics_now(fresh, keep_failures_ms, Requester::BROKER).await },
+            )
+            .detach();
         }
         failed
     }
 
-    async fn create_streams_topics_now(self: Rc<Self>, topics: Vec<CreatableTopic>, keep_failures_ms: i64) {
+    async fn create_streams_topics_now(
+        self: Rc<Self>,
+        topics: Vec<CreatableTopic>,
+        keep_failures_ms: i64,
+        Requester { quota, actor }: Requester,
+    ) {
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
         let shared = self.shared.clone();
         let created = self.change_metadata(move |image, circumstances| {
@@ -77,11 +85,13 @@ impl Shard {
                 return Decision::unchanged(Vec::new());
             }
             let request = CreateTopicsRequest { topics, ..Default::default() };
-            let context = TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image) };
+            let context =
+                TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image), quota: &quota };
             create_topics(image, &request, context, &mut || (circumstances.random)())
         });
         let failures: Vec<(Str, String)> = match created.await {
             Ok(results) => {
+                self.audit_created(actor.as_ref(), &results);
                 let failed = results.into_iter().filter(|result| result.error_code != 0);
                 let why =
                     |code: i16| ErrorCode::from_code(code).map_or_else(|| code.to_string(), |c| c.name().to_owned());

@@ -73,6 +73,10 @@ groups:
         expr: increase(corelog_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "nobody reads the log of {{ $labels.instance }}: {{ $value | humanize }} lines are lost"}
+      - alert: AuditLinesLost
+        expr: increase(corelog_audit_lines_lost_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} lost {{ $value | humanize }} audit lines: see its log"}
       - alert: ConnectionsRefused
         expr: rate(corelog_connections_refused_total[5m]) > 0
         for: 5m

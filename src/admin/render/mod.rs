@@ -6,6 +6,7 @@ mod coordinators;
 mod cores;
 mod groups;
 mod machine;
+mod quotas;
 mod requests;
 mod share;
 #[cfg(test)]
@@ -17,10 +18,12 @@ use super::machine::MachineFacts;
 use super::survey::{self, CoreFacts};
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
+use crate::audit::AuditCounts;
 use crate::base::{BrokerId, TimestampMs};
 use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
-use crate::ring::{fs, runtime, stats};
+use crate::quota::QuotaUsage;
+use crate::ring::{clock, fs, runtime, stats};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -55,6 +58,8 @@ pub(super) struct Snapshot {
     certificates: certificates::CertificateFacts,
     machine: MachineFacts,
     pooled_idle_bytes: usize,
+    quotas: QuotaUsage,
+    audit: AuditCounts,
 }
 
 /// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
@@ -65,6 +70,8 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
     let uptime_ms = shard.now().ms_since(admin.started);
     let image = shard.image();
+    // Not on a background thread, which could be preempted while it holds a lock that cores take.
+    let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -80,6 +87,8 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             certificates: certificates::CertificateFacts::of(&shared.tls),
             machine: super::machine::ask(),
             pooled_idle_bytes: stats::pooled_idle_bytes(),
+            quotas,
+            audit: shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default(),
         };
         let text = text(&snapshot);
         if gzip { packed(&text) } else { text.into() }
@@ -126,6 +135,9 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     coordinators::write(&snapshot.cores, &mut out);
     share::write(snapshot, &mut out);
     clients::write(&snapshot.cores, &mut out);
+    quotas::write(&snapshot.quotas, &mut out);
+    out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
+    out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);
     cores::write(snapshot, &mut out);
     snapshot.certificates.write(&mut out);
     machine::write(snapshot, &mut out);

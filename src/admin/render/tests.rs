@@ -114,6 +114,8 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         machine: MachineFacts::default(),
         certificates: Default::default(),
         pooled_idle_bytes: 0,
+        quotas: QuotaUsage::default(),
+        audit: AuditCounts::default(),
     }
 }
 

@@ -35,7 +35,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         let software = (request.client_software_name.to_string(), request.client_software_version.to_string());
         *ctx.connection.software.borrow_mut() = Some(software);
     }
-    send(&answer(&ctx), ctx.api_version)
+    let mut response = answer(&ctx);
+    ctx.throttle(&mut response);
+    send(&response, ctx.api_version)
 }
 
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {

@@ -41,6 +41,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     let Some(acks) = RequiredAcks::from_wire(request.acks) else {
         return respond(&ctx, &request, &refuse_acks(&ctx, &request));
     };
+    if acks == RequiredAcks::None {
+        ctx.shard.exempt_request_time();
+    }
     let outcomes = match &request.transactional_id {
         None => append(&ctx, &request, acks, |_| Some(Verification::Off)).await,
         Some(id) => {
@@ -289,6 +292,7 @@ fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOut
         response.node_endpoints = own_endpoint(ctx);
     }
     ctx.count_errors(&response);
+    ctx.throttle(&mut response);
     match Response::of(&response, ctx.api_version) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),

@@ -10,7 +10,8 @@ use crate::protocol::messages::create_partitions_response::{CreatePartitionsResp
 pub async fn handle(ctx: &RequestContext, request: CreatePartitionsRequest) -> Result<CreatePartitionsResponse, Close> {
     let start = ctx.shard.random_u64() as usize;
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let created = ctx.shard.change_metadata(move |image, _| create_partitions(image, &request, start));
+    let quota = ctx.mutation_quota();
+    let created = ctx.shard.change_metadata(move |image, _| create_partitions(image, &request, start, &quota));
     let results = created.await.unwrap_or_else(|error| {
         let failed = |name| CreatePartitionsTopicResult { name, error_code: error.code(), ..Default::default() };
         names.into_iter().map(failed).collect()

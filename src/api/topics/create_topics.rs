@@ -10,8 +10,10 @@ use crate::protocol::messages::create_topics_response::{CreatableTopicResult, Cr
 pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Result<CreateTopicsResponse, Close> {
     let shared = ctx.shard.shared.clone();
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+    let quota = ctx.mutation_quota();
     let created = ctx.shard.change_metadata(move |image, circumstances| {
-        let context = TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image) };
+        let context =
+            TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image), quota: &quota };
         create_topics(image, &request, context, &mut || (circumstances.random)())
     });
     let topics = created.await.unwrap_or_else(|error| {

@@ -13,7 +13,8 @@ pub async fn handle(ctx: &RequestContext, request: DeleteTopicsRequest) -> Resul
     let named = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
     let named: Vec<_> =
         named.chain(request.topic_names.iter().map(|name| (Some(name.clone()), Default::default()))).collect();
-    let deleted = ctx.shard.change_metadata(move |image, _| delete_topics(image, &request, version, enabled));
+    let quota = ctx.mutation_quota();
+    let deleted = ctx.shard.change_metadata(move |image, _| delete_topics(image, &request, version, enabled, &quota));
     let responses = deleted.await.unwrap_or_else(|error| {
         let failed =
             |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code: error.code(), ..Default::default() };

@@ -90,7 +90,11 @@ impl<'a> Emitter<'a> {
         let _ = writeln!(out, "        const KEY: i16 = {};", self.message.key);
         let Versions { low, high } = self.message.versions;
         let _ = writeln!(out, "        const VERSIONS: std::ops::RangeInclusive<i16> = {low}..={high};");
-        let _ = writeln!(out, "        const FLEXIBLE: i16 = {flexible};\n    }}");
+        let _ = writeln!(out, "        const FLEXIBLE: i16 = {flexible};");
+        if self.message.fields.iter().any(|field| field.name == "ThrottleTimeMs") {
+            out.push_str("        fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }\n");
+        }
+        out.push_str("    }\n");
     }
 
     fn view<'f>(&self, it: &Struct<'_>, field: &'f Field) -> View<'f> {

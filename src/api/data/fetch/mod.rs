@@ -6,6 +6,7 @@ mod wait;
 
 use crate::api::RequestContext;
 use crate::api::reply::{Close, Reply};
+use crate::api::throttle::FetchAllowance;
 use crate::base::ErrorCode;
 use crate::partition::Reader;
 use crate::protocol::decode_request;
@@ -33,7 +34,11 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     };
     // The next request may change the session or end it.
     ctx.connection.holds_up.set(plan.session_id != NO_SESSION);
-    let limits = limits(&ctx, &request);
+    let allowance = ctx.fetch_allowance();
+    if allowance == FetchAllowance::Nothing {
+        return respond::throttled(&ctx, &plan);
+    }
+    let limits = limits(&ctx, &request, allowance);
     let (items, mut early) = plan.items(&ctx, reader(&request));
     ctx.connection.traffic.fetches(&ctx.shard, &items, plan.session_id);
     let urgent = early.iter().flatten().next().is_some();
@@ -45,13 +50,16 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     } else {
         wait::run(&ctx.shard, items, slots, limits).await
     };
-    let answers = early.iter_mut().zip(read).map(|(early, read)| early.take().unwrap_or(read)).collect();
+    let mut answers: Vec<_> = early.iter_mut().zip(read).map(|(early, read)| early.take().unwrap_or(read)).collect();
+    if allowance.max_bytes() < request.max_bytes {
+        Box::pin(respond::trim_to_batches(&plan, &mut answers, limits.max_bytes)).await;
+    }
     respond::answer(&ctx, plan, answers, limits.max_bytes)
 }
 
-fn limits(ctx: &RequestContext, request: &FetchRequest) -> Limits {
+fn limits(ctx: &RequestContext, request: &FetchRequest, allowance: FetchAllowance) -> Limits {
     let broker_max = ctx.shard.shared.config.network.fetch_max_bytes;
-    let max_bytes = request.max_bytes.min(broker_max).max(0) as u32;
+    let max_bytes = request.max_bytes.min(broker_max).min(allowance.max_bytes()).max(0) as u32;
     let min_bytes = request.min_bytes.clamp(0, max_bytes as i32) as u64;
     let deadline = ctx.now.mono.plus_ms(i64::from(request.max_wait_ms));
     Limits { min_bytes, max_bytes, deadline }

@@ -21,8 +21,23 @@ const WITH_LEADER: i16 = 12;
 
 /// A fetch that fails as a whole.
 pub fn failed(ctx: &RequestContext, error: ErrorCode) -> Reply {
-    let response = FetchResponse { error_code: error.code(), ..FetchResponse::default() };
+    without_records(ctx, FetchResponse { error_code: error.code(), ..FetchResponse::default() })
+}
+
+/// A fetch that only tells its throttle time. Clients take such a response to a full fetch to open no session.
+pub fn throttled(ctx: &RequestContext, plan: &Plan) -> Reply {
+    let mut response = FetchResponse { throttle_time_ms: 1, ..FetchResponse::default() };
+    if plan.incremental {
+        response.session_id = plan.session_id;
+    } else {
+        drop(ctx.shard.fetch_sessions.borrow_mut().take(plan.session_id));
+    }
+    without_records(ctx, response)
+}
+
+fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
     ctx.count_errors(&response);
+    ctx.throttle(&mut response);
     match Response::of(&response, ctx.api_version) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
@@ -58,6 +73,7 @@ pub fn answer(ctx: &RequestContext, plan: Plan, mut answers: Vec<Fetched>, max_b
             .collect();
     }
     ctx.count_errors(&response);
+    ctx.throttle(&mut response);
     match Response::with_files(&response, ctx.api_version, files) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
@@ -73,6 +89,16 @@ fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
     };
     let failed = fetched.error != ErrorCode::None;
     ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
+}
+
+/// Drops the batch that a quota's limit has cut: the client would discard it, and pay for it again.
+pub async fn trim_to_batches(plan: &Plan, answers: &mut [Fetched], max_bytes: u32) {
+    trim(plan, answers, max_bytes);
+    let is_cut = answers.iter().map(|fetched| u64::from(fetched.len())).sum::<u64>() == u64::from(max_bytes);
+    let last = answers.iter_mut().rev().find_map(|fetched| fetched.records.as_mut().filter(|range| range.len > 0));
+    if let Some(range) = last.filter(|_| is_cut) {
+        range.len = range.whole_batches_len().await.unwrap_or(range.len);
+    }
 }
 
 /// Owners on several cores each filled the whole limit: the earlier partitions win.

@@ -6,6 +6,7 @@ mod rounds;
 use crate::api::RequestContext;
 use crate::api::reply::{Close, Reply};
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error};
+use crate::api::throttle::FetchAllowance;
 use crate::base::{ErrorCode, TopicIdPartition};
 use crate::protocol::decode_request;
 use crate::protocol::messages::ShareFetchRequest;
@@ -172,9 +173,10 @@ async fn fetch(
         }
     }
     let broker_max = ctx.shard.shared.config.network.fetch_max_bytes;
+    let allowance = ctx.fetch_allowance();
     let budget = ShareBudget {
-        records: i64::from(request.max_records),
-        bytes: request.max_bytes.min(broker_max).max(0).unsigned_abs(),
+        records: if allowance == FetchAllowance::Nothing { 0 } else { i64::from(request.max_records) },
+        bytes: request.max_bytes.min(broker_max).min(allowance.max_bytes()).max(0).unsigned_abs(),
     };
     let ask = ShareAsk {
         group: who.group.clone(),

@@ -13,7 +13,8 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 /// A share fetch that fails as a whole.
 pub fn failed(ctx: &RequestContext, error: ErrorCode) -> Reply {
-    let response = ShareFetchResponse { error_code: error.code(), ..ShareFetchResponse::default() };
+    let mut response = ShareFetchResponse { error_code: error.code(), ..ShareFetchResponse::default() };
+    ctx.throttle(&mut response);
     match Response::of(&response, ctx.api_version) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
@@ -46,6 +47,7 @@ pub fn answer(
         tell_outcome(&mut data, Some(outcome));
         push(&mut response.responses, id, data);
     }
+    ctx.throttle(&mut response);
     match Response::with_files(&response, ctx.api_version, files) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),

@@ -1,0 +1,9 @@
+//! The audit log (docs/AUDIT.md): one JSON line for each refused request, failed login and administrative change.
+
+mod entry;
+mod log;
+mod open;
+
+pub use entry::{Actor, Entry, Event};
+pub use log::{AuditCounts, AuditLog};
+pub use open::open;
