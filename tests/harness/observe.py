@@ -1,0 +1,52 @@
+"""Looking at a running corelog: its admin listener and its audit log."""
+
+import http.client
+import json
+import re
+import time
+
+from .process import Late
+
+ADMIN = {"corelog.admin.listener": "127.0.0.1:0"}
+
+
+def eventually(look, what, within=30):
+    """The first true value of `look()`."""
+    end = time.monotonic() + within
+    while not (found := look()):
+        if time.monotonic() > end:
+            raise Late(f"{what}: not within {within} s")
+        time.sleep(0.01)
+    return found
+
+
+def admin_port(broker):
+    return int(eventually(lambda: re.findall(r":(\d+)/metrics", broker.log.read_text()), "the admin listener")[-1])
+
+
+def get(broker, path, authorization=None, tls=None):
+    """Status and body."""
+    kind, options = (http.client.HTTPSConnection, {"context": tls}) if tls else (http.client.HTTPConnection, {})
+    connection = kind("127.0.0.1", admin_port(broker), timeout=30, **options)
+    try:
+        connection.request("GET", path, headers={"Authorization": authorization} if authorization else {})
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    finally:
+        connection.close()
+
+
+def metric(broker, name, **labels):
+    """The sum of the series that have these labels."""
+    series = re.findall(rf"^{name}(\{{.*\}})? (\S+)$", get(broker, "/metrics")[1], re.MULTILINE)
+    return sum(float(value) for has, value in series if all(f'{key}="{text}"' in has for key, text in labels.items()))
+
+
+def audit_file(broker):
+    return broker.data / "corelog-audit.jsonl"
+
+
+def audit_lines(file, **fields):
+    """The complete lines that have these fields."""
+    lines = map(json.loads, file.read_text().split("\n")[:-1] if file.exists() else [])
+    return [line for line in lines if fields.items() <= line.items()]
