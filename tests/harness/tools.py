@@ -3,6 +3,7 @@
 import base64
 import os
 import subprocess
+import tempfile
 import time
 from dataclasses import dataclass
 
@@ -12,7 +13,11 @@ from .paths import CORELOG, ROOT
 from .process import die_with_us
 
 #: the tools by the names of their scripts, without `kafka-`
-CLASSES = {name.removeprefix("kafka-"): cls for name, cls in KAFKA_TOOLS.items()}
+CLASSES = {name.removeprefix("kafka-"): cls for name, cls in KAFKA_TOOLS.items()} | {
+    "acls": "org.apache.kafka.tools.AclCommand",
+    "delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
+    "metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
+}
 
 
 @dataclass
@@ -46,6 +51,13 @@ class KafkaTools:
     def close(self):
         self.process.stdin.close()
         self.process.wait(30)
+
+
+def command_config(directory, address, properties):
+    """The flags with which a tool connects with these client properties."""
+    with tempfile.NamedTemporaryFile("w", suffix=".properties", dir=directory, delete=False) as file:
+        file.writelines(f"{key}={value}\n" for key, value in properties.items())
+    return ("--bootstrap-server", address, "--command-config", file.name)
 
 
 def ours(name, *argv, input="", timeout=60, script=True):
