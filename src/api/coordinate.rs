@@ -110,6 +110,7 @@ pub fn caller(ctx: &RequestContext) -> Caller {
         client_id: ctx.client_id().to_string(),
         client_host: java_address(ctx.connection.peer.ip()),
         api_version: ctx.api_version,
+        requester: ctx.acl_requester(),
     }
 }
 

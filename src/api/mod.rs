@@ -2,6 +2,7 @@
 //! the response as a value; the connection sends the responses in request order.
 
 mod audit;
+mod authorization;
 mod by_topic;
 mod cluster;
 mod configs;

@@ -1,5 +1,7 @@
 //! Every API that is served: its key, its versions, its handler. ApiVersions answers from here.
 
+use super::authorization::Verdict;
+use super::authorization::table::guards;
 use super::context::RequestContext;
 use super::reply::{Close, Reply, Response};
 use crate::protocol::{self, ApiKey};
@@ -33,12 +35,22 @@ macro_rules! api {
             advertised_from: *$versions.start(),
             handle: |ctx, body| {
                 Box::pin(async move {
-                    let request = match protocol::decode_request(body, ctx.api_version) {
+                    let mut request = match protocol::decode_request(body, ctx.api_version) {
                         Ok(request) => request,
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
+                    let amendment = match ctx.has_authorizer().then(|| guards::$key(&ctx, &mut request)) {
+                        None | Some(Verdict::Pass) => None,
+                        Some(Verdict::Amend(amendment)) => Some(amendment),
+                        Some(Verdict::Refuse(response)) => return encode(response, &ctx),
+                    };
                     match super::$($module)::+::handle(&ctx, request).await {
-                        Ok(response) => encode(response, &ctx),
+                        Ok(mut response) => {
+                            if let Some(amend) = amendment {
+                                amend(&ctx, &mut response);
+                            }
+                            encode(response, &ctx)
+                        }
                         Err(close) => Reply::Close(close),
                     }
                 })
@@ -54,7 +66,11 @@ macro_rules! raw_api {
             key: ApiKey::$key,
             versions: $versions,
             advertised_from: $from,
-            handle: |ctx, body| Box::pin(super::$($module)::+::handle(ctx, body)),
+            handle: |ctx, body| {
+                // Compiles only where the API's row in the table of authorization leaves the checks to the handler.
+                let _ = guards::$key::<(), ()>;
+                Box::pin(super::$($module)::+::handle(ctx, body))
+            },
         }
     };
 }

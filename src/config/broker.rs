@@ -1,6 +1,7 @@
 //! [`Config`]: what the rest of the program reads, as narrow structs of plain values.
 
 use super::admin::AdminListener;
+use super::authorizer::AuthorizerConfig;
 use super::cleaner::CleanerConfig;
 use super::connection_limits::ConnectionLimitSettings;
 use super::consumer_groups::ConsumerGroupConfig;
@@ -12,6 +13,7 @@ use super::share::ShareConfig;
 use super::streams_groups::StreamsGroupConfig;
 use super::topic::TopicDefaults;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Everything a node is told, checked and typed. Parts of it are handed down; nothing is global.
@@ -21,6 +23,8 @@ pub struct Config {
     pub node: NodeConfig,
     /// Where clients connect and what they are told.
     pub listeners: Listeners,
+    /// `authorizer.class.name` and its keys; none where every client may do everything.
+    pub authorizer: Option<Arc<AuthorizerConfig>>,
     /// `log.dirs`, else `log.dir`; never empty.
     pub log_dirs: Vec<PathBuf>,
     /// The dir that holds `__cluster_metadata-0`: `metadata.log.dir`, else the first log dir.
@@ -263,6 +267,7 @@ impl Config {
         Ok(Self {
             node: NodeConfig { node_id: s.number("node.id"), rack: s.text("broker.rack").map(str::to_owned) },
             listeners,
+            authorizer: AuthorizerConfig::of(s).map(Arc::new),
             log_dirs,
             metadata_log_dir,
             cores,

@@ -4,6 +4,7 @@
 mod admin;
 mod admin_access;
 pub mod arguments;
+mod authorizer;
 mod broker;
 mod cleaner;
 pub mod client_metrics;
@@ -38,6 +39,7 @@ pub mod value;
 
 pub use admin::AdminListener;
 pub use admin_access::AdminAccess;
+pub use authorizer::{AuthorizerConfig, STANDARD_AUTHORIZER};
 pub use broker::{
     Config, CoreSelection, FetchPath, GroupConfig, LogManagerConfig, NetworkConfig, NodeConfig, OWN_SEND_BUFFER_BYTES,
     TopicPolicy, TransactionConfig,

@@ -1,5 +1,6 @@
 //! What a node must be told at its start: guards, roles, voters, old keys, and what is worth a warning.
 
+use super::authorizer;
 use super::connection_limits;
 use super::listeners::Listeners;
 use super::settings::Settings;
@@ -64,7 +65,7 @@ const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
 
 /// Why this node must not start with these keys; empty when it may.
 pub(super) fn refusals(given: &Keys, warnings: &mut Vec<String>) -> Vec<String> {
-    let mut told: Vec<String> = Vec::new();
+    let mut told = Vec::from_iter(authorizer::refusal(given, warnings));
     let guards: Vec<_> = given.iter().filter(|(name, text)| is_guard(name, text)).map(|(name, _)| name).collect();
     if given.get(UNGUARDED).is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
         warnings.extend(guards.iter().map(|name| format!("{name} is set and not acted on, as {UNGUARDED} allows")));
@@ -100,8 +101,7 @@ fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
 fn is_guard(name: &str, text: &str) -> bool {
     let plain = key_of_listener(name).map_or(name, |key| key.name);
     let known = Table::broker().get(plain);
-    let guards = known.is_some_and(|key| key.treatment == Treatment::Guard)
-        || matches!(plain, "super.users" | "delegation.token.master.key");
+    let guards = known.is_some_and(|key| key.treatment == Treatment::Guard) || plain == "delegation.token.master.key";
     guards && !known.is_some_and(|key| is_default(key, text)) && !text.trim().is_empty()
 }
 
@@ -196,6 +196,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
             || connection_limits::is_limit_of_listener(name)
             || super::admin_access::is_tls_key(name)
             || key_of_listener(name).is_some()
+            || authorizer::is_authorizer_key(name)
     };
     let unknown = unknown().filter(|name| !told_or_acts(name));
     let (old, unknown): (Vec<_>, Vec<_>) = unknown.partition(|name| is_of_older_kafka(name));

@@ -1,6 +1,7 @@
 //! What the controller decides: pure functions of the image and a request. A decision is records for the metadata log
 //! and an answer that holds once they are applied; `metadata::store` persists, the shards publish.
 
+mod acls;
 mod alter_configs;
 mod assignment;
 mod auto_create;
@@ -18,6 +19,7 @@ mod tests;
 mod topic_config;
 mod unregister_broker;
 
+pub use acls::{AclMatches, create_acls, delete_acls, find_acls_to_delete};
 pub use alter_configs::{AlterContext, Alteration, KeyChange, SET, alter_configs, apply_log_levels};
 pub use assignment::check_manual_assignment;
 pub use auto_create::{InternalTopics, creatable};

@@ -1,6 +1,7 @@
 //! Who a client is and what it may do. Bytes, the metadata image and the time go in, decisions come out; sockets are in
 //! `network`.
 
+pub mod acl;
 pub mod java_regex;
 mod principal;
 pub mod tls;

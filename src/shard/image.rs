@@ -17,6 +17,11 @@ use std::time::Duration;
 const RECONFIGURED_AT_ONCE: usize = 100;
 
 impl Shard {
+    /// Reads the current image without touching its reference count, which all cores share.
+    pub fn with_image<T>(&self, read: impl FnOnce(&MetadataImage) -> T) -> T {
+        read(&self.image.borrow())
+    }
+
     /// Takes a newer image: `delta` says what differs from the one before.
     pub async fn take_image(self: &Rc<Self>, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         let node = self.shared.identity.node_id;

@@ -100,7 +100,7 @@ def refused(node):
 
 @pytest.mark.timeout(600)
 def test_a_guarded_node_is_not_served_unguarded(make_node):
-    """ACLs and an authorizer stop the start and survive it, and so do quotas; a look from this machine can be had."""
+    """ACLs stop a start without an authorizer and survive it, and so do quotas; a look from this machine can be had."""
     node = make_node(
         authorizer_class_name="org.apache.kafka.metadata.authorizer.StandardAuthorizer", super_users="User:ANONYMOUS"
     )
@@ -122,11 +122,11 @@ def test_a_guarded_node_is_not_served_unguarded(make_node):
     assert "User:bob" in before[0] and "producer_byte_rate=1024" in before[1]
     node.stop()
 
-    assert "authorizer.class.name" in refused(node) and "AGAINST: authorizer.class.name" in check(node, clear=False)
+    assert "1 ACLs, which are enforced" in check(node)
     guards = {key: node.properties.pop(key) for key in ("authorizer.class.name", "super.users")}
     node.write()
     told = refused(node)
-    assert "1 ACLs" in told and "quotas" not in told
+    assert "1 ACLs" in told and "authorizer.class.name" in told and "quotas" not in told
     assert (node.data / ".kafka_cleanshutdown").exists(), "the refused start left the clean stop as it was"
     node.properties.update(guards)
     node.write()

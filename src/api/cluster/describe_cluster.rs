@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::api::topics::topic_view::{CLUSTER_OPERATIONS, View};
+use crate::api::topics::topic_view::View;
 use crate::base::ErrorCode;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
@@ -45,7 +45,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeClusterRequest) -> Re
         controller_id: view.controller(ctx.shard.random_u64()).0,
         brokers: brokers.collect(),
         cluster_authorized_operations: match request.include_cluster_authorized_operations {
-            true => CLUSTER_OPERATIONS,
+            true => ctx.authorized_cluster_operations(),
             false => i32::MIN,
         },
         ..Default::default()

@@ -1,11 +1,13 @@
 //! AlterConfigs (key 33, v0-2): the configuration of a resource as a whole.
 
+use super::tls_changes;
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::controller::{AlterContext, Alteration, KeyChange, Refusal, SET, alter_configs, apply_log_levels};
 use crate::protocol::Str;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use crate::protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Answers one request.
@@ -46,6 +48,24 @@ pub(in crate::api) async fn alter(
     alterations: Vec<Alteration>,
     validate_only: bool,
 ) -> Vec<Result<(), Refusal>> {
+    let mut mentions: HashMap<_, usize> = HashMap::new();
+    let resource = |alteration: &Alteration| (alteration.resource_type, alteration.resource_name.clone());
+    alterations.iter().for_each(|alteration| *mentions.entry(resource(alteration)).or_default() += 1);
+    let (mut outcomes, mut accepted) = (Vec::new(), Vec::new());
+    for alteration in alterations {
+        // The controller refuses a resource that is named twice, so it must see both.
+        let is_repeated = mentions.get(&resource(&alteration)) != Some(&1);
+        let checked = if is_repeated { Ok(()) } else { tls_changes::check(&ctx.shard, &alteration).await };
+        outcomes.push(checked.map(|()| accepted.push(alteration)));
+    }
+    let applied = apply(ctx, accepted, validate_only).await;
+    for (outcome, applied) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(applied) {
+        *outcome = applied;
+    }
+    outcomes
+}
+
+async fn apply(ctx: &RequestContext, alterations: Vec<Alteration>, validate_only: bool) -> Vec<Result<(), Refusal>> {
     let shared = ctx.shard.shared.clone();
     let alterations = Arc::new(alterations);
     let decided = alterations.clone();
@@ -57,6 +77,9 @@ pub(in crate::api) async fn alter(
     for (alteration, outcome) in alterations.iter().zip(&outcomes) {
         if outcome.is_ok() && !validate_only {
             apply_log_levels(alteration);
+            if tls_changes::concerns_tls(alteration) {
+                ctx.shard.reload_certificates().await;
+            }
         }
     }
     outcomes

@@ -44,5 +44,5 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
         before.get(listener) != Some(settings) || alteration.changes.iter().any(|change| settings.sets(&change.key))
     });
     let load = move || after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop));
-    runtime::blocking(load).await.map_err(|why| Refusal::new(ErrorCode::InvalidRequest, why))
+    runtime::blocking(load).await.map_err(|why| Refusal { code: ErrorCode::InvalidRequest, message: Some(why) })
 }

@@ -20,6 +20,7 @@ use crate::protocol::{Str, decode_request};
 use crate::record::BatchHeader;
 use crate::record::header::MAGIC_V2;
 use crate::router::{self, Item};
+use crate::security::acl::{Operation, ResourceType};
 use crate::shard::{Shard, ShardIndex};
 use bytes::Bytes;
 use std::rc::Rc;
@@ -46,6 +47,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     }
     let outcomes = match &request.transactional_id {
         None => append(&ctx, &request, acks, |_| Some(Verification::Off)).await,
+        Some(id) if !authorize_transaction(&ctx, &request, id) => {
+            fail_all(&request, ErrorCode::TransactionalIdAuthorizationFailed)
+        }
         Some(id) => {
             let producers = in_transaction::producers(&request);
             if producers.len() > 1 {
@@ -84,6 +88,15 @@ fn refuse_acks(ctx: &RequestContext, request: &ProduceRequest) -> Vec<AppendOutc
         }
     }
     refused
+}
+
+/// The transactional id is checked only where a batch belongs to a transaction.
+fn authorize_transaction(ctx: &RequestContext, request: &ProduceRequest, transactional_id: &str) -> bool {
+    let in_transaction =
+        |topic: TopicProduceData| topic.partition_data.iter().any(|data| is_transactional(&records_of(&data)));
+    !ctx.has_authorizer()
+        || !request.topic_data.iter().any(in_transaction)
+        || ctx.authorize(Operation::Write, ResourceType::TransactionalId, transactional_id)
 }
 
 /// Whether the batch says it is part of a transaction (`RequestUtils.hasTransactionalRecords`).
@@ -228,7 +241,15 @@ fn resolve(
     image: &MetadataImage,
     topic: &TopicProduceData,
 ) -> Result<crate::base::Uuid, ErrorCode> {
-    let found = find(ctx, image, topic)?;
+    let found = find(ctx, image, topic);
+    // A denied name gets the same answer whether or not the topic exists.
+    let name: &str = match found {
+        Ok(found) => &found.name,
+        Err(ErrorCode::UnknownTopicId) => return Err(ErrorCode::UnknownTopicId),
+        Err(_) => &topic.name,
+    };
+    ctx.require(Operation::Write, ResourceType::Topic, name)?;
+    let found = found?;
     if is_internal(&found.name) && ctx.client_id() != ADMIN_CLIENT {
         return Err(ErrorCode::InvalidTopicException);
     }

@@ -3,11 +3,11 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::{ask_all, by_partition};
 use crate::api::groups::consumer_group_heartbeat::is_enabled;
-use crate::api::groups::describe_groups::ALL_OPERATIONS;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
 use crate::coordinator::group::{Answer, Groups, Request};
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use crate::security::acl::ResourceType;
 
 /// Answers one request.
 pub async fn handle(
@@ -37,7 +37,7 @@ pub async fn handle(
     }
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|g| g.error_code == 0) {
-            group.authorized_operations = ALL_OPERATIONS;
+            group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     Ok(ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() })

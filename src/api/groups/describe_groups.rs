@@ -6,11 +6,10 @@ use crate::api::reply::Close;
 use crate::base::ErrorCode;
 use crate::coordinator::group::{Answer, Groups, Request};
 use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use crate::security::acl::ResourceType;
 
 /// Since this version the allowed operations can be asked for (KIP-430).
 const OPERATIONS_FROM: i16 = 3;
-/// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS by their ACL numbers, as bits: all that a group knows.
-pub const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeGroupsRequest) -> Result<DescribeGroupsResponse, Close> {
@@ -26,7 +25,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeGroupsRequest) -> Res
     }
     if ctx.api_version >= OPERATIONS_FROM && request.include_authorized_operations {
         for group in groups.iter_mut().filter(|g| g.error_code == 0) {
-            group.authorized_operations = ALL_OPERATIONS;
+            group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     Ok(DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() })

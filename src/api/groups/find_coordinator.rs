@@ -14,10 +14,10 @@ use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse}
 use crate::shard::Hosted;
 
 /// Since this version a request names several keys.
-const KEYS_FROM: i16 = 4;
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-const SHARE: i8 = 2;
+pub const KEYS_FROM: i16 = 4;
+pub const GROUP: i8 = 0;
+pub const TRANSACTION: i8 = 1;
+pub const SHARE: i8 = 2;
 
 /// The text of INVALID_REQUEST where Kafka has no other.
 const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the \

@@ -8,7 +8,7 @@ use crate::protocol::Str;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 /// Since this version the protocol's name may be null.
-const NULL_PROTOCOL_FROM: i16 = 7;
+pub const NULL_PROTOCOL_FROM: i16 = 7;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: JoinGroupRequest) -> Result<JoinGroupResponse, Close> {

@@ -13,7 +13,7 @@ use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePart
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 /// Since this version topics have ids and no names.
-const TOPIC_IDS_FROM: i16 = 10;
+pub const TOPIC_IDS_FROM: i16 = 10;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, mut request: OffsetCommitRequest) -> Result<OffsetCommitResponse, Close> {

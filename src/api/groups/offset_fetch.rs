@@ -12,6 +12,7 @@ use crate::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use crate::security::acl::{Operation, ResourceType};
 
 /// Since this version a request names several groups.
 const GROUPS_FROM: i16 = 8;
@@ -53,7 +54,7 @@ fn fetch(
     ctx: &RequestContext,
     mut group: OffsetFetchRequestGroup,
     stable: bool,
-) -> impl Future<Output = Result<OffsetFetchResponseGroup, Close>> + use<> {
+) -> impl Future<Output = Result<OffsetFetchResponseGroup, Close>> {
     let image = ctx.shard.image();
     let by_id = ctx.api_version >= TOPIC_IDS_FROM;
     let all = group.topics.is_none();
@@ -65,17 +66,31 @@ fn fetch(
         (unknown, *topics) = std::mem::take(topics).into_iter().partition(|t| t.name.is_empty());
     }
     let id = group.group_id.clone();
-    let asked = ask::<OffsetFetchResponseGroup>(ctx, &id, Request::Fetch(group, stable));
+    let allowed = ctx.require(Operation::Describe, ResourceType::Group, &id);
+    let mut denied = Vec::new();
+    if let (Ok(()), Some(topics)) = (allowed, &mut group.topics) {
+        denied.extend(topics.extract_if(.., |t| !ctx.authorize(Operation::Describe, ResourceType::Topic, &t.name)));
+    }
+    let asked = allowed.map(|()| ask::<OffsetFetchResponseGroup>(ctx, &id, Request::Fetch(group, stable)));
     async move {
-        let mut answer = asked.await?;
+        let mut answer = match asked {
+            Ok(asked) => asked.await?,
+            Err(error) => OffsetFetchResponseGroup { group_id: id, error_code: error.code(), ..Default::default() },
+        };
         if answer.error_code != 0 {
             return Ok(answer);
+        }
+        if all {
+            answer.topics.retain(|topic| ctx.is_authorized(Operation::Describe, ResourceType::Topic, &topic.name));
         }
         if by_id && all {
             answer.topics = answer.topics.into_iter().filter_map(|t| with_id(&image, t)).collect();
         }
         let missing = ErrorCode::UnknownTopicId.code();
         answer.topics.extend(unknown.iter().map(|topic| failed_topic(topic, missing)));
+        answer
+            .topics
+            .extend(denied.iter().map(|topic| failed_topic(topic, ErrorCode::TopicAuthorizationFailed.code())));
         if by_id {
             answer.topics.iter_mut().for_each(|t| t.name = Default::default());
         } else {

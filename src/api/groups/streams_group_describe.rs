@@ -2,7 +2,6 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::{ask_all, by_partition};
-use crate::api::groups::describe_groups::ALL_OPERATIONS;
 use crate::api::groups::streams_group_heartbeat::is_enabled;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
@@ -10,6 +9,7 @@ use crate::coordinator::group::{Answer, Groups, Request};
 use crate::protocol::Str;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use crate::security::acl::ResourceType;
 
 /// Answers one request.
 pub async fn handle(
@@ -31,7 +31,7 @@ pub async fn handle(
     }
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.authorized_operations = ALL_OPERATIONS;
+            group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     Ok(StreamsGroupDescribeResponse { groups, ..Default::default() })

@@ -12,6 +12,7 @@ use crate::metadata::features::{STREAMS_VERSION, STREAMS_VERSION_GROUPS};
 use crate::protocol::Str;
 use crate::protocol::messages::streams_group_heartbeat_request::Topology;
 use crate::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use crate::security::acl::{Operation, ResourceType};
 use std::collections::BTreeSet;
 
 /// So many topics are named where they cannot be created.
@@ -22,13 +23,21 @@ pub async fn handle(
     ctx: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, Close> {
+    let failed =
+        |error: ErrorCode| Ok(StreamsGroupHeartbeatResponse { error_code: error.code(), ..Default::default() });
     if !is_enabled(ctx) {
-        let error_code = ErrorCode::UnsupportedVersion.code();
-        return Ok(StreamsGroupHeartbeatResponse { error_code, ..Default::default() });
+        return failed(ErrorCode::UnsupportedVersion);
+    }
+    if let Err(error) = ctx.require(Operation::Read, ResourceType::Group, &request.group_id) {
+        return failed(error);
     }
     if let Some(why) = request.topology.as_ref().and_then(wrong_topics) {
         let error_code = ErrorCode::StreamsInvalidTopology.code();
         return Ok(StreamsGroupHeartbeatResponse { error_code, error_message: Some(why.into()), ..Default::default() });
+    }
+    let may_describe = |name: &Str| ctx.authorize(Operation::Describe, ResourceType::Topic, name);
+    if !request.topology.iter().flat_map(topic_names).all(may_describe) {
+        return failed(ErrorCode::TopicAuthorizationFailed);
     }
     let group = request.group_id.clone();
     let asked = ask_keeper::<Groups>(ctx, &group, Request::StreamsHeartbeat(caller(ctx), request), None).await?;
@@ -38,7 +47,9 @@ pub async fn handle(
     }
     // As long as two heartbeats.
     let keep_failures_ms = i64::from(response.heartbeat_interval_ms) * 2;
-    let failures = ctx.shard.create_streams_topics(missing, keep_failures_ms);
+    let denied = missing.iter().filter(|topic| !ctx.authorize_topic_creation(&topic.name));
+    let denied: Vec<_> = denied.map(|topic| (topic.name.clone(), "Unauthorized to CREATE".to_owned())).collect();
+    let failures = if denied.is_empty() { ctx.shard.create_streams_topics(missing, keep_failures_ms) } else { denied };
     let told = response.status.iter_mut().flatten().find(|status| status.status_code == MISSING_INTERNAL_TOPICS);
     if let (Some(told), false) = (told, failures.is_empty()) {
         told.status_detail = format!("{} {}", told.status_detail, summary(&failures)).into();
@@ -52,14 +63,18 @@ pub fn is_enabled(ctx: &RequestContext) -> bool {
         && ctx.shard.image().feature(STREAMS_VERSION) >= STREAMS_VERSION_GROUPS
 }
 
-/// Names in the topology that no topic may have, or none of an application.
-fn wrong_topics(topology: &Topology) -> Option<String> {
+fn topic_names(topology: &Topology) -> BTreeSet<&Str> {
     let names = topology.subtopologies.iter().flat_map(|subtopology| {
         let internal = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
         let named = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
         named.chain(internal.map(|topic| &topic.name))
     });
-    let names: BTreeSet<&Str> = names.collect();
+    names.collect()
+}
+
+/// Names in the topology that no topic may have, or none of an application.
+fn wrong_topics(topology: &Topology) -> Option<String> {
+    let names = topic_names(topology);
     let list = |wrong: Vec<&str>| (!wrong.is_empty()).then(|| wrong.join(","));
     let reserved = list(names.iter().filter(|name| is_internal(name)).map(|name| &***name).collect());
     let reserved = reserved.map(|names| format!("A topology cannot use the broker's own topics {names}."));

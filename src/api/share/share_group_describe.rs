@@ -9,9 +9,7 @@ use crate::coordinator::group::{Answer, Groups, Request};
 use crate::protocol::Str;
 use crate::protocol::messages::share_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
-
-/// Every operation there is on a group: read, delete, describe, describe configs, alter configs.
-const GROUP_OPERATIONS: i32 = (1 << 3) | (1 << 6) | (1 << 8) | (1 << 10) | (1 << 11);
+use crate::security::acl::ResourceType;
 
 /// Answers one request.
 pub async fn handle(
@@ -38,7 +36,9 @@ pub async fn handle(
         }
     }
     if request.include_authorized_operations {
-        groups.iter_mut().filter(|g| g.error_code == 0).for_each(|g| g.authorized_operations = GROUP_OPERATIONS);
+        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+            group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
+        }
     }
     Ok(ShareGroupDescribeResponse { groups, ..Default::default() })
 }

@@ -7,6 +7,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::features::{SHARE_VERSION, SHARE_VERSION_GROUPS};
 use crate::protocol::Str;
 use crate::router::{self, Item};
+use crate::security::acl::{Operation, ResourceType};
 use crate::shard::Shard;
 use crate::shard::share::session::{SessionError, SessionId};
 use crate::shard::share::{Acknowledge, ShareError};
@@ -30,12 +31,13 @@ pub struct Member {
 }
 
 impl Member {
-    /// Who asks, where share groups are switched on and both are named.
+    /// Who asks, where share groups are switched on, both are named, and the client may read the group.
     pub fn of(ctx: &RequestContext, group: Option<&Str>, member: Option<&Str>) -> Result<Self, ErrorCode> {
         if !enabled(ctx) {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let group = group.ok_or(ErrorCode::InvalidRequest)?;
+        ctx.require(Operation::Read, ResourceType::Group, group)?;
         let valid = |id: &&Str| !id.is_empty() && id.encode_utf16().count() <= MEMBER_ID_MAX;
         let member = member.filter(valid).ok_or(ErrorCode::InvalidRequest)?;
         Ok(Self { group: Arc::from(&**group), member: Arc::from(&**member) })
@@ -75,10 +77,13 @@ fn is_sound(batches: &[AcknowledgementBatch], type_max: i8, renew: bool) -> bool
     })
 }
 
-/// The error for a partition that does not exist.
-pub fn missing(image: &MetadataImage, id: &TopicIdPartition) -> Option<ErrorCode> {
+/// The error for a partition that does not exist or that the client may not read.
+pub fn unreadable(ctx: &RequestContext, image: &MetadataImage, id: &TopicIdPartition) -> Option<ErrorCode> {
     match image.topic_by_id(&id.topic_id) {
         None => Some(ErrorCode::UnknownTopicId),
+        Some(topic) if !ctx.authorize(Operation::Read, ResourceType::Topic, &topic.name) => {
+            Some(ErrorCode::TopicAuthorizationFailed)
+        }
         Some(_) if image.partition(id).is_none() => Some(ErrorCode::UnknownTopicOrPartition),
         Some(_) => None,
     }
@@ -99,7 +104,7 @@ pub fn acknowledge(
     let mut items = Vec::with_capacity(asked.len());
     for (slot, Acknowledged { id, batches }) in asked.into_iter().enumerate() {
         // In Kafka's order: the topic, the acknowledgements, the partition.
-        let refused = match missing(&image, &id) {
+        let refused = match unreadable(ctx, &image, &id) {
             Some(ErrorCode::UnknownTopicId) => Some(ErrorCode::UnknownTopicId),
             _ if !is_sound(&batches, type_max, renew) => Some(ErrorCode::InvalidRequest),
             other => other,

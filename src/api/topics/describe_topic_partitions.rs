@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::api::topics::topic_view::{TOPIC_OPERATIONS, View, raw};
+use crate::api::topics::topic_view::{View, raw};
 use crate::base::ErrorCode;
 use crate::base::topic::{is_internal, validate_topic_name};
 use crate::metadata::TopicImage;
@@ -12,6 +12,7 @@ use crate::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
+use crate::security::acl::{Operation, ResourceType};
 use std::collections::BTreeSet;
 
 /// Answers one request: topics in the order of their names, from the cursor on, so many partitions.
@@ -29,19 +30,19 @@ pub async fn handle(
     };
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 || !all && !names.contains(&cursor.topic_name) {
-            let refused = |name| DescribeTopicPartitionsResponseTopic {
-                topic_authorized_operations: i32::MIN,
-                is_internal: false,
-                ..failed(name, ErrorCode::InvalidRequest)
-            };
-            let topics = request.topics.iter().map(|topic| refused(topic.name.clone())).collect();
+            let topics =
+                request.topics.iter().map(|topic| refused(topic.name.clone(), ErrorCode::InvalidRequest)).collect();
             return Ok(DescribeTopicPartitionsResponse { topics, ..Default::default() });
         }
     }
     let limit = request.response_partition_limit.min(ctx.shard.shared.config.network.max_request_partition_size_limit);
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let mut response = DescribeTopicPartitionsResponse::default();
-    for name in names.into_iter().filter(|name| **name >= *from) {
+    let check = if all { RequestContext::is_authorized } else { RequestContext::authorize };
+    let names = names.into_iter().filter(|name| **name >= *from);
+    let (names, denied): (Vec<_>, Vec<_>) =
+        names.partition(|name| check(ctx, Operation::Describe, ResourceType::Topic, name));
+    for name in names {
         if left == 0 {
             response.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
             break;
@@ -63,7 +64,19 @@ pub async fn handle(
             break;
         }
     }
+    for topic in &mut response.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.topic_authorized_operations = ctx.authorized_operations(ResourceType::Topic, name);
+    }
+    if !all {
+        response.topics.extend(denied.into_iter().map(|name| refused(name, ErrorCode::TopicAuthorizationFailed)));
+    }
     Ok(response)
+}
+
+/// Tells nothing about the topic.
+fn refused(name: Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic { is_internal: false, ..failed(name, error) }
 }
 
 fn failed(name: Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
@@ -71,7 +84,6 @@ fn failed(name: Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
         is_internal: is_internal(&name),
         name: Some(name),
-        topic_authorized_operations: TOPIC_OPERATIONS,
         ..Default::default()
     }
 }
@@ -103,7 +115,6 @@ fn describe(
         topic_id: topic.id,
         is_internal: is_internal(&topic.name),
         partitions: partitions.collect(),
-        topic_authorized_operations: TOPIC_OPERATIONS,
         ..Default::default()
     };
     (described, rest.next().map(|(index, _)| *index))

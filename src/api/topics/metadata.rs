@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::api::topics::topic_view::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, View, raw};
+use crate::api::topics::topic_view::{View, raw};
 use crate::base::topic::{is_internal, validate_topic_name};
 use crate::base::{ErrorCode, Uuid};
 use crate::metadata::TopicImage;
@@ -11,6 +11,7 @@ use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataReque
 use crate::protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
+use crate::security::acl::{Operation, ResourceType};
 use std::collections::HashSet;
 
 /// In v0 no topics means all of them.
@@ -32,15 +33,21 @@ pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<Me
     let view = View { image: &image, listener: &ctx.connection.listener };
     let named = request.topics.as_deref().filter(|topics| !(ctx.api_version == EMPTY_MEANS_ALL && topics.is_empty()));
     let mut topics = match named {
-        None => image.topics().map(|topic| describe(ctx, view, topic)).collect(),
+        None => image
+            .topics()
+            .filter(|topic| ctx.is_authorized(Operation::Describe, ResourceType::Topic, &topic.name))
+            .map(|topic| describe(ctx, view, topic))
+            .collect(),
         Some(named) => match wrongly_named(named, ctx.api_version) {
             Some(error) => return Ok(refused(named, ctx.api_version, error)),
             None => asked(ctx, view, named, request.allow_auto_topic_creation),
         },
     };
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::UnknownTopicId.code()) {
-            topic.topic_authorized_operations = TOPIC_OPERATIONS;
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::TopicAuthorizationFailed.code()) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = ctx.authorized_operations(ResourceType::Topic, name);
+            }
         }
     }
     let brokers = view.live_brokers().map(|(broker, endpoint)| MetadataResponseBroker {
@@ -55,7 +62,7 @@ pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<Me
         cluster_id: Some((&*ctx.shard.shared.identity.cluster_id).into()),
         controller_id: view.controller(ctx.shard.random_u64()).0,
         topics,
-        cluster_authorized_operations: if operations { CLUSTER_OPERATIONS } else { i32::MIN },
+        cluster_authorized_operations: if operations { ctx.authorized_cluster_operations() } else { i32::MIN },
         ..Default::default()
     })
 }
@@ -95,10 +102,14 @@ fn asked(
     named: &[MetadataRequestTopic],
     may_create: bool,
 ) -> Vec<MetadataResponseTopic> {
+    let may_describe = |name: &str| ctx.authorize(Operation::Describe, ResourceType::Topic, name);
     let mut seen = HashSet::new();
     let ids: Vec<Uuid> = named.iter().map(|t| t.topic_id).filter(|id| !id.is_zero() && seen.insert(*id)).collect();
     if !ids.is_empty() {
         let by_id = |id: &Uuid| match view.image.topic_by_id(id) {
+            Some(topic) if !may_describe(&topic.name) => {
+                MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::TopicAuthorizationFailed) }
+            }
             Some(topic) => describe(ctx, view, topic),
             None => MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::UnknownTopicId) },
         };
@@ -110,7 +121,13 @@ fn asked(
     let mut topics = Vec::new();
     for name in names {
         topics.push(match view.image.topic_by_name(name) {
+            _ if !may_describe(name) => {
+                MetadataResponseTopic { name: Some(name.clone()), ..failed(None, ErrorCode::TopicAuthorizationFailed) }
+            }
             Some(topic) => describe(ctx, view, topic),
+            None if may_create && !ctx.authorize_topic_creation(name) => {
+                failed(Some(name.clone()), ErrorCode::TopicAuthorizationFailed)
+            }
             None if validate_topic_name(name).is_err() => failed(Some(name.clone()), ErrorCode::InvalidTopicException),
             None => {
                 if may_create {

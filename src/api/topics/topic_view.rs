@@ -3,20 +3,6 @@
 use crate::base::{BrokerId, ErrorCode, Uuid};
 use crate::metadata::{BrokerEndpoint, BrokerRegistration, MetadataImage, PartitionRegistration};
 
-/// Every operation there is on a topic, as a bit set (`AclOperation`): what a client may do where nobody restricts it.
-pub const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// Every operation there is on the cluster.
-pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-
-const fn bits(operations: &[u8]) -> i32 {
-    let (mut set, mut at) = (0, 0);
-    while at < operations.len() {
-        set |= 1 << operations[at];
-        at += 1;
-    }
-    set
-}
-
 /// The image, seen through one listener.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
@@ -86,14 +72,4 @@ impl<'a> View<'a> {
 /// Broker ids as responses carry them.
 pub fn raw(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn operation_bits_are_kafkas() {
-        assert_eq!((TOPIC_OPERATIONS, CLUSTER_OPERATIONS), (3576, 8096));
-    }
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// Since this version clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 /// Since this version a request names several transactions.
-const TRANSACTIONS_FROM: i16 = 4;
+pub const TRANSACTIONS_FROM: i16 = 4;
 
 /// Answers one request.
 pub async fn handle(

@@ -27,7 +27,7 @@ pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Re
     let answers = join_all(asked).await;
     let mut markers = Vec::with_capacity(answers.len());
     for (marker, answers) in request.markers.iter().zip(answers) {
-        let mut result = unknown(marker);
+        let mut result = failed(marker, ErrorCode::UnknownTopicOrPartition);
         for ((topic, partition), error) in answers {
             if let Some(place) = result.topics.get_mut(topic).and_then(|t| t.partitions.get_mut(partition)) {
                 place.error_code = error.code();
@@ -61,12 +61,10 @@ fn known(image: &MetadataImage, marker: &WritableTxnMarker) -> Vec<((usize, usiz
     known
 }
 
-/// The answer as long as nothing was written.
-fn unknown(marker: &WritableTxnMarker) -> WritableTxnMarkerResult {
-    let partition = |&partition_index: &i32| WritableTxnMarkerPartitionResult {
-        partition_index,
-        error_code: ErrorCode::UnknownTopicOrPartition.code(),
-    };
+/// `error` for every partition of a marker.
+pub fn failed(marker: &WritableTxnMarker, error: ErrorCode) -> WritableTxnMarkerResult {
+    let partition =
+        |&partition_index: &i32| WritableTxnMarkerPartitionResult { partition_index, error_code: error.code() };
     let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
         name: topic.name.clone(),
         partitions: topic.partition_indexes.iter().map(partition).collect(),

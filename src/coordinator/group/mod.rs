@@ -33,6 +33,7 @@ pub use survey::{Counts, GroupFacts, GroupsFacts};
 use crate::base::Instant;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::Str;
+use crate::security::acl::Requester;
 use classic::group::ClassicGroup;
 use consumer::{ConsumerGroup, Deferred, RegexScan, TopicHashes};
 use in_flight::Then;
@@ -63,6 +64,8 @@ pub struct Groups {
     busy: HashMap<Arc<str>, VecDeque<Deferred>>,
     /// Look-ups of patterns under way.
     scans: HashMap<Arc<str>, RegexScan>,
+    /// For each look-up that is due or under way, the client whose heartbeat caused it.
+    scan_requesters: HashMap<Arc<str>, Option<Requester>>,
     /// The look for expired offsets, while it is under way.
     sweep: Option<offsets::expiry::Sweep>,
     image: Arc<MetadataImage>,
@@ -92,6 +95,7 @@ impl Groups {
             writing: HashMap::new(),
             busy: HashMap::new(),
             scans: HashMap::new(),
+            scan_requesters: HashMap::new(),
             sweep: None,
             image: Arc::default(),
             hashes: TopicHashes::default(),

@@ -26,6 +26,7 @@ use crate::protocol::messages::{
     SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use crate::record::control::EndTxnMarker;
+use crate::security::acl::Requester;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -38,6 +39,8 @@ pub struct Caller {
     pub client_host: String,
     /// The version of the request.
     pub api_version: i16,
+    /// Whose permissions limit the topics of a regular expression; `None` without an authorizer.
+    pub requester: Option<Requester>,
 }
 
 /// A request to one coordinator partition.

@@ -1,5 +1,6 @@
 //! What each record does to an image (`MetadataDelta.replay`).
 
+use super::acls::Acl;
 use super::retained;
 use super::{BrokerRegistration, MetadataImage, PartitionRegistration, ProducerIdBlock, ResourceType, TopicImage};
 use crate::base::{BrokerId, ProducerId, Uuid};
@@ -72,6 +73,8 @@ impl MetadataImage {
                     next: ProducerId(r.next_producer_id),
                 });
             }
+            R::AccessControlEntry(r) => Arc::make_mut(&mut self.acls).insert(r.id, Acl::of(r)),
+            R::RemoveAccessControlEntry(r) => Arc::make_mut(&mut self.acls).remove(r.id),
             R::NoOp(_) => {}
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
                 return Err(ApplyError::Transaction("a transaction's record reached the image"));
@@ -79,8 +82,6 @@ impl MetadataImage {
             R::DelegationToken(_)
             | R::UserScramCredential(_)
             | R::ClientQuota(_)
-            | R::AccessControlEntry(_)
-            | R::RemoveAccessControlEntry(_)
             | R::ZkMigrationState(_)
             | R::RemoveUserScramCredential(_)
             | R::RemoveDelegationToken(_)

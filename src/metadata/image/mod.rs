@@ -1,6 +1,7 @@
 //! The image: everything the metadata log says up to one offset. Immutable once published; a copy shares whatever did
 //! not change, so a shard keeps one as long as it likes.
 
+pub mod acls;
 mod apply;
 mod broker;
 mod config;
@@ -20,7 +21,8 @@ pub use topic::{TopicImage, TopicsImage};
 use crate::base::{BrokerId, LeaderEpoch, Offset, ProducerId, TimestampMs, TopicIdPartition, Uuid};
 use crate::metadata::record::MetadataRecord;
 use crate::protocol::messages::UserScramCredentialRecord;
-pub use retained::{Kept, QuotaRow};
+use acls::AclsImage;
+pub use retained::QuotaRow;
 use retained::{Retained, RetainedKey};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,6 +56,7 @@ pub struct MetadataImage {
     topics: Arc<TopicsImage>,
     configs: Arc<ConfigsImage>,
     next_producer_id: Option<ProducerIdBlock>,
+    acls: Arc<AclsImage>,
     retained: Arc<Retained>,
 }
 
@@ -171,9 +174,9 @@ impl MetadataImage {
         &self.configs
     }
 
-    /// How much is kept that corelog does not act on yet.
-    pub fn kept(&self) -> Kept {
-        Kept::of(&self.retained)
+    /// The ACLs.
+    pub fn acls(&self) -> &AclsImage {
+        &self.acls
     }
 
     /// All client quotas, by entity.

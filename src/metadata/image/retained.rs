@@ -1,7 +1,6 @@
-//! Records corelog does not act on yet, kept by their keys so that snapshots carry them on: a cluster's ACLs, SCRAM
+//! Records corelog does not act on yet, kept by their keys so that snapshots carry them on: a cluster's SCRAM
 //! credentials, quotas and tokens survive its time with corelog.
 
-use crate::base::Uuid;
 use crate::metadata::record::MetadataRecord;
 use std::collections::BTreeMap;
 
@@ -18,48 +17,16 @@ pub enum RetainedKey {
     Token(String),
     /// A quota: its entity (type, name) in order, its key.
     Quota(Vec<(String, Option<String>)>, String),
-    /// An access control entry.
-    Acl(Uuid),
 }
 
 /// Records by key, in the order a snapshot writes them.
 pub type Retained = BTreeMap<RetainedKey, MetadataRecord>;
-
-/// How many records of each kind are kept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
-    /// Access control entries.
-    pub acls: usize,
-    /// Client quotas: an entity and a key each.
-    pub quotas: usize,
-    /// SCRAM credentials.
-    pub credentials: usize,
-    /// Delegation tokens.
-    pub tokens: usize,
-}
-
-impl Kept {
-    pub(super) fn of(retained: &Retained) -> Self {
-        let mut kept = Self::default();
-        for key in retained.keys() {
-            match key {
-                RetainedKey::Acl(_) => kept.acls += 1,
-                RetainedKey::Quota(..) => kept.quotas += 1,
-                RetainedKey::Scram(..) => kept.credentials += 1,
-                RetainedKey::Token(_) => kept.tokens += 1,
-                RetainedKey::ZkMigration | RetainedKey::Controller(_) => {}
-            }
-        }
-        kept
-    }
-}
 
 /// Applies `record` where it is one that is kept; false where it is not.
 pub fn keep(retained: &mut Retained, record: &MetadataRecord) -> bool {
     use MetadataRecord as R;
     let removed = match record {
         R::ClientQuota(r) if r.remove => quota_key(r),
-        R::RemoveAccessControlEntry(r) => RetainedKey::Acl(r.id),
         R::RemoveUserScramCredential(r) => RetainedKey::Scram(r.name.to_string(), r.mechanism),
         R::RemoveDelegationToken(r) => RetainedKey::Token(r.token_id.to_string()),
         _ => return put(retained, record),
@@ -76,7 +43,6 @@ fn put(retained: &mut Retained, record: &MetadataRecord) -> bool {
         R::UserScramCredential(r) => RetainedKey::Scram(r.name.to_string(), r.mechanism),
         R::DelegationToken(r) => RetainedKey::Token(r.token_id.to_string()),
         R::ClientQuota(r) => quota_key(r),
-        R::AccessControlEntry(r) => RetainedKey::Acl(r.id),
         _ => return false,
     };
     retained.insert(key, detached(record));

@@ -39,6 +39,7 @@ impl MetadataImage {
             })
         }));
         records.extend(self.retained.values().cloned());
+        records.extend(self.acls.iter().map(|(id, acl)| acl.record(id).into()));
         records
     }
 }

@@ -28,6 +28,8 @@ pub struct Subject {
     pub node_id: Option<i32>,
     /// The ids in `controller.quorum.voters` of the file.
     pub static_voters: Vec<i32>,
+    /// True where the properties file configures the authorizer.
+    pub has_authorizer: bool,
 }
 
 impl Subject {
@@ -39,6 +41,7 @@ impl Subject {
             metadata_dir: config.metadata_log_dir.clone(),
             node_id: Some(config.node.node_id),
             static_voters: store.static_voters.iter().map(|id| id.0).collect(),
+            has_authorizer: config.authorizer.is_some(),
         }
     }
 
@@ -46,7 +49,7 @@ impl Subject {
     pub fn dirs(dirs: Vec<PathBuf>) -> Self {
         let with_log = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
         let metadata_dir = with_log.or(dirs.first()).cloned().unwrap_or_default();
-        Self { dirs, metadata_dir, node_id: None, static_voters: Vec::new() }
+        Self { dirs, metadata_dir, node_id: None, static_voters: Vec::new(), has_authorizer: false }
     }
 }
 
@@ -105,9 +108,11 @@ fn metadata(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report
     }
     features(image, report);
     quorum(subject, peeked, report);
-    let found = guards::of_image(image);
-    found.against.into_iter().for_each(|what| report.against(what));
-    found.notes.into_iter().for_each(|what| report.fact(what));
+    if subject.has_authorizer {
+        report.fact(format!("{} ACLs, which are enforced", image.acls().len()));
+    } else if let Some(reason) = guards::unenforced_acls(image) {
+        report.against(reason);
+    }
     let partitions: i32 = image.topics().map(|topic| topic.partition_count()).sum();
     report.fact(format!("{} topics with {partitions} partitions", image.topic_count()));
     tiered(image, report);

@@ -74,6 +74,7 @@ fn acls_stop_a_start_before_anything_is_touched() {
     std::fs::write(&clean, "{\"version\":0,\"brokerEpoch\":7}").unwrap();
     let told = open(&load(dir.path(), &[]).unwrap(), NOW).unwrap_err();
     assert!(told.contains("1 ACLs") && told.contains("corelog.takeover.unguarded.loopback"), "{told}");
+    assert!(told.contains("authorizer.class.name"), "{told}");
     assert!(clean.exists(), "the next start must find the clean stop");
     let done = takeover(dir.path(), &[], &["--check"]).unwrap();
     assert!(!done.clear && done.lines.iter().any(|line| line.starts_with("AGAINST: ") && line.contains("1 ACLs")));
@@ -82,14 +83,11 @@ fn acls_stop_a_start_before_anything_is_touched() {
 }
 
 #[test]
-fn quotas_are_kept_and_named_as_not_enforced() {
-    let dir = formatted(vec![quota()]);
-    let opened = open(&load(dir.path(), &[]).unwrap(), NOW).unwrap();
-    let notes = guards::of_image(opened.metadata.as_ref().unwrap().image()).notes;
-    assert!(
-        notes[0].contains("not enforced") && notes[0].contains("client-id=reports (producer_byte_rate=1)"),
-        "{notes:?}"
-    );
+fn acls_with_an_authorizer_and_quotas_are_taken_over() {
+    let dir = formatted(vec![acl(), quota()]);
+    let authorizer = [("authorizer.class.name", crate::config::STANDARD_AUTHORIZER)];
+    assert!(takeover(dir.path(), &authorizer, &["--check"]).unwrap().clear);
+    assert_eq!(check_start(&load(dir.path(), &authorizer).unwrap()).unwrap().0, [""; 0]);
 }
 
 #[test]

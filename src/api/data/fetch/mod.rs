@@ -1,5 +1,6 @@
 //! Fetch (key 1, v4-18): sessions, long poll, ranges of segment files (KIP-74, 227, 320, 392, 516).
 
+mod access;
 mod plan;
 mod respond;
 mod wait;

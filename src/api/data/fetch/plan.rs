@@ -1,6 +1,7 @@
 //! What a fetch reads: its session's partitions, resolved to owners.
 
 use super::BY_TOPIC_ID;
+use super::access::ReadAccess;
 use crate::api::RequestContext;
 use crate::base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use crate::metadata::MetadataImage;
@@ -62,8 +63,9 @@ impl Plan {
         let image = ctx.shard.image();
         let mut items = Vec::with_capacity(self.partitions.len());
         let mut early = Vec::with_capacity(self.partitions.len());
+        let mut access = ReadAccess::new(ctx, reader);
         for (slot, (key, cached)) in self.partitions.iter().enumerate() {
-            match resolve(&image, key) {
+            match access.check(&image, key).and_then(|()| resolve(&image, key)) {
                 Ok(id) => {
                     items.push(Item { slot, id, ask: ask(cached, reader) });
                     early.push(None);

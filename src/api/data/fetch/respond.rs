@@ -83,7 +83,9 @@ pub fn answer(ctx: &RequestContext, plan: Plan, mut answers: Vec<Fetched>, max_b
 /// Counts what is answered for a partition. A topic that does not exist gets no counter: clients name what they like.
 fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
     let topic = match fetched.error {
-        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition => Uuid::ZERO,
+        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => {
+            Uuid::ZERO
+        }
         _ if !key.topic_id.is_zero() => key.topic_id,
         _ => ctx.shard.image().topic_by_name(&key.topic).map_or(Uuid::ZERO, |topic| topic.id),
     };
@@ -134,8 +136,9 @@ fn must_answer(ctx: &RequestContext, plan: &Plan, key: &Key, fetched: &Fetched) 
 /// Of what is not there Kafka lists no aborted transactions; of what fails later it has no list.
 fn absent(error: ErrorCode) -> Option<&'static Vec<(i64, i64)>> {
     const NONE: &Vec<(i64, i64)> = &Vec::new();
-    use ErrorCode::{InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
-    matches!(error, UnknownTopicOrPartition | UnknownTopicId | InconsistentTopicId).then_some(NONE)
+    use ErrorCode::{InconsistentTopicId, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+    matches!(error, UnknownTopicOrPartition | UnknownTopicId | InconsistentTopicId | TopicAuthorizationFailed)
+        .then_some(NONE)
 }
 
 fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> PartitionData {

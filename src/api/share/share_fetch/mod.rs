@@ -164,7 +164,7 @@ async fn fetch(
     let mut answers: Vec<ShareFetched> = Vec::with_capacity(partitions.len());
     let mut items = Vec::with_capacity(partitions.len());
     for (slot, id) in partitions.iter().enumerate() {
-        match share_member::missing(&image, id) {
+        match share_member::unreadable(ctx, &image, id) {
             Some(error) => answers.push(ShareFetched::failed(error)),
             None => {
                 items.push(Item { slot, id: *id, ask: () });

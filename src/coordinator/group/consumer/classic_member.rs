@@ -178,7 +178,7 @@ impl Groups {
             Some(holder) => self.downgrade_joined(id, &holder, plan, standing, step),
             None => {
                 let member_id = plan.member.id.clone();
-                self.carry_out(id, Base::Existing, plan, replaced, step);
+                self.carry_out(id, caller, Base::Existing, plan, replaced, step);
                 self.timers.cancel(&Timer::Rejoin(id.clone(), member_id.clone()));
                 let until = step.now.mono.plus_ms(i64::from(rebalance_timeout(request)));
                 self.timers.schedule(Timer::Resync(id.clone(), member_id), until);

@@ -138,7 +138,7 @@ impl Groups {
         let heartbeat_interval_ms =
             self.config.consumer.heartbeat_interval_ms.of(&settings, "consumer.heartbeat.interval.ms");
         let response = response(request, &before, &plan.member, heartbeat_interval_ms);
-        self.carry_out(id, base, plan, replaced, step);
+        self.carry_out(id, caller, base, plan, replaced, step);
         Ok(response)
     }
 
@@ -240,6 +240,7 @@ impl Groups {
     pub(super) fn carry_out(
         &mut self,
         id: &Arc<str>,
+        caller: &Caller,
         base: Base,
         plan: Plan,
         replaced: Option<Arc<str>>,
@@ -260,6 +261,7 @@ impl Groups {
             self.schedule_revocation(id, &member_id, step.now);
         }
         if resolve {
+            self.scan_requesters.insert(id.clone(), caller.requester.clone());
             self.timers.schedule(Timer::Regex(id.clone()), step.now.mono);
         }
     }

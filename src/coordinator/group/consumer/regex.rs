@@ -8,6 +8,7 @@ use super::subscription::{Counts, count_regex};
 use crate::base::Now;
 use crate::coordinator::group::refresh::Refresh;
 use crate::metadata::MetadataImage;
+use crate::security::acl::{Operation, Requester, ResourceType};
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -59,11 +60,18 @@ impl RegexScan {
         Self { image: image.clone(), began: now, expressions, position: 0 }
     }
 
-    /// The next piece; the outcome once all topics have been looked at.
-    pub fn go_on(&mut self) -> Option<BTreeMap<Arc<str>, Resolved>> {
+    /// The next piece; the outcome once all topics have been looked at. Topics that `requester` may not describe are left
+    /// out.
+    pub fn go_on(&mut self, requester: Option<&Requester>) -> Option<BTreeMap<Arc<str>, Resolved>> {
+        let authorizer = requester.map(|requester| requester.authorizer(self.image.acls()));
+        let is_visible = |name: &str| {
+            authorizer.is_none_or(|authorizer| authorizer.allows(Operation::Describe, ResourceType::Topic, name))
+        };
         for topic in self.image.topics().skip(self.position).take(TOPICS_AT_ONCE) {
             for (_, expression, found) in &mut self.expressions {
-                if expression.as_ref().is_some_and(|expression| expression.matches(&topic.name)) {
+                if expression.as_ref().is_some_and(|expression| expression.matches(&topic.name))
+                    && is_visible(&topic.name)
+                {
                     found.insert(topic.name.clone());
                 }
             }

@@ -86,12 +86,13 @@ impl Groups {
 
     /// The patterns of a group are looked up, a piece at a time.
     pub(in crate::coordinator::group) fn regex_timer(&mut self, id: &Arc<str>, step: &mut Step) {
-        let Some(group) = self.consumers.get(id) else {
+        let (Some(group), Some(requester)) = (self.consumers.get(id), self.scan_requesters.get(id)) else {
             self.scans.remove(id);
+            self.scan_requesters.remove(id);
             return;
         };
         let scan = self.scans.entry(id.clone()).or_insert_with(|| RegexScan::new(group, &self.image, step.now));
-        let Some(found) = scan.go_on() else {
+        let Some(found) = scan.go_on(requester.as_ref()) else {
             return self.timers.schedule(Timer::Regex(id.clone()), step.now.mono.plus_ms(1));
         };
         if self.is_busy(id) {
@@ -99,6 +100,7 @@ impl Groups {
             return self.timers.schedule(Timer::Regex(id.clone()), step.now.mono.plus_ms(BUSY_MS));
         }
         self.scans.remove(id);
+        self.scan_requesters.remove(id);
         let Some(group) = self.consumers.get_mut(id) else { return };
         let entries = group.take_resolved(found, &self.image, &mut self.hashes, step.now);
         tracing::debug!(group = %str_of(id), patterns = entries.len(), "patterns of topics looked up");
