@@ -11,6 +11,7 @@ use crate::partition::PartitionFacts;
 use crate::protocol::ApiKey;
 use crate::ring::runtime;
 use crate::ring::stats::{self, CoreStats};
+use crate::shard::authentication::AuthenticationCounts;
 use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
 use crate::shard::{Fetches, Shard, ShardIndex};
 use crate::telemetry::ClientSeries;
@@ -81,6 +82,7 @@ pub struct CoreFacts {
     /// Moves for which the gates closed, and the partition stayed.
     pub moves_in_vain: u64,
     pub connections_refused: u64,
+    pub authentications: AuthenticationCounts,
     pub bytes_in: u64,
     pub records_in: u64,
     pub produces: u64,
@@ -142,6 +144,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         connections_moved: counts.connections_moved.get(),
         partitions_moved: counts.partitions_moved.get(),
         moves_in_vain: counts.moves_in_vain.get(),
+        authentications: shard.authentication_counts(),
         connections_refused: counts.connections_refused.get(),
         bytes_in: counts.bytes_in.get(),
         records_in: counts.records_in.get(),

@@ -8,6 +8,7 @@ use crate::base::{BrokerId, Now};
 use crate::config::SecurityProtocol;
 use crate::protocol::{ApiKey, Message, Str};
 use crate::security::Principal;
+use crate::security::sasl::Session;
 use crate::shard::Shard;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -46,6 +47,8 @@ pub struct ConnectionInfo {
     pub principal: RefCell<Principal>,
     /// The listener's security protocol.
     pub security_protocol: SecurityProtocol,
+    /// Its authentication, on a listener with SASL.
+    pub sasl: Option<Box<RefCell<Session>>>,
     /// What is done when it ends.
     pub ending: Ending,
     /// Whose partitions it reads and writes.

@@ -14,24 +14,29 @@ use std::rc::Rc;
 /// The header of an answer: the request's correlation id and, where flexible, the empty section of tags.
 #[derive(Clone, Copy)]
 pub struct ResponseHeader {
-    correlation_id: i32,
+    correlation_id: Option<i32>,
     flexible: bool,
 }
 
 impl ResponseHeader {
+    /// No header: for the raw SASL messages after SaslHandshake v0.
+    pub const NONE: Self = Self { correlation_id: None, flexible: false };
+
     /// For the request of this id.
     pub const fn new(correlation_id: i32, flexible: bool) -> Self {
-        Self { correlation_id, flexible }
+        Self { correlation_id: Some(correlation_id), flexible }
     }
 
     /// Bytes it takes.
     pub fn len(self) -> usize {
-        size_of::<i32>() + usize::from(self.flexible)
+        self.correlation_id.map_or(0, |_| size_of::<i32>()) + usize::from(self.flexible)
     }
 
     /// Writes it behind what is in `out`.
     pub fn put(self, out: &mut impl BufMut) {
-        out.put_i32(self.correlation_id);
+        if let Some(id) = self.correlation_id {
+            out.put_i32(id);
+        }
         if self.flexible {
             out.put_u8(0);
         }

@@ -24,4 +24,5 @@ pub mod traffic;
 pub use context::{ConnectionInfo, RequestContext};
 pub use dispatch::{ResponseHeader, Started, peek, start};
 pub use reply::{Close, Part, Reply, Response};
+pub use security::login::Login;
 pub use traffic::Traffic;

@@ -6,7 +6,7 @@ use super::cores::Cores;
 use super::stop;
 use crate::admin::Admin;
 use crate::base::{BrokerId, Uuid};
-use crate::config::Config;
+use crate::config::{Config, LiveSettings};
 use crate::log::dirs::LogDirs;
 use crate::metadata::store::Peeked;
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -15,6 +15,8 @@ use crate::ring::mailbox::Receiver;
 use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
+use crate::security::jaas::JavaOptions;
+use crate::security::sasl::SaslConfig;
 use crate::shard::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{
     Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots, open_files_budget,
@@ -40,11 +42,12 @@ pub fn run(config: Config) -> Result<(), Failure> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut opened = storage::open(&config, clock::now().wall).map_err(Failure)?;
     opened.formatted.iter().for_each(|line| tracing::info!("{line}"));
+    let sasl = load_sasl(&config, opened.metadata.as_ref())?;
     let held = bind::bind(&config.listeners.broker)?;
     let quotas = Quotas::get();
     let cores = Cores::choose(&config.cores, process::cores::available(), quotas.cpus)?;
     let (peeked, known_dirs) = (opened.metadata.take(), std::mem::take(&mut opened.known));
-    let shared = shared(config, opened, &held, open_files_budget(nofile))?;
+    let shared = shared(config, sasl, opened, &held, open_files_budget(nofile))?;
     super::banner::print(&shared, &held.listeners, &cores);
     let audit = shared.audit.clone();
     let served = serve(shared, held, &cores, FirstSeat { signals, peeked, known_dirs });
@@ -54,7 +57,23 @@ pub fn run(config: Config) -> Result<(), Failure> {
     served
 }
 
-fn shared(config: Config, opened: Opened, held: &Held, open_files_max: usize) -> Result<Arc<SharedServices>, Failure> {
+/// From the properties file and what `kafka-configs` has set over it.
+fn load_sasl(config: &Config, metadata: Option<&Peeked>) -> Result<SaslConfig, Failure> {
+    let (own, all) =
+        metadata.map(|found| found.image().broker_configs(BrokerId(config.node.node_id))).unwrap_or_default();
+    let live = LiveSettings::new(config, &own, &all);
+    let sasl = SaslConfig::load(&config.listeners, &live, &JavaOptions::from_environment()).map_err(Failure)?;
+    sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(sasl)
+}
+
+fn shared(
+    config: Config,
+    sasl: SaslConfig,
+    opened: Opened,
+    held: &Held,
+    open_files_max: usize,
+) -> Result<Arc<SharedServices>, Failure> {
     let mut incarnation = [0; 16];
     process::random_bytes(&mut incarnation);
     let identity = Identity {
@@ -72,6 +91,7 @@ fn shared(config: Config, opened: Opened, held: &Held, open_files_max: usize) ->
         identity,
         log_dirs: Arc::new(log_dirs),
         open_files_max,
+        sasl,
         tls: Default::default(),
         connection_limits,
         fetch_sessions: slots(config.network.fetch_session_cache_slots),
@@ -187,6 +207,16 @@ async fn close_recovered(shard: &Rc<Shard>) {
     or(runtime::blocking(move || dirs.close_recovered(threads)), runtime::sleep(CLOSE_RECOVERED_WITHIN)).await;
 }
 
+/// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
+async fn load_keys(shard: &Rc<Shard>, image: &MetadataImage) -> Result<(), String> {
+    shard.load_certificates(image).await?;
+    let asked_to_stop = async {
+        shard.until_end().await;
+        Ok(())
+    };
+    or(shard.load_signing_keys(), asked_to_stop).await
+}
+
 /// Opens everything and serves. Returns early when the broker is asked to stop meanwhile.
 async fn start(
     shard: &Rc<Shard>,
@@ -199,7 +229,7 @@ async fn start(
     let log = super::metadata_log::open(shard, peeked).await?;
     let image = Arc::new(log.image().clone());
     shard.take_metadata_log(log);
-    if let Err(why) = shard.load_certificates(&image).await {
+    if let Err(why) = load_keys(shard, &image).await {
         shard.shared.log_dirs.interrupt();
         close_recovered(shard).await;
         return Err(Failure(why));
@@ -231,6 +261,7 @@ async fn start(
         shard.post(core, |shard| shard.resume_moves());
     }
     shard.hire_cleaners();
+    runtime::spawn_background(shard.clone().sweep_delegation_tokens()).detach();
     admin.set_serving();
     tracing::info!("ready");
     Ok(())

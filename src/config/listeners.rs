@@ -122,13 +122,6 @@ impl Listeners {
         let advertised = advertised(told, &broker)?;
         let controller_advertised = complete(of_controller, &controller);
         let inter_broker = inter_broker(settings, &advertised)?;
-        if let Some(guarded) = broker.iter().find(|listener| listener.protocol.uses_sasl()) {
-            return Err(format!(
-                "The listener {guarded} is guarded by {}, which corelog cannot serve yet: it does not start rather \
-                 than serve it unguarded. Use PLAINTEXT listeners on a network you trust",
-                guarded.protocol.name()
-            ));
-        }
         Ok(Self { broker, controller, controller_advertised, advertised, inter_broker })
     }
 

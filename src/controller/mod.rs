@@ -9,6 +9,7 @@ mod broker;
 mod client_quotas;
 mod create_partitions;
 mod create_topics;
+pub mod delegation_tokens;
 mod delete_topics;
 mod elect_leaders;
 mod features;

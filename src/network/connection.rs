@@ -2,6 +2,7 @@
 
 use super::frame::{Assembler, SIZE_BYTES, Step};
 use super::pending::{InFlight, Pending};
+use super::sasl_gate::SaslGate;
 use super::send;
 use super::transport::{DetachedTransport, Transport};
 use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
@@ -55,6 +56,8 @@ pub struct Connection {
 enum End {
     /// The peer has ended, or the broker does.
     Closed,
+    /// Its SASL session has ended; the last answer may still be on its way out.
+    Unauthenticated,
     /// It goes to another core. With what was received and belongs to no request yet.
     Leaves(ShardIndex, Vec<Bytes>),
 }
@@ -94,6 +97,12 @@ impl Connection {
         let leaves = match self.clone().read(&shard).await {
             Ok(End::Leaves(to, rest)) => Some((to, rest)),
             Ok(End::Closed) => None,
+            Ok(End::Unauthenticated) => {
+                self.pending.close();
+                writer.await;
+                self.close();
+                return None;
+            }
             Err(why) => {
                 self.warn(&shard, &why);
                 None
@@ -155,8 +164,18 @@ impl Connection {
     async fn read(self: Rc<Self>, shard: &Rc<Shard>) -> Result<End, String> {
         let network = &shard.shared.config.network;
         let mut assembler = Assembler::new(network.socket_request_max_bytes, LARGE_FRAME_BYTES);
+        let sasl = SaslGate::of(shard, &self.info, &self.pending);
         loop {
-            let step = assembler.next_step().map_err(|e| e.to_string())?;
+            if let Some(sasl) = &sasl
+                && !sasl.before_frame(&mut assembler).await
+            {
+                return Ok(End::Unauthenticated);
+            }
+            let step = match (assembler.next_step(), &sasl) {
+                (Ok(step), _) => step,
+                (Err(size), Some(sasl)) if sasl.refuses_frame(&size).await => continue,
+                (Err(size), _) => return Err(size.to_string()),
+            };
             let frame = match step {
                 Step::Frame(frame) => frame,
                 Step::NeedMore => {
@@ -183,9 +202,17 @@ impl Connection {
                     self.stream.recv_exact(len, arrived).await.map_err(|e| quiet(&e))?
                 }
             };
+            if sasl.as_ref().is_some_and(|sasl| sasl.takes_raw_message(&frame)) {
+                continue;
+            }
             let (api_key, _) = api::peek(&frame).map_err(|e| e.to_string())?;
             if !self.may_start(shard, api_key, &mut assembler).await {
                 return Ok(End::Closed);
+            }
+            if let Some(sasl) = &sasl
+                && !sasl.admits(api_key).await
+            {
+                continue;
             }
             self.start(shard, frame).map_err(|e| e.to_string())?;
         }

@@ -6,6 +6,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 /// Length of the size that precedes each frame.
 pub const SIZE_BYTES: usize = 4;
@@ -45,7 +46,7 @@ impl std::fmt::Display for BadSize {
 pub struct Assembler {
     chunks: VecDeque<Bytes>,
     available: usize,
-    max_frame: i32,
+    sizes: RangeInclusive<i32>,
     large_from: usize,
 }
 
@@ -53,7 +54,12 @@ impl Assembler {
     /// Frames up to `max_frame` bytes (`socket.request.max.bytes`); those of `large_from` bytes or
     /// more that have not wholly arrived are reported as [`Step::Large`].
     pub fn new(max_frame: i32, large_from: usize) -> Self {
-        Self { chunks: VecDeque::new(), available: 0, max_frame, large_from }
+        Self { chunks: VecDeque::new(), available: 0, sizes: 1..=max_frame, large_from }
+    }
+
+    /// The sizes that frames may have from the next one on; none is negative.
+    pub fn allow_sizes(&mut self, sizes: RangeInclusive<i32>) {
+        self.sizes = sizes;
     }
 
     /// Takes what was received.
@@ -67,8 +73,8 @@ impl Assembler {
     /// The next step; call until it asks for more.
     pub fn next_step(&mut self) -> Result<Step, BadSize> {
         let Some(size) = self.peek_size() else { return Ok(Step::NeedMore) };
-        if size <= 0 || size > self.max_frame {
-            return Err(BadSize { size, max: self.max_frame });
+        if !self.sizes.contains(&size) {
+            return Err(BadSize { size, max: *self.sizes.end() });
         }
         let len = size as usize;
         if self.available >= SIZE_BYTES + len {

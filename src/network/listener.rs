@@ -10,7 +10,9 @@ use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::net::{Listener, ListenerOptions, Stream};
 use crate::ring::runtime;
 use crate::security::Principal;
+use crate::security::sasl::{Failure, Session};
 use crate::shard::Shard;
+use crate::shard::authentication::{AuthenticationEvent, FailedAuthentication};
 use crate::shard::connection_limits::{Acceptor, Admission, Permit};
 use crate::shard::placement::stay::Stay;
 use futures_lite::future;
@@ -138,6 +140,7 @@ impl Served {
             software: RefCell::default(),
             principal: RefCell::new(Principal::anonymous()),
             security_protocol,
+            sasl: shard.shared.sasl.listener(name).map(|sasl| Box::new(Session::new(sasl.clone()).into())),
             ending: Default::default(),
             traffic: Default::default(),
             transaction: Default::default(),
@@ -155,7 +158,13 @@ impl Served {
             match this.handshake(stream, &info).await {
                 Ok(stream) if !this.shard.is_stopping() => this.go_on(Transport::Tls(stream), info, stay, permit),
                 Err(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) => {
-                    this.warn("tls", &format!("TLS handshake with {peer} on {} failed: {e}", info.listener));
+                    this.shard.authentication_failed(&FailedAuthentication {
+                        listener: &info.listener,
+                        peer,
+                        mechanism: "SSL",
+                        is_reauthentication: false,
+                        failure: &Failure::invalid_credentials(format!("TLS handshake failed: {e}")),
+                    });
                 }
                 // Health checks of load balancers connect and leave.
                 _ => {}
@@ -175,6 +184,7 @@ impl Served {
         let stream = TlsStream::accept(stream, &tls, timeout).await?;
         if !info.security_protocol.uses_sasl() {
             info.principal.replace(stream.principal(&tls)?);
+            self.shard.count_authentication(&info.listener, AuthenticationEvent::Succeeded);
         }
         Ok(stream)
     }

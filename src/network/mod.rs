@@ -7,6 +7,7 @@ mod idle;
 mod listener;
 mod moving;
 mod pending;
+mod sasl_gate;
 mod send;
 mod tls;
 mod transport;

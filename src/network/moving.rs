@@ -5,7 +5,7 @@ use crate::api::ConnectionInfo;
 use crate::api::Traffic;
 use crate::config::SecurityProtocol;
 use crate::ring::mailbox::{self, Receiver, Sender};
-use crate::security::Principal;
+use crate::security::{Principal, sasl};
 use crate::shard::connection_limits::Permit;
 use crate::shard::fetch_session::Session;
 use crate::shard::placement::stay::Stay;
@@ -24,6 +24,7 @@ pub struct Moved {
     software: Option<(String, String)>,
     principal: Principal,
     security_protocol: SecurityProtocol,
+    sasl: Option<sasl::Session>,
     session: Option<(i32, Session)>,
 }
 
@@ -62,6 +63,7 @@ impl Moved {
             software: info.software.borrow().clone(),
             principal: info.principal.borrow().clone(),
             security_protocol: info.security_protocol,
+            sasl: info.sasl.as_ref().map(|own| own.replace_with(|own| sasl::Session::new(own.listener.clone()))),
             session,
         }
     }
@@ -77,6 +79,7 @@ impl Moved {
             software: RefCell::new(self.software),
             principal: RefCell::new(self.principal),
             security_protocol: self.security_protocol,
+            sasl: self.sasl.map(|session| Box::new(session.into())),
             ending: Default::default(),
             traffic: Traffic::arrived(session),
             transaction: Default::default(),

@@ -2,8 +2,12 @@
 //! `network`.
 
 pub mod acl;
+pub mod delegation_token;
+pub mod http;
+pub mod jaas;
 pub mod java_regex;
 mod principal;
+pub mod sasl;
 pub mod tls;
 
 pub use principal::Principal;

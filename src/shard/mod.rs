@@ -3,6 +3,7 @@
 //! A [`Shard`] is an `Rc` that never leaves its thread. Other cores reach it by mail only: a job
 //! that runs here and an answer that goes home. Everything a handler needs hangs off it.
 
+pub mod authentication;
 mod auto_create;
 mod calls;
 mod certificates;
@@ -23,6 +24,7 @@ mod requester;
 mod services;
 mod settings;
 pub mod share;
+mod signing_keys;
 mod slots;
 mod stats;
 mod stop;
@@ -78,6 +80,7 @@ pub struct Shard {
     pub stats: ShardStats,
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
+    authentication: authentication::Authentication,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<HashMap<TopicIdPartition, Rc<Partition>>>,
@@ -123,6 +126,7 @@ impl Shard {
             stats: ShardStats::default(),
             peers,
             calls: calls::Calls::default(),
+            authentication: authentication::Authentication::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
             partitions: RefCell::default(),

@@ -7,6 +7,7 @@ use crate::base::{BrokerId, Instant, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
 use crate::quota::QuotaRegistry;
+use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
 use std::borrow::Cow;
@@ -110,6 +111,8 @@ pub struct SharedServices {
     pub quotas: QuotaRegistry,
     /// `None` where it is off.
     pub audit: Option<Arc<AuditLog>>,
+    /// The SASL mechanisms of the listeners, and the key of delegation tokens.
+    pub sasl: SaslConfig,
     /// Moves between log dirs.
     pub moves: MoveLimits,
     /// Bounded complaints.

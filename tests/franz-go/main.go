@@ -31,7 +31,7 @@ var (
 
 func main() {
 	if len(os.Args) < 2 {
-		fail(fmt.Errorf("produce or consume?"))
+		fail(fmt.Errorf("produce, consume or logins?"))
 	}
 	verb := os.Args[1]
 	if err := flag.CommandLine.Parse(os.Args[2:]); err != nil {
@@ -45,8 +45,10 @@ func main() {
 		err = produce(ctx)
 	case "consume":
 		err = consume(ctx)
+	case "logins":
+		err = logins(ctx)
 	default:
-		err = fmt.Errorf("produce or consume, not %s", verb)
+		err = fmt.Errorf("produce, consume or logins, not %s", verb)
 	}
 	if err != nil {
 		fail(err)

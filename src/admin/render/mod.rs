@@ -1,5 +1,6 @@
 //! A scrape: what the cores and the machine told, as text.
 
+mod authentication;
 mod certificates;
 mod clients;
 mod coordinators;
@@ -129,6 +130,7 @@ fn dirs(log_dirs: &LogDirs) -> Vec<DirFacts> {
 pub(super) fn text(snapshot: &Snapshot) -> String {
     let mut out = Text::default();
     broker(snapshot, &mut out);
+    authentication::write(&snapshot.cores, &mut out);
     requests::write(&snapshot.cores, &mut out);
     topics::write(snapshot, &mut out);
     groups::write(&snapshot.cores, &mut out);

@@ -8,6 +8,7 @@ use crate::coordinator::transaction::TransactionFacts;
 use crate::partition::PartitionFacts;
 use crate::protocol::ApiKey;
 use crate::ring::stats::{CoreStats, Stall};
+use crate::shard::authentication::AuthenticationEvent;
 use crate::shard::share::stats::ShareRequests;
 use crate::shard::{Fetches, ShareFacts};
 use std::collections::HashSet;
@@ -62,6 +63,7 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
         connections_moved: 1,
         partitions_moved: 1,
         moves_in_vain: 0,
+        authentications: [(("SASL_SSL".into(), AuthenticationEvent::Failed), 1)].into(),
         connections_refused: 0,
         bytes_in: 4000,
         records_in: 96,

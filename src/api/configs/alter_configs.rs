@@ -1,6 +1,6 @@
 //! AlterConfigs (key 33, v0-2): the configuration of a resource as a whole.
 
-use super::tls_changes;
+use super::{sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::controller::{AlterContext, Alteration, KeyChange, Refusal, SET, alter_configs, apply_log_levels};
@@ -55,7 +55,7 @@ pub(in crate::api) async fn alter(
     for alteration in alterations {
         // The controller refuses a resource that is named twice, so it must see both.
         let is_repeated = mentions.get(&resource(&alteration)) != Some(&1);
-        let checked = if is_repeated { Ok(()) } else { tls_changes::check(&ctx.shard, &alteration).await };
+        let checked = if is_repeated { Ok(()) } else { check_security(ctx, &alteration).await };
         outcomes.push(checked.map(|()| accepted.push(alteration)));
     }
     let applied = apply(ctx, accepted, validate_only).await;
@@ -77,10 +77,18 @@ async fn apply(ctx: &RequestContext, alterations: Vec<Alteration>, validate_only
     for (alteration, outcome) in alterations.iter().zip(&outcomes) {
         if outcome.is_ok() && !validate_only {
             apply_log_levels(alteration);
+            if sasl_changes::concerns_sasl(alteration) {
+                tracing::warn!("the changed SASL configuration is stored and takes effect at the next start");
+            }
             if tls_changes::concerns_tls(alteration) {
                 ctx.shard.reload_certificates().await;
             }
         }
     }
     outcomes
+}
+
+async fn check_security(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
+    tls_changes::check(&ctx.shard, alteration).await?;
+    sasl_changes::check(&ctx.shard, alteration).await
 }

@@ -21,12 +21,25 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
     if !concerns_tls(alteration) {
         return Ok(());
     }
-    let (shared, image) = (shard.shared.clone(), shard.image());
-    let (config, node) = (&*shard.shared.config, shared.identity.node_id);
+    let Some(live) = settings_after(shard, alteration) else { return Ok(()) };
+    let (shared, config) = (shard.shared.clone(), &shard.shared.config);
+    let before = TlsListeners::settings(&config.listeners, &shard.live());
+    let mut after = TlsListeners::settings(&config.listeners, &live);
+    // Another listener's broken file must not stand in the way.
+    after.retain(|listener, settings| {
+        before.get(listener) != Some(settings) || alteration.changes.iter().any(|change| settings.sets(&change.key))
+    });
+    let load = move || after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop));
+    runtime::blocking(load).await.map_err(|why| Refusal { code: ErrorCode::InvalidRequest, message: Some(why) })
+}
+
+/// This broker's settings as they would be after `alteration`; `None` where the controller will refuse it and say why.
+pub fn settings_after(shard: &Shard, alteration: &Alteration) -> Option<LiveSettings> {
+    let image = shard.image();
+    let (config, node) = (&*shard.shared.config, shard.shared.identity.node_id);
     let decision = alter_configs(&image, std::slice::from_ref(alteration), false, AlterContext { config, node });
     if decision.response.iter().any(Result::is_err) {
-        // The controller refuses it, and says why.
-        return Ok(());
+        return None;
     }
     let (own, all) = image.broker_configs(node);
     let mut own = (*own).clone();
@@ -37,12 +50,5 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
             None => own.remove(&*record.name),
         };
     }
-    let before = TlsListeners::settings(&config.listeners, &shard.live());
-    let mut after = TlsListeners::settings(&config.listeners, &LiveSettings::new(config, &own, &all));
-    // Another listener's broken file must not stand in the way.
-    after.retain(|listener, settings| {
-        before.get(listener) != Some(settings) || alteration.changes.iter().any(|change| settings.sets(&change.key))
-    });
-    let load = move || after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop));
-    runtime::blocking(load).await.map_err(|why| Refusal { code: ErrorCode::InvalidRequest, message: Some(why) })
+    Some(LiveSettings::new(config, &own, &all))
 }

@@ -1,5 +1,4 @@
-//! AlterUserScramCredentials (key 51, v0): users' SCRAM credentials (KIP-554). Kept in Kafka's bytes; no listener asks
-//! for them yet.
+//! AlterUserScramCredentials (key 51, v0): users' SCRAM credentials (KIP-554). A change holds from the next login on.
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;

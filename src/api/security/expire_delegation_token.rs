@@ -1,18 +1,17 @@
-//! ExpireDelegationToken (key 40, v1-2): not on a connection that proved no identity (KIP-48).
+//! ExpireDelegationToken (key 40, v1-2): the owner or a renewer ends a token's life (KIP-48).
 
+use super::token_requests;
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::base::ErrorCode;
+use crate::controller::delegation_tokens::ExpiryChange;
 use crate::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
 /// Answers one request.
 pub async fn handle(
-    _: &RequestContext,
-    _: ExpireDelegationTokenRequest,
+    ctx: &RequestContext,
+    request: ExpireDelegationTokenRequest,
 ) -> Result<ExpireDelegationTokenResponse, Close> {
-    Ok(ExpireDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
-        expiry_timestamp_ms: -1,
-        ..Default::default()
-    })
+    let change = ExpiryChange::Expire(request.expiry_time_period_ms);
+    let (error_code, expiry_timestamp_ms) = token_requests::change_expiry(ctx, &request.hmac, change).await;
+    Ok(ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
 }

@@ -8,6 +8,8 @@ pub(super) mod describe_acls;
 pub(super) mod describe_delegation_token;
 pub(super) mod describe_user_scram_credentials;
 pub(super) mod expire_delegation_token;
+pub(super) mod login;
 pub(super) mod renew_delegation_token;
 pub(super) mod sasl_authenticate;
 pub(super) mod sasl_handshake;
+mod token_requests;

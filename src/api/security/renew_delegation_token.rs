@@ -1,15 +1,17 @@
-//! RenewDelegationToken (key 39, v1-2): not on a connection that proved no identity (KIP-48).
+//! RenewDelegationToken (key 39, v1-2): the owner or a renewer extends a token's life (KIP-48).
 
+use super::token_requests;
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::base::ErrorCode;
+use crate::controller::delegation_tokens::ExpiryChange;
 use crate::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 /// Answers one request.
-pub async fn handle(_: &RequestContext, _: RenewDelegationTokenRequest) -> Result<RenewDelegationTokenResponse, Close> {
-    Ok(RenewDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
-        expiry_timestamp_ms: -1,
-        ..Default::default()
-    })
+pub async fn handle(
+    ctx: &RequestContext,
+    request: RenewDelegationTokenRequest,
+) -> Result<RenewDelegationTokenResponse, Close> {
+    let change = ExpiryChange::Renew(request.renew_period_ms);
+    let (error_code, expiry_timestamp_ms) = token_requests::change_expiry(ctx, &request.hmac, change).await;
+    Ok(RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
 }

@@ -40,7 +40,7 @@ fn none_of(changed: &Map, refused: fn(&str) -> bool, told: &str) -> Result<(), S
 fn may_act_on(config: &Config, name: &str, text: &str) -> Result<(), String> {
     let base = keys::base_of_listener(name).unwrap_or(name);
     let guards = Table::broker().get(base).is_some_and(|key| key.treatment == Treatment::Guard);
-    if guards || base.contains("sasl.") {
+    if guards {
         return Err(format!("{name} guards a listener, and corelog cannot act on it yet"));
     }
     match name {

@@ -5,6 +5,7 @@ pub mod acls;
 mod apply;
 mod broker;
 mod config;
+mod credentials;
 mod partition;
 mod retained;
 mod snapshot;

@@ -8,6 +8,7 @@ pub(super) mod mender;
 pub(super) mod metadata_upkeep;
 pub(super) mod open_files;
 pub(super) mod retention;
+mod token_expiry;
 
 use crate::base::TopicIdPartition;
 use crate::base::local::Event;

@@ -1,0 +1,16 @@
+//! The broker's side of SASL (docs/SASL.md): the mechanisms, what each listener enables, and one connection's session.
+
+mod gs2;
+mod listener;
+mod mechanism;
+mod oauth;
+mod plain;
+mod scram;
+mod session;
+#[cfg(test)]
+mod tests;
+
+pub use listener::{SaslConfig, SaslListener};
+pub use mechanism::{Exchange, Failure, Identity, Mechanism, Step, StepContext};
+pub use oauth::KeySource;
+pub use session::{Admission, Session};
