@@ -32,6 +32,8 @@ pub struct Bucket {
     paid_at: AtomicU64,
     /// Usage that is paid by this instant is not throttled.
     advance_until: AtomicU64,
+    /// When the last excess was paid.
+    exceeded_until: AtomicU64,
     used: AtomicU64,
     throttled: AtomicU64,
     throttled_ms: AtomicU64,
@@ -68,6 +70,7 @@ impl Bucket {
             rate: rate.to_bits().into(),
             paid_at: 0.into(),
             advance_until: 0.into(),
+            exceeded_until: 0.into(),
             used: 0.into(),
             throttled: 0.into(),
             throttled_ms: 0.into(),
@@ -94,7 +97,11 @@ impl Bucket {
         let charged = |paid_at| Some(self.after(Instant(paid_at), units, now).0);
         let _ = self.paid_at.fetch_update(Relaxed, Relaxed, charged);
         self.used.fetch_add(units, Relaxed);
-        self.throttle_time(now)
+        let throttle = self.throttle_time(now);
+        if !throttle.is_zero() {
+            self.exceeded_until.store(self.paid_at().0, Relaxed);
+        }
+        throttle
     }
 
     /// Records `units` only if they fit into the quota.
@@ -156,7 +163,9 @@ impl Bucket {
         let start = if idle.is_zero() || advance.is_zero() {
             paid_at.plus(idle)
         } else {
-            self.advance_until.fetch_max(now.plus(advance).0, Relaxed);
+            // A throttled client that only stalled for a moment has not earned a whole burst.
+            let earned = now.since(Instant(self.exceeded_until.load(Relaxed))).max(credit);
+            self.advance_until.fetch_max(now.plus(advance.min(earned)).0, Relaxed);
             now
         };
         let cost = Duration::from_nanos((units as f64 * 1e9 / self.rate()) as u64);

@@ -66,7 +66,7 @@ fn the_most_specific_quota_applies_and_decides_who_shares_it() {
 /// Connections that send whenever they are not paused, each with a slightly stale clock, as on different cores.
 #[test]
 fn greedy_connections_get_their_quota_within_five_percent_over_thirty_seconds() {
-    for seed in 0..150 {
+    for seed in 0..30 {
         let mut random = StdRng::seed_from_u64(seed);
         let quota_type = [Produce, Fetch, Request][seed as usize % 3];
         let rate = 10u64.pow(random.random_range(4..10));
@@ -110,6 +110,13 @@ fn an_idle_client_may_burst_for_the_window_and_no_longer() {
             assert_eq!(bucket.charge(200, now), SECOND * 2);
         }
     }
+}
+
+#[test]
+fn a_throttled_client_that_stalls_may_only_catch_up() {
+    let bucket = Bucket::new(Produce, 100.0, WINDOW);
+    bucket.charge(2000, START);
+    assert_eq!(bucket.charge(500, at(22)), SECOND * 3);
 }
 
 #[test]

@@ -20,13 +20,12 @@ pub struct AutoCreate {
 impl Shard {
     /// Starts the creation of one internal topic.
     pub fn create_internal_topic(self: &Rc<Self>, name: &str) {
-        self.create_on_demand(vec![name.into()]);
+        self.create_on_demand(vec![name.into()], Requester::BROKER);
     }
 
     /// Starts the creation of those of `names` that do not exist and may. Failures are logged, rate-limited.
     /// Internal topics, which have many partitions, hold the others up no longer than they must.
-    pub fn create_on_demand(self: &Rc<Self>, names: Vec<Str>) {
-        let requester = Requester::BROKER;
+    pub fn create_on_demand(self: &Rc<Self>, names: Vec<Str>, requester: Requester) {
         let mut asked = self.auto_create.asked.borrow_mut();
         // Copies: a slice of the request would keep its frame.
         let fresh = names.iter().map(Str::copied).filter(|name| asked.insert(name.clone()));

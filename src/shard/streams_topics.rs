@@ -48,6 +48,7 @@ impl Shard {
         self: &Rc<Self>,
         topics: Vec<CreatableTopic>,
         keep_failures_ms: i64,
+        requester: Requester,
     ) -> Vec<(Str, String)> {
         let now = self.now().mono;
         let mut failed = Vec::new();
@@ -61,10 +62,8 @@ impl Shard {
         }
         if !fresh.is_empty() {
             let shard = self.clone();
-            runtime::spawn(
-                async move { shard.create_streams_topics_now(fresh, keep_failures_ms, Requester::BROKER).await },
-            )
-            .detach();
+            runtime::spawn(async move { shard.create_streams_topics_now(fresh, keep_failures_ms, requester).await })
+                .detach();
         }
         failed
     }

@@ -111,5 +111,5 @@ fn a_client_quota_that_was_accepted_does_not_stop_the_next_start() {
     assert_eq!(answer.entries[0].error_code, 0, "{answer:?}");
     broker.stop_and_start_with(&["corelog.admin.listener="]);
     let said = broker.log();
-    assert!(said.contains("not enforced") && said.contains("client-id=reports (producer_byte_rate=1024)"), "{said}");
+    assert!(!said.contains("not enforced"), "{said}");
 }

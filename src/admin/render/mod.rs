@@ -73,6 +73,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let image = shard.image();
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
+    let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -89,7 +90,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             machine: super::machine::ask(),
             pooled_idle_bytes: stats::pooled_idle_bytes(),
             quotas,
-            audit: shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default(),
+            audit,
         };
         let text = text(&snapshot);
         if gzip { packed(&text) } else { text.into() }

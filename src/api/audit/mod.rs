@@ -53,6 +53,8 @@ fn describer(ctx: &RequestContext, body: &Bytes) -> Option<Describe> {
         ApiKey::UnregisterBroker => by!(configs::unregister_broker),
         ApiKey::AddRaftVoter => by!(configs::add_voter),
         ApiKey::RemoveRaftVoter => by!(configs::remove_voter),
+        ApiKey::CreateAcls => by!(security::create_acls),
+        ApiKey::DeleteAcls => by!(security::delete_acls),
         ApiKey::AlterUserScramCredentials => by!(security::alter_credentials),
         ApiKey::CreateDelegationToken => by!(security::create_token),
         ApiKey::RenewDelegationToken => by!(security::renew_token),

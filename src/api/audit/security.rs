@@ -2,10 +2,47 @@
 
 use super::changes::{Changes, Codes};
 use crate::protocol::messages::*;
+use crate::security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 const TOKEN: &str = "DELEGATION_TOKEN";
+
+/// Requests and responses have the same fields in different types.
+macro_rules! add_acl {
+    ($out:expr, $acl:expr, $pattern_type:ident, $error_code:expr) => {{
+        let details = json!({
+            "pattern_type": PatternType::from_code($acl.$pattern_type).map(PatternType::name),
+            "principal": &*$acl.principal,
+            "host": &*$acl.host,
+            "operation": Operation::from_code($acl.operation).map(Operation::name),
+            "permission": Permission::from_code($acl.permission_type).map(Permission::name),
+        });
+        $out.add(resource_type($acl.resource_type), &$acl.resource_name, $error_code, details);
+    }};
+}
+
+fn resource_type(code: i8) -> &'static str {
+    ResourceType::from_code(code).map_or("UNKNOWN", ResourceType::name)
+}
+
+pub fn create_acls(out: &mut Changes<'_>, request: &CreateAclsRequest, response: &CreateAclsResponse) {
+    for (acl, result) in request.creations.iter().zip(&response.results) {
+        add_acl!(out, acl, resource_pattern_type, result.error_code);
+    }
+}
+
+pub fn delete_acls(out: &mut Changes<'_>, request: &DeleteAclsRequest, response: &DeleteAclsResponse) {
+    for (filter, result) in request.filters.iter().zip(&response.filter_results) {
+        if result.error_code != 0 {
+            let name = filter.resource_name_filter.as_deref().unwrap_or_default();
+            out.add(resource_type(filter.resource_type_filter), name, result.error_code, json!({}));
+        }
+        for acl in &result.matching_acls {
+            add_acl!(out, acl, pattern_type, acl.error_code);
+        }
+    }
+}
 
 pub fn alter_credentials(
     out: &mut Changes<'_>,

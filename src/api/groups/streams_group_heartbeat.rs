@@ -49,7 +49,11 @@ pub async fn handle(
     let keep_failures_ms = i64::from(response.heartbeat_interval_ms) * 2;
     let denied = missing.iter().filter(|topic| !ctx.authorize_topic_creation(&topic.name));
     let denied: Vec<_> = denied.map(|topic| (topic.name.clone(), "Unauthorized to CREATE".to_owned())).collect();
-    let failures = if denied.is_empty() { ctx.shard.create_streams_topics(missing, keep_failures_ms) } else { denied };
+    let failures = if denied.is_empty() {
+        ctx.shard.create_streams_topics(missing, keep_failures_ms, ctx.requester())
+    } else {
+        denied
+    };
     let told = response.status.iter_mut().flatten().find(|status| status.status_code == MISSING_INTERNAL_TOPICS);
     if let (Some(told), false) = (told, failures.is_empty()) {
         told.status_detail = format!("{} {}", told.status_detail, summary(&failures)).into();

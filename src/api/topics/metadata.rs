@@ -138,7 +138,7 @@ fn asked(
         });
     }
     if !to_create.is_empty() {
-        ctx.shard.create_on_demand(to_create);
+        ctx.shard.create_on_demand(to_create, ctx.requester());
     }
     topics
 }

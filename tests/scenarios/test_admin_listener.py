@@ -1,0 +1,86 @@
+"""TLS and credentials of the admin listener."""
+
+import base64
+import http.client
+import ssl
+
+import pytest
+
+from harness.certificates import PASSWORD, authority
+from harness.observe import ADMIN, admin_port, audit_file, audit_lines, eventually, get
+from harness.process import run
+from harness.wire import Connection
+
+pytestmark = pytest.mark.corelog
+DESCRIBE_CONFIGS = 32
+REFUSED = (OSError, http.client.HTTPException)
+
+
+def basic(pair):
+    return "Basic " + base64.b64encode(pair.encode()).decode()
+
+
+def own(properties):
+    return {f"corelog.admin.{key}": value for key, value in properties.items()}
+
+
+def described(broker):
+    with Connection(broker.address) as connection:
+        return str(connection.ask(DESCRIBE_CONFIGS, 4, Resources=[dict(ResourceType=4, ResourceName="1", ConfigurationKeys=None)], IncludeSynonyms=True))
+
+
+def test_the_token_or_the_password_lets_in_and_nothing_else(make_broker):
+    broker = make_broker(corelog_admin_token="s3cret", corelog_admin_password="s3cret:ü", corelog_audit_enable="true", **ADMIN).start(until="ready")
+    for right in "Bearer s3cret", "bearer  s3cret", basic("admin:s3cret:ü"):
+        assert get(broker, "/metrics", right)[0] == 200, right
+    wrong = [None, "Bearer", "s3cret", "Bearer s3cre", "Bearer S3CRET", "Basic s3cret", basic("other:s3cret:ü"), basic("admin:")]
+    assert {get(broker, "/metrics", it) for it in wrong} | {get(broker, "/health")} == {(401, "401 Unauthorized\n")}
+    assert "corelog.admin.token" in described(broker) and "s3cret" not in described(broker)
+    broker.restart(until="ready", corelog_admin_health_public="true")
+    assert len(audit_lines(audit_file(broker), event="login_failed", listener="corelog.admin")) == len(wrong) + 1
+    assert [get(broker, path)[0] for path in ("/health", "/metrics")] == [200, 401]
+    assert "s3cre" not in broker.log.read_text() + audit_file(broker).read_text()
+
+
+def test_tls_with_the_brokers_key_store_follows_its_renewal(make_broker, tmp_path):
+    ca = authority(tmp_path)
+    old, new = ca.issue("old", "/CN=broker"), ca.issue("new", "/CN=broker")
+    broker = make_broker(corelog_admin_ssl_enable="true", corelog_ssl_reload_interval_ms=50, **old.key_store(), **ADMIN).start(until="ready")
+    status, text = get(broker, "/metrics", tls=ssl.create_default_context(cafile=ca.certificate))
+    assert status == 200 and 'listener="corelog.admin"' in text
+    with pytest.raises(REFUSED):
+        get(broker, "/metrics")
+    new.pem.rename(old.pem)
+    eventually(lambda: ssl.get_server_certificate(("127.0.0.1", admin_port(broker))) == new.certificate.read_text(), "the new certificate")
+
+
+def test_stores_of_its_own_and_client_certificates(make_broker, tmp_path):
+    ca = authority(tmp_path)
+    store = {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": ca.issue("admin").pkcs12(), "ssl.keystore.password": PASSWORD}
+    broker = make_broker(**own(store | ca.trust_store() | {"ssl.client.auth": "required"}), **ADMIN).start(until="ready")
+    tls = ssl.create_default_context(cafile=ca.certificate)
+    with pytest.raises(REFUSED):
+        get(broker, "/health", tls=tls)
+    tls.load_cert_chain(ca.issue("prometheus").pem)
+    assert get(broker, "/health", tls=tls)[0] == 200
+    assert PASSWORD not in described(broker) and "unknown keys" not in broker.log.read_text()
+
+
+@pytest.mark.parametrize("host, warns", [("127.0.0.1", False), ("0.0.0.0", True)])
+def test_an_open_listener_serves_and_warns_off_the_loopback_address(make_broker, host, warns):
+    broker = make_broker(corelog_admin_listener=f"{host}:0").start(until="ready")
+    assert get(broker, "/metrics")[0] == 200
+    assert ("from other machines without authentication" in broker.log.read_text()) == warns
+
+
+@pytest.mark.parametrize("key, value, reason", [
+    ("token", "", "corelog.admin.token is empty"),
+    ("token", "a b", "corelog.admin.token must be printable"),
+    ("user", "prometheus", "without corelog.admin.password"),
+    ("ssl.enabled", "true", "corelog.admin.ssl.enabled is unknown"),
+    ("ssl.enable", "true", "corelog.admin: TLS needs a certificate"),
+    ("ssl.keystore.location", "missing.p12", "corelog.admin.ssl.keystore.location"),
+])
+def test_what_would_leave_it_open_refuses_the_start(make_broker, key, value, reason):
+    done = run(make_broker(**own({key: value}), **ADMIN).command(), check=False)
+    assert done.code == 1 and reason in done.err
