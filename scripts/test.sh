@@ -43,6 +43,9 @@ packages() { # Debian packages of the commands that are missing
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run
   has python3 || want+=(python3)
+  [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && has kinit || want+=(krb5-kdc krb5-admin-server krb5-user)
+  compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null || want+=(libsasl2-modules-gssapi-mit) # Kerberos for kcat
+  /usr/bin/python3 -c 'import gssapi' 2>/dev/null || want+=(python3-gssapi) # and for kafka-python
   has npm || want+=(nodejs npm)
   python3 -c 'import ensurepip, venv' 2>/dev/null || want+=(python3-venv)
   [ ${#want[@]} -eq 0 ] && return
@@ -66,7 +69,7 @@ kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which 
   cp tests/pom.xml "$tools/kafka/pom.xml"
 }
 franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
-  (cd tests/franz-go && go build -o "$tools/franz-go" .)
+  (cd tests/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
 }
 
 # rust_tests SUITE ARGS...: runs cargo test and counts; ignored tests count as failed

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    corelog::security::kerberos::select_config_file();
     let line = Arguments::command().subcommands(TOOLS.iter().map(commands::Tool::command));
     let parsed = line.try_get_matches().and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),

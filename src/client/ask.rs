@@ -78,6 +78,13 @@ plain! {
     DescribeTransactionsRequest => DescribeTransactionsResponse;
     ListTransactionsRequest => ListTransactionsResponse;
     WriteTxnMarkersRequest => WriteTxnMarkersResponse;
+    DescribeAclsRequest => DescribeAclsResponse;
+    CreateAclsRequest => CreateAclsResponse;
+    DeleteAclsRequest => DeleteAclsResponse;
+    CreateDelegationTokenRequest => CreateDelegationTokenResponse;
+    RenewDelegationTokenRequest => RenewDelegationTokenResponse;
+    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse;
+    DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
     SaslHandshakeRequest => SaslHandshakeResponse;
     SaslAuthenticateRequest => SaslAuthenticateResponse;
 }

@@ -3,6 +3,7 @@
 use super::ask::Ask;
 use super::connection::Connection;
 use super::error::ClientError;
+use super::mismatch;
 use super::options::{Endpoint, Options};
 use crate::base::{ErrorCode, Instant};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -229,12 +230,16 @@ impl Cluster {
         use ClientError as E;
         if let Err(E::Network(_) | E::Disconnected(_) | E::Malformed(_) | E::Interrupted) = &asked {
             let endpoint = connection.endpoint().clone();
+            let may_need_login = matches!(asked, Err(E::Disconnected(_))) && connection.may_need_login();
             if matches!(asked, Err(E::Network(_) | E::Disconnected(_))) {
-                self.silent.insert(endpoint);
+                self.silent.insert(endpoint.clone());
             }
             match id {
                 Some(id) => drop(self.connections.remove(&id)),
                 None => self.first = None,
+            }
+            if may_need_login && let Some(error) = mismatch::listener_with_sasl(&endpoint, &self.options, until) {
+                return Err(error);
             }
         }
         asked
@@ -282,6 +287,7 @@ impl Cluster {
         loop {
             let mut failed = ClientError::Config("no bootstrap server is given".into());
             let mut hung = false;
+            let mut refused = None;
             for endpoint in &known {
                 let by = if known.len() == 1 { until } else { until.min(clock::mono().plus(share)) };
                 match Connection::open(endpoint, &self.options, by, self.ends_with_signals) {
@@ -289,6 +295,7 @@ impl Cluster {
                         self.silent.remove(endpoint);
                         return Ok(connection);
                     }
+                    Err(error @ (ClientError::Tls(_) | ClientError::Sasl(_))) => refused = Some(error),
                     Err(error) => {
                         hung |= clock::mono() >= by;
                         self.silent.insert(endpoint.clone());
@@ -296,8 +303,8 @@ impl Cluster {
                     }
                 }
             }
-            if !hung || clock::mono() >= until || stopped() {
-                return Err(failed);
+            if refused.is_some() || !hung || clock::mono() >= until || stopped() {
+                return Err(refused.unwrap_or(failed));
             }
             share *= 3;
         }

@@ -3,16 +3,19 @@
 use super::ask::Ask;
 use super::error::ClientError;
 use super::options::{Endpoint, Options};
-use super::sasl;
+use super::transport::{Transport, advice};
+use super::{mismatch, sasl};
 use crate::base::{ErrorCode, Instant};
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
+use crate::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader, SaslHandshakeRequest};
 use crate::protocol::{ApiKey, Decoder, Encoder, Message, Part, Str};
 use crate::ring::clock;
 use crate::ring::plain::{Socket, wait, wait_for_sockets};
+use crate::security::sasl_client::Login;
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::{HashMap, VecDeque};
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The largest answer taken: a fetch of `fetch.max.bytes` with one large batch fits many times.
@@ -22,7 +25,12 @@ const READ_BYTES: usize = 64 << 10;
 /// A connection to one broker. It belongs to one user; when that gives a request up, it drops the connection.
 #[derive(Debug)]
 pub struct Connection {
-    socket: Socket,
+    transport: Transport,
+    login: Option<Arc<Login>>,
+    /// The first request after this time is preceded by a new login.
+    reauthenticate_at: Option<Instant>,
+    /// True once the broker has answered anything but ApiVersions.
+    is_admitted: bool,
     endpoint: Endpoint,
     client_id: Str,
     /// Lowest and highest version of each API key the broker serves.
@@ -70,7 +78,10 @@ impl Connection {
         let socket = Socket::connect(&endpoint.host, endpoint.port, within)
             .map_err(|e| ClientError::Network(format!("no connection to {endpoint}: {e}")))?;
         let mut connection = Self {
-            socket,
+            transport: Transport::new(socket, &endpoint.host, options.tls.as_ref()).map_err(ClientError::Tls)?,
+            login: options.sasl.clone(),
+            reauthenticate_at: None,
+            is_admitted: false,
             endpoint: endpoint.clone(),
             client_id: options.client_id.as_str().into(),
             versions: HashMap::new(),
@@ -82,16 +93,43 @@ impl Connection {
             arrived: HashMap::new(),
             ends_with_signals: or_signal,
         };
-        let agreed = connection.agree(until).and_then(|()| match &options.sasl {
-            Some(credentials) => sasl::authenticate(&mut connection, credentials, until),
-            None => Ok(()),
-        });
-        match agreed {
+        match connection.agree(until).and_then(|()| connection.authenticate(until)) {
             Ok(()) => Ok(connection),
+            Err(ClientError::Disconnected(why)) if connection.transport.is_handshaking() => {
+                let closed = ClientError::Network(format!("{why} during the TLS handshake"));
+                Err(mismatch::listener_without_tls(endpoint, options, until).unwrap_or(closed))
+            }
             // It was never of use: no idle connection that the broker has tidied away.
             Err(ClientError::Disconnected(why)) => Err(ClientError::Network(why)),
             Err(error) => Err(error),
         }
+    }
+
+    fn authenticate(&mut self, until: Instant) -> Result<(), ClientError> {
+        if let Some(login) = self.login.clone() {
+            self.reauthenticate_at = sasl::authenticate(self, &login, until)?;
+        }
+        Ok(())
+    }
+
+    /// Logs in again before the session ends (KIP-368). Answers that arrive meanwhile are kept for their requests.
+    fn reauthenticate_if_due(&mut self, until: Instant) -> Result<(), ClientError> {
+        if self.reauthenticate_at.take_if(|at| clock::mono() >= *at).is_none() {
+            return Ok(());
+        }
+        self.authenticate(until).map_err(|error| match error {
+            // Brokers also refuse logins that follow each other too closely. A new connection shows whether the
+            // credentials are at fault.
+            ClientError::Sasl(_) => {
+                ClientError::Disconnected(format!("{} refused to renew the session", self.endpoint))
+            }
+            other => other,
+        })
+    }
+
+    /// True while nothing rules out that the listener waits for a login which this client does not make.
+    pub(super) fn may_need_login(&self) -> bool {
+        self.login.is_none() && !self.is_admitted && self.version::<SaslHandshakeRequest>().is_ok()
     }
 
     /// ApiVersions in our newest version; a broker that does not know it names its own.
@@ -135,7 +173,7 @@ impl Connection {
 
     /// The socket, to wait for with others.
     pub fn socket(&self) -> &Socket {
-        &self.socket
+        self.transport.socket()
     }
 
     /// When bytes last came: a broker that is sending a long answer is not silent.
@@ -194,6 +232,7 @@ impl Connection {
     }
 
     fn write<Q: Ask>(&mut self, request: &Q, version: i16, until: Instant) -> Result<(), ClientError> {
+        self.reauthenticate_if_due(until)?;
         let fitted = request.fitted(version);
         let request = fitted.as_ref().unwrap_or(request);
         self.next_id = self.next_id.wrapping_add(1) & i32::MAX;
@@ -217,7 +256,7 @@ impl Connection {
                 Part::Gap(_) => return Err(ClientError::Config("a request with a gap".into())),
             }
         }
-        self.socket.write_all(&frame, until).map_err(|e| self.broken(&e))
+        self.transport.write_all(&frame, until).map_err(|e| self.broken(&e))
     }
 
     /// The answer of a request, if it has arrived.
@@ -260,7 +299,7 @@ impl Connection {
             if clock::mono() >= until {
                 return Err(ClientError::Network(format!("{} did not answer in time", self.endpoint)));
             }
-            let socket = std::iter::once(&self.socket);
+            let socket = std::iter::once(self.socket());
             match self.ends_with_signals {
                 false => wait_for_sockets(socket, until).map_err(|e| self.broken(&e))?,
                 true if wait(socket, None, until).map_err(|e| self.broken(&e))?.stop => {
@@ -286,6 +325,13 @@ impl Connection {
     /// Takes a whole frame out of what was received.
     fn frame(&mut self) -> Result<Option<Bytes>, ClientError> {
         let Some(length) = self.received.first_chunk::<4>() else { return Ok(None) };
+        // The header of a TLS alert.
+        if self.versions.is_empty() && length.starts_with(&[21, 3]) {
+            return Err(ClientError::Tls(format!(
+                "{} is a TLS listener: set security.protocol=SSL or SASL_SSL in --command-config",
+                self.endpoint
+            )));
+        }
         let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         if length > ANSWER_MAX {
             return Err(ClientError::Malformed(format!(
@@ -304,7 +350,7 @@ impl Connection {
     fn fill(&mut self) -> Result<bool, ClientError> {
         let filled = self.received.len();
         self.received.resize(filled + READ_BYTES, 0);
-        let read = self.socket.read(self.received.get_mut(filled..).unwrap_or_default());
+        let read = self.transport.read(self.received.get_mut(filled..).unwrap_or_default());
         let read = read.map_err(|e| self.broken(&e));
         self.received.truncate(filled + read.as_ref().ok().copied().flatten().unwrap_or(0));
         match read? {
@@ -331,6 +377,7 @@ impl Connection {
                 self.endpoint, header.correlation_id
             )));
         }
+        self.is_admitted |= key != ApiVersionsRequest::KEY;
         self.arrived.insert(id, Answer { decoder, version });
         Ok(())
     }
@@ -339,6 +386,10 @@ impl Connection {
         let why = format!("the connection to {} broke: {error}", self.endpoint);
         match error.kind() {
             std::io::ErrorKind::TimedOut => ClientError::Network(why),
+            // In TLS 1.3 a client learns only in place of its first answer that its certificate was refused.
+            std::io::ErrorKind::InvalidData if self.versions.is_empty() => {
+                ClientError::Tls(format!("SSL handshake failed with {}: {error}{}", self.endpoint, advice(error)))
+            }
             _ => ClientError::Disconnected(why),
         }
     }

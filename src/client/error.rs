@@ -18,6 +18,10 @@ pub enum ClientError {
     Unsupported(String),
     /// The broker's bytes are not what the protocol says.
     Malformed(String),
+    /// The TLS handshake failed, and would fail again.
+    Tls(String),
+    /// The login failed, and would fail again.
+    Sasl(String),
     /// The properties or arguments cannot work.
     Config(String),
     /// SIGINT or SIGTERM came while an answer was waited for.
@@ -75,6 +79,7 @@ impl ClientError {
                     | E::UnstableOffsetCommit
                     | E::ConcurrentTransactions
             ),
+            Self::Tls(_) | Self::Sasl(_) => false,
             Self::Timeout(_) | Self::Unsupported(_) | Self::Malformed(_) | Self::Config(_) | Self::Interrupted => false,
         }
     }
@@ -85,6 +90,8 @@ impl ClientError {
             Self::Network(_) | Self::Disconnected(_) => "NetworkException".to_owned(),
             Self::Timeout(_) => "TimeoutException".to_owned(),
             Self::Unsupported(_) => "UnsupportedVersionException".to_owned(),
+            Self::Tls(_) => "SslAuthenticationException".to_owned(),
+            Self::Sasl(_) => "SaslAuthenticationException".to_owned(),
             Self::Interrupted => "WakeupException".to_owned(),
             Self::Malformed(_) => return "org.apache.kafka.common.protocol.types.SchemaException".to_owned(),
             Self::Config(_) => return "org.apache.kafka.common.config.ConfigException".to_owned(),
@@ -111,6 +118,8 @@ fn exception_of(code: ErrorCode) -> String {
         E::InvalidConfig => "InvalidConfigurationException".into(),
         E::NonEmptyGroup => "GroupNotEmptyException".into(),
         E::OffsetMetadataTooLarge => "OffsetMetadataTooLarge".into(),
+        E::DelegationTokenAuthDisabled => "DelegationTokenDisabledException".into(),
+        E::DelegationTokenRequestNotAllowed => "UnsupportedByAuthenticationException".into(),
         _ => {
             let camel: String = code
                 .name()
@@ -120,7 +129,7 @@ fn exception_of(code: ErrorCode) -> String {
                     None => String::new(),
                 })
                 .collect();
-            format!("{camel}Exception")
+            format!("{}Exception", camel.replace("AuthorizationFailed", "Authorization"))
         }
     }
 }
@@ -136,6 +145,8 @@ impl std::fmt::Display for ClientError {
             | Self::Timeout(why)
             | Self::Unsupported(why)
             | Self::Malformed(why)
+            | Self::Tls(why)
+            | Self::Sasl(why)
             | Self::Config(why) => f.write_str(why),
         }
     }
@@ -155,9 +166,20 @@ fn meaning(code: ErrorCode) -> &'static str {
         E::NotController => "This broker is not the controller.",
         E::LeaderNotAvailable => "The partition has no leader for now.",
         E::NotLeaderOrFollower => "The broker asked is not the partition's leader.",
-        E::TopicAuthorizationFailed => "Access to the topic is not authorized.",
-        E::GroupAuthorizationFailed => "Access to the group is not authorized.",
-        E::ClusterAuthorizationFailed => "Access to the cluster is not authorized.",
+        E::TopicAuthorizationFailed => "Topic authorization failed.",
+        E::GroupAuthorizationFailed => "Group authorization failed.",
+        E::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        E::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        E::DelegationTokenAuthorizationFailed => "Delegation Token authorization failed.",
+        E::DelegationTokenAuthDisabled => "Delegation Token feature is not enabled.",
+        E::DelegationTokenNotFound => "Delegation Token is not found on server.",
+        E::DelegationTokenExpired => "Delegation Token is expired.",
+        E::DelegationTokenOwnerMismatch => "Specified Principal is not valid Owner/Renewer.",
+        E::DelegationTokenRequestNotAllowed => {
+            "Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token \
+             authenticated channels."
+        }
+        E::InvalidPrincipalType => "Supplied principalType is not supported.",
         E::MessageTooLarge => "The records take more than the topic's max.message.bytes.",
         E::RebalanceInProgress => "The group is rebalancing.",
         E::UnknownMemberId => "The coordinator does not know this member.",

@@ -5,6 +5,7 @@
 //! [`cluster`] all brokers: metadata, leaders, coordinators, and trying again;
 //! [`options`] the properties that hold; [`error`] what went wrong, in Kafka's names.
 
+pub mod acls;
 pub mod ask;
 pub mod cluster;
 pub mod configs;
@@ -12,7 +13,7 @@ pub mod connection;
 pub mod consumer;
 pub mod error;
 pub mod groups;
-
+mod mismatch;
 pub mod offsets;
 pub mod options;
 pub mod producer;
@@ -20,6 +21,7 @@ mod sasl;
 #[cfg(test)]
 mod tests;
 pub mod topics;
+mod transport;
 
 pub use ask::Ask;
 pub use cluster::Cluster;

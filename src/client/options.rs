@@ -1,7 +1,11 @@
 //! The client properties that hold for the tools: those of a `--command-config` file under Kafka's names.
 
 use super::error::ClientError;
+use crate::config::SecuritySettings;
+use crate::security::sasl_client::Login;
+use crate::security::tls;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Where a broker listens.
@@ -52,19 +56,8 @@ impl Endpoint {
     }
 }
 
-/// Name and password for SASL.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sasl {
-    /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`.
-    pub mechanism: String,
-    /// The user.
-    pub username: String,
-    /// The password.
-    pub password: String,
-}
-
 /// What holds for all connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// `bootstrap.servers`.
     pub bootstrap: Vec<Endpoint>,
@@ -76,15 +69,17 @@ pub struct Options {
     pub api_timeout: Duration,
     /// `retry.backoff.ms`: between two tries.
     pub retry_backoff: Duration,
-    /// Who to be, where the listener asks.
-    pub sasl: Option<Sasl>,
+    /// With `security.protocol` SSL or SASL_SSL.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    /// With `security.protocol` SASL_PLAINTEXT or SASL_SSL.
+    pub sasl: Option<Arc<Login>>,
 }
 
 impl Options {
     /// Reads what is given; Kafka's defaults for the rest.
     ///
     /// # Errors
-    /// A value that is none, or a security protocol that is not there.
+    /// A value that is none, or a key store or login configuration that cannot be used.
     pub fn of(bootstrap: &str, client_id: &str, properties: &BTreeMap<String, String>) -> Result<Self, ClientError> {
         let ms = |key: &str, default: u64| match properties.get(key) {
             None => Ok(Duration::from_millis(default)),
@@ -92,59 +87,32 @@ impl Options {
                 ClientError::Config(format!("Invalid value {text} for configuration {key}: not a number of ms"))
             }),
         };
+        let settings = SecuritySettings::of_properties(properties);
+        let (has_tls, has_sasl) = security_layers(settings.text("security.protocol").unwrap_or("PLAINTEXT"))?;
+        let mechanism = settings.text("sasl.mechanism").unwrap_or("GSSAPI");
+        let login = || Login::load(mechanism, &settings).map(Arc::new);
         Ok(Self {
             bootstrap: Endpoint::list(bootstrap)?,
             client_id: properties.get("client.id").map_or(client_id, |id| id.as_str()).to_owned(),
             request_timeout: ms("request.timeout.ms", 30_000)?,
             api_timeout: ms("default.api.timeout.ms", 60_000)?,
             retry_backoff: ms("retry.backoff.ms", 100)?,
-            sasl: sasl(properties)?,
+            tls: has_tls.then(|| tls::client_config(&settings)).transpose().map_err(ClientError::Config)?,
+            sasl: has_sasl.then(login).transpose().map_err(ClientError::Config)?,
         })
     }
 }
 
-fn sasl(properties: &BTreeMap<String, String>) -> Result<Option<Sasl>, ClientError> {
-    let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
+/// Whether a security protocol has TLS, and whether it has SASL.
+fn security_layers(protocol: &str) -> Result<(bool, bool), ClientError> {
     match protocol.to_ascii_uppercase().as_str() {
-        "PLAINTEXT" => return Ok(None),
-        "SASL_PLAINTEXT" => {}
-        other => {
-            return Err(ClientError::Config(format!(
-                "security.protocol={other}: the tools speak PLAINTEXT and SASL_PLAINTEXT; TLS is not there yet"
-            )));
-        }
-    }
-    let mechanism = properties.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim()).to_owned();
-    if !matches!(mechanism.as_str(), "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512") {
-        return Err(ClientError::Config(format!(
-            "sasl.mechanism={mechanism}: the tools know PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512"
-        )));
-    }
-    let jaas = properties.get("sasl.jaas.config").map_or("", String::as_str);
-    let missing = |what: &str| ClientError::Config(format!("sasl.jaas.config names no {what}"));
-    Ok(Some(Sasl {
-        mechanism,
-        username: jaas_value(jaas, "username").ok_or_else(|| missing("username"))?,
-        password: jaas_value(jaas, "password").ok_or_else(|| missing("password"))?,
-    }))
-}
-
-/// `name="value"` of a login module's line.
-fn jaas_value(jaas: &str, name: &str) -> Option<String> {
-    let (_, rest) = jaas.split_once(&format!(" {name}="))?;
-    match rest.strip_prefix('"') {
-        Some(quoted) => {
-            let mut value = String::new();
-            let mut chars = quoted.chars();
-            loop {
-                match chars.next()? {
-                    '"' => return Some(value),
-                    '\\' => value.push(chars.next()?),
-                    c => value.push(c),
-                }
-            }
-        }
-        None => rest.split([' ', ';']).next().map(str::to_owned),
+        "PLAINTEXT" => Ok((false, false)),
+        "SSL" => Ok((true, false)),
+        "SASL_PLAINTEXT" => Ok((false, true)),
+        "SASL_SSL" => Ok((true, true)),
+        _ => Err(ClientError::Config(format!(
+            "Invalid value {protocol} for configuration security.protocol: not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+        ))),
     }
 }
 
@@ -174,7 +142,7 @@ mod tests {
         let given = options(&[("request.timeout.ms", "5"), ("client.id", "me")]).unwrap();
         assert_eq!((given.request_timeout, given.client_id.as_str()), (Duration::from_millis(5), "me"));
         assert!(options(&[("request.timeout.ms", "soon")]).unwrap_err().to_string().contains("request.timeout.ms"));
-        assert!(options(&[("security.protocol", "SSL")]).unwrap_err().to_string().contains("SSL"));
+        assert!(options(&[("security.protocol", "TLS")]).unwrap_err().to_string().contains("SASL_SSL"));
     }
 
     #[test]
@@ -183,8 +151,9 @@ mod tests {
             r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="al\"ice" password="a b";"#;
         let with = [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", login)];
         let sasl = options(&with).unwrap().sasl.unwrap();
-        assert_eq!((sasl.username.as_str(), sasl.password.as_str()), ("al\"ice", "a b"));
-        assert!(options(&with[..2]).unwrap_err().to_string().contains("username"));
+        assert_eq!(*sasl.start("a", Default::default()).unwrap().1, b"\0al\"ice\0a b");
+        assert!(!format!("{sasl:?}").contains("a b"));
+        assert!(options(&with[..2]).unwrap_err().to_string().contains("sasl.jaas.config"));
         assert!(options(&with[..1]).unwrap_err().to_string().contains("GSSAPI"));
     }
 }

@@ -1,106 +1,62 @@
-//! Authentication by name and password: PLAIN (RFC 4616) and SCRAM (RFC 5802) inside SaslAuthenticate (KIP-152).
+//! Carries a mechanism's messages in SaslHandshake and SaslAuthenticate (KIP-152, KIP-368).
 
 use super::connection::Connection;
 use super::error::ClientError;
-use super::options::Sasl;
-use crate::base::Instant;
-use crate::base::scram::Mechanism;
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::ring::process::random_bytes;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use crate::base::{ErrorCode, Instant};
+use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse};
+use crate::ring::clock;
+use crate::security::sasl_client::Login;
 use bytes::Bytes;
+use std::time::Duration;
 
-/// What the server may ask for at most: a guard against one that wants to keep us computing.
-const ITERATIONS_MAX: i32 = 1 << 20;
+/// How much of a session's lifetime passes before the next login, as in Kafka's client.
+const REAUTHENTICATE_AT_PERCENT: u32 = 85;
 
-/// Authenticates a new connection.
-pub(super) fn authenticate(connection: &mut Connection, sasl: &Sasl, until: Instant) -> Result<(), ClientError> {
-    let handshake = SaslHandshakeRequest { mechanism: sasl.mechanism.as_str().into() };
-    let answer = connection.ask(&handshake, until)?;
-    let known: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-    let refused = format!("the broker knows the mechanisms {}, not {}", known.join(", "), sasl.mechanism);
-    ClientError::check(answer.error_code, Some(&refused))?;
-    match Mechanism::named(&sasl.mechanism) {
-        Some(mechanism) => scram(mechanism, connection, sasl, until),
-        None => {
-            let token = format!("\0{}\0{}", sasl.username, sasl.password);
-            say(connection, token.into_bytes(), until).map(|_| ())
+/// Logs in. Returns when to do so again, if the broker limits the session.
+pub(super) fn authenticate(
+    connection: &mut Connection,
+    login: &Login,
+    until: Instant,
+) -> Result<Option<Instant>, ClientError> {
+    handshake(connection, login.mechanism(), until)?;
+    let now = clock::now();
+    // A tool that has been running outlasts an outage of the KDC or the token endpoint.
+    let unavailable = if login.has_had_credentials() { ClientError::Network } else { ClientError::Sasl };
+    let (mut exchange, mut message) = login.start(&connection.endpoint().host, now.wall).map_err(unavailable)?;
+    // Waiting for them does not count against the broker.
+    let until = until.plus(clock::mono().since(now.mono));
+    loop {
+        let sent_at = clock::mono();
+        let answer = connection.ask(&SaslAuthenticateRequest { auth_bytes: Bytes::from_owner(message) }, until)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())
+            .map_err(|error| if error.is_retriable() { error } else { ClientError::Sasl(error.to_string()) })?;
+        match exchange.step(&answer.auth_bytes).map_err(ClientError::Sasl)? {
+            Some(next) => message = next,
+            None if answer.session_lifetime_ms <= 0 => return Ok(None),
+            None => {
+                let lifetime = Duration::from_millis(answer.session_lifetime_ms.min(u32::MAX.into()).unsigned_abs());
+                return Ok(Some(sent_at.plus(lifetime * REAUTHENTICATE_AT_PERCENT / 100)));
+            }
         }
     }
 }
 
-fn say(connection: &mut Connection, token: Vec<u8>, until: Instant) -> Result<Bytes, ClientError> {
-    let answer = connection.ask(&SaslAuthenticateRequest { auth_bytes: Bytes::from(token) }, until)?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
-    Ok(answer.auth_bytes)
+fn handshake(connection: &mut Connection, mechanism: &str, until: Instant) -> Result<(), ClientError> {
+    let answer = connection.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }, until)?;
+    match ErrorCode::from_code(answer.error_code) {
+        Some(ErrorCode::UnsupportedSaslMechanism) => Err(ClientError::Sasl(format!(
+            "Client SASL mechanism '{mechanism}' not enabled in the server, enabled mechanisms are [{}]",
+            mechanisms(&answer)
+        ))),
+        Some(ErrorCode::IllegalSaslState) => Err(ClientError::Sasl(format!(
+            "{} is not a SASL listener: check the port and security.protocol",
+            connection.endpoint()
+        ))),
+        _ => ClientError::check(answer.error_code, None),
+    }
 }
 
-fn scram(mechanism: Mechanism, connection: &mut Connection, sasl: &Sasl, until: Instant) -> Result<(), ClientError> {
-    let mut random = [0; 24];
-    random_bytes(&mut random);
-    let nonce = STANDARD.encode(random);
-    let first_bare = format!("n={},r={nonce}", sasl.username.replace('=', "=3D").replace(',', "=2C"));
-    let server_first = say(connection, format!("n,,{first_bare}").into_bytes(), until)?;
-    let server_first = String::from_utf8_lossy(&server_first).into_owned();
-    let (last, signature) = answer_challenge(mechanism, &first_bare, &nonce, &server_first, &sasl.password)
-        .ok_or_else(|| ClientError::Malformed("the server's SCRAM challenge cannot be used".into()))?;
-    let server_last = say(connection, last.into_bytes(), until)?;
-    let expected = format!("v={}", STANDARD.encode(signature));
-    if server_last.as_ref() != expected.as_bytes() {
-        return Err(ClientError::Config("the server does not know the password: its SCRAM signature is wrong".into()));
-    }
-    Ok(())
-}
-
-/// The client's last message and the server's signature; `None` for a challenge that is not sound.
-fn answer_challenge(
-    mechanism: Mechanism,
-    first_bare: &str,
-    nonce: &str,
-    server_first: &str,
-    password: &str,
-) -> Option<(String, Vec<u8>)> {
-    let field = |name: &str| server_first.split(',').find_map(|part| part.strip_prefix(name));
-    let (server_nonce, salt) = (field("r=")?, STANDARD.decode(field("s=")?).ok()?);
-    let iterations: i32 = field("i=")?.parse().ok()?;
-    if !server_nonce.starts_with(nonce) || !(1..=ITERATIONS_MAX).contains(&iterations) {
-        return None;
-    }
-    let salted = mechanism.salted(password.as_bytes(), &salt, iterations);
-    let without_proof = format!("c=biws,r={server_nonce}");
-    let auth = format!("{first_bare},{server_first},{without_proof}");
-    let client_key = mechanism.hmac(&salted, b"Client Key");
-    let client_signature = mechanism.hmac(&mechanism.hash(&client_key), auth.as_bytes());
-    let proof: Vec<u8> = client_key.iter().zip(&client_signature).map(|(a, b)| a ^ b).collect();
-    let server_key = mechanism.hmac(&salted, b"Server Key");
-    Some((format!("{without_proof},p={}", STANDARD.encode(proof)), mechanism.hmac(&server_key, auth.as_bytes())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The example of RFC 7677.
-    #[test]
-    fn the_proof_is_that_of_the_rfc() {
-        let server_first = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        let (last, signature) = answer_challenge(
-            Mechanism::Sha256,
-            "n=user,r=rOprNGfwEbeRWgbNEkqO",
-            "rOprNGfwEbeRWgbNEkqO",
-            server_first,
-            "pencil",
-        )
-        .unwrap();
-        assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{last}");
-        assert_eq!(STANDARD.encode(signature), "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
-    }
-
-    #[test]
-    fn a_challenge_with_another_nonce_or_absurd_work_is_not_answered() {
-        for bad in ["r=other,s=W22Z,i=4096", "r=nonce1,s=W22Z,i=0", "r=nonce1,s=W22Z,i=99999999", "r=nonce1,i=4096"] {
-            assert!(answer_challenge(Mechanism::Sha512, "n=u,r=nonce", "nonce", bad, "p").is_none(), "{bad}");
-        }
-    }
+/// The mechanisms that a listener offers, for a message.
+pub(super) fn mechanisms(answer: &SaslHandshakeResponse) -> String {
+    answer.mechanisms.iter().map(|name| &**name).collect::<Vec<&str>>().join(", ")
 }

@@ -2,8 +2,8 @@
 
 use super::cluster::{At, Cluster};
 use super::error::ClientError;
+use crate::base::Uuid;
 use crate::base::topic::is_internal;
-use crate::base::{ErrorCode, Uuid};
 use crate::protocol::Str;
 use crate::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
@@ -172,9 +172,7 @@ impl Cluster {
         });
         let answer = match listed {
             Ok(answer) => answer,
-            Err(ClientError::Unsupported(_) | ClientError::Broker(ErrorCode::ClusterAuthorizationFailed, _)) => {
-                return Ok(BTreeMap::new());
-            }
+            Err(ClientError::Unsupported(_)) => return Ok(BTreeMap::new()),
             Err(error) => return Err(error),
         };
         let mut found = BTreeMap::new();

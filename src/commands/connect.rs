@@ -4,6 +4,7 @@ use super::ToolError;
 use crate::client::{Cluster, Options};
 use crate::config::properties;
 use crate::ring::fs;
+use crate::security::Principal;
 use clap::{ArgAction, Args};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ pub struct Connect {
     /// A properties file for the connection, with Kafka's names
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
-    /// ShardStopped since Kafka 3.0: use --bootstrap-server
+    /// Removed in Kafka 3.0: use --bootstrap-server
     #[arg(long, hide = true)]
     pub zookeeper: Option<String>,
     /// Print JSON
@@ -72,6 +73,13 @@ pub fn load(path: &Path) -> Result<BTreeMap<String, String>, ToolError> {
     let told = |why: String| ToolError::Failed(format!("{}: {why}", path.display()));
     let bytes = fs::read(path).map_err(|e| told(e.to_string()))?;
     properties::parse(&bytes).map_err(told)
+}
+
+/// Reads `User:alice` arguments.
+pub fn principals(arguments: &[String]) -> Result<Vec<Principal>, ToolError> {
+    let malformed = |text| format!("expected a string in format principalType:principalName but got {text}");
+    let parse = |text| Principal::parse(text).ok_or_else(|| ToolError::Failed(malformed(text)));
+    arguments.iter().map(|text| parse(text.trim())).collect()
 }
 
 /// Reads `key=value` arguments; a key alone has the empty value (`CommandLineUtils.parseKeyValueArgs`).

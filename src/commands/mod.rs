@@ -1,6 +1,7 @@
 //! The tools that ask a running broker, as Kafka's scripts of the same names do without a JVM: their flags, their
 //! output, their exit codes. One file a tool, one line in [`table`]; docs/TOOLS.md says where they differ.
 
+mod acls;
 mod broker_api_versions;
 mod cluster;
 mod configs;
@@ -8,6 +9,7 @@ mod connect;
 mod console_consumer;
 mod console_producer;
 mod consumer_groups;
+mod delegation_tokens;
 mod delete_records;
 mod features;
 mod get_offsets;

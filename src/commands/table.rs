@@ -1,9 +1,9 @@
 //! The tools there are.
 
 use super::{
-    Tool, broker_api_versions, cluster, configs, console_consumer, console_producer, consumer_groups, delete_records,
-    features, get_offsets, groups, leader_election, log_dirs, metadata_quorum, reassign_partitions, topics,
-    transactions,
+    Tool, acls, broker_api_versions, cluster, configs, console_consumer, console_producer, consumer_groups,
+    delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs, metadata_quorum,
+    reassign_partitions, topics, transactions,
 };
 
 /// One line a tool.
@@ -24,6 +24,8 @@ pub const TOOLS: &[Tool] = &[
     transactions::TOOL,
     features::TOOL,
     reassign_partitions::TOOL,
+    acls::TOOL,
+    delegation_tokens::TOOL,
 ];
 
 #[cfg(test)]

@@ -20,6 +20,14 @@ pub fn mono() -> Instant {
     Instant(AT_START + start.elapsed().as_nanos() as u64)
 }
 
+/// How far the local time zone is ahead of UTC at that time. Reads the zone's file.
+pub fn utc_offset_ms(at: TimestampMs) -> i64 {
+    let mut local = std::mem::MaybeUninit::uninit();
+    // SAFETY: localtime_r returns null, or `local` after filling it.
+    let local = unsafe { libc::localtime_r(&at.0.div_euclid(1000), local.as_mut_ptr()).as_ref() };
+    local.map_or(0, |local| local.tm_gmtoff * 1000)
+}
+
 /// Nanoseconds that the calling thread has used a CPU for. Zero where the kernel does not tell.
 pub(crate) fn cpu_of_this_thread() -> u64 {
     let spent = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);

@@ -21,6 +21,7 @@ pub mod errno;
 pub(crate) mod fault;
 pub mod file;
 pub mod fs;
+pub mod gssapi;
 pub mod mailbox;
 pub mod net;
 mod packing;

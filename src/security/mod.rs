@@ -6,8 +6,10 @@ pub mod delegation_token;
 pub mod http;
 pub mod jaas;
 pub mod java_regex;
+pub mod kerberos;
 mod principal;
 pub mod sasl;
+pub mod sasl_client;
 pub mod tls;
 
 pub use principal::Principal;

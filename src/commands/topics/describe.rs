@@ -3,8 +3,8 @@
 use super::super::Streams;
 use super::super::print::{joined, json, numbers, text};
 use super::{Arguments, Failure, chosen_that_exist};
-use crate::base::Uuid;
 use crate::base::java_hash::hash_map_order;
+use crate::base::{ErrorCode, Uuid};
 use crate::client::Cluster;
 use crate::client::configs::{DEFAULT_CONFIG, ResourceType};
 use crate::client::topics::{Partition, Reassignment, Topic};
@@ -29,7 +29,14 @@ pub fn describe(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Stre
         topics = cluster.describe_topics(&names, arguments.partition_size_limit_per_response)?;
     }
     let mut configs = cluster.describe_configs(ResourceType::Topic, &names)?;
-    let reassignments = if topics.is_empty() { BTreeMap::new() } else { cluster.reassignments()? };
+    let reassignments = match topics.is_empty() {
+        true => BTreeMap::new(),
+        false => match cluster.reassignments() {
+            // Describing a topic needs no permission on the cluster.
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => BTreeMap::new(),
+            listed => listed?,
+        },
+    };
     let live = cluster.brokers();
     let mut items = Vec::new();
     for topic in topics.values() {

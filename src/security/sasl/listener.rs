@@ -8,6 +8,7 @@ use crate::base::scram;
 use crate::config::{Listeners, LiveSettings, SecuritySettings};
 use crate::security::delegation_token::TokenConfig;
 use crate::security::jaas::{self, JavaOptions, LoginModule};
+use crate::security::kerberos;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,7 +154,7 @@ impl SaslConfig {
         match name {
             "PLAIN" => Ok(Arc::new(Plain::new(&modules))),
             "OAUTHBEARER" => Ok(Arc::new(self.load_oauth(listener, settings, own_module()?, java)?)),
-            _ => Err(settings.invalid(MECHANISMS, format!("{name} is not supported"))),
+            _ => kerberos::load(settings, own_module()?, java),
         }
     }
 
