@@ -2,6 +2,7 @@
 
 use super::load::Outside;
 use super::{properties, value};
+use regex::Regex;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -21,6 +22,8 @@ struct Provider {
     kind: Kind,
     /// Nothing outside these paths may be read; empty means everything may.
     allowed_paths: Vec<String>,
+    /// Only variables whose whole name matches may be read.
+    allowed_variables: Option<Regex>,
 }
 
 /// Replaces what the configured providers provide, in every value. Errors are sentences that name the key.
@@ -31,8 +34,11 @@ pub(super) fn expand(given: &mut BTreeMap<String, String>, outside: &Outside) ->
         return Ok(());
     }
     for (key, text) in given.iter_mut().filter(|(key, _)| *key != KEY) {
+        // Beside its references, a JAAS line may hold passwords.
+        let is_secret = super::dynamic::kind_of(key).is_none_or(|kind| kind == super::ConfigType::Password);
+        let shown = if is_secret { "[hidden]" } else { text.as_str() };
         *text = expand_one(text, &providers, outside)
-            .map_err(|reason| format!("Invalid value {text} for configuration {key}: {reason}"))?;
+            .map_err(|reason| format!("Invalid value {shown} for configuration {key}: {reason}"))?;
     }
     Ok(())
 }
@@ -59,13 +65,14 @@ fn provider(name: String, given: &BTreeMap<String, String>) -> Result<Provider, 
         }
     };
     let pattern_key = format!("{KEY}.{name}.param.allowlist.pattern");
-    if given.contains_key(&pattern_key) {
-        // It guards variables; without a regular expression at hand it cannot be kept.
-        return Err(format!("{pattern_key} is not supported: remove it, or the provider"));
-    }
+    let compile = |text: &String| {
+        Regex::new(&format!("^(?:{})$", text.trim()))
+            .map_err(|e| format!("Invalid value {text} for configuration {pattern_key}: {e}"))
+    };
+    let allowed_variables = given.get(&pattern_key).map(compile).transpose()?;
     let paths = given.get(&format!("{KEY}.{name}.param.allowed.paths"));
     let allowed_paths = paths.map(|text| value::split_list(text.trim())).unwrap_or_default();
-    Ok(Provider { name, kind, allowed_paths })
+    Ok(Provider { name, kind, allowed_paths, allowed_variables })
 }
 
 /// Replaces `${name:key}` and `${name:path:key}` of known providers; everything else stays.
@@ -93,6 +100,9 @@ fn expand_one(text: &str, providers: &[Provider], outside: &Outside) -> Result<S
 impl Provider {
     fn value(&self, path: &str, key: &str, outside: &Outside) -> Result<String, String> {
         match self.kind {
+            Kind::Env if self.allowed_variables.as_ref().is_some_and(|allowed| !allowed.is_match(key)) => {
+                Err(format!("{key} does not match {KEY}.{}.param.allowlist.pattern", self.name))
+            }
             Kind::Env => (outside.env)(key).ok_or_else(|| format!("the environment variable {key} is not set")),
             Kind::File => {
                 let bytes = self.read(Path::new(path), outside)?;

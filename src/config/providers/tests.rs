@@ -75,6 +75,21 @@ fn providers_that_are_not_there_are_told() {
     let told = expanded("x", &[("config.providers.file.class", "com.example.VaultProvider")]).unwrap_err();
     assert!(told.contains("config.providers.file.class") && told.contains("FileConfigProvider"), "{told}");
     assert!(expanded("x", &[("config.providers", "other")]).unwrap_err().contains("config.providers.other.class"));
-    let pattern = [("config.providers.env.param.allowlist.pattern", ".*")];
-    assert!(expanded("x", &pattern).unwrap_err().contains("allowlist.pattern"));
+}
+
+#[test]
+fn only_allowed_variables_are_read() {
+    let with = |pattern| expanded("${env:RACK}", &[("config.providers.env.param.allowlist.pattern", pattern)]);
+    assert!(with("RA.*").is_ok());
+    for refusing in ["RA", "("] {
+        assert!(with(refusing).unwrap_err().contains("allowlist.pattern"));
+    }
+}
+
+#[test]
+fn an_error_shows_no_secret() {
+    for key in ["ssl.key.password", "listener.name.a.plain.sasl.jaas.config"] {
+        let told = expanded("x", &[(key, "hunter2 ${env:NONE}")]).unwrap_err();
+        assert!(told.contains(key) && told.contains("NONE") && !told.contains("hunter2"), "{told}");
+    }
 }
