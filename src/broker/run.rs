@@ -5,8 +5,10 @@ use super::bind::{self, Held};
 use super::cores::Cores;
 use super::stop;
 use crate::admin::Admin;
+use crate::audit::{self, AuditLog};
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
+use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::metadata::store::Peeked;
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -17,6 +19,7 @@ use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
 use crate::security::jaas::JavaOptions;
 use crate::security::sasl::SaslConfig;
+use crate::security::tls::TlsListeners;
 use crate::shard::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{
     Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots, open_files_budget,
@@ -42,12 +45,12 @@ pub fn run(config: Config) -> Result<(), Failure> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut opened = storage::open(&config, clock::now().wall).map_err(Failure)?;
     opened.formatted.iter().for_each(|line| tracing::info!("{line}"));
-    let sasl = load_sasl(&config, opened.metadata.as_ref())?;
-    let held = bind::bind(&config.listeners.broker)?;
-    let quotas = Quotas::get();
-    let cores = Cores::choose(&config.cores, process::cores::available(), quotas.cpus)?;
+    let live = storage::takeover::settings_at_start(&config, opened.metadata.as_ref());
+    let prepared = prepare(&config, &live);
+    let (security, held, cores) =
+        prepared.inspect_err(|_| opened.dirs.iter().for_each(LogDir::restore_clean_shutdown))?;
     let (peeked, known_dirs) = (opened.metadata.take(), std::mem::take(&mut opened.known));
-    let shared = shared(config, sasl, opened, &held, open_files_budget(nofile))?;
+    let shared = shared(config, security, opened, &held, open_files_budget(nofile))?;
     super::banner::print(&shared, &held.listeners, &cores);
     let audit = shared.audit.clone();
     let served = serve(shared, held, &cores, FirstSeat { signals, peeked, known_dirs });
@@ -57,19 +60,27 @@ pub fn run(config: Config) -> Result<(), Failure> {
     served
 }
 
-/// From the properties file and what `kafka-configs` has set over it.
-fn load_sasl(config: &Config, metadata: Option<&Peeked>) -> Result<SaslConfig, Failure> {
-    let (own, all) =
-        metadata.map(|found| found.image().broker_configs(BrokerId(config.node.node_id))).unwrap_or_default();
-    let live = LiveSettings::new(config, &own, &all);
-    let sasl = SaslConfig::load(&config.listeners, &live, &JavaOptions::from_environment()).map_err(Failure)?;
+/// What the cores share of security.
+struct Security {
+    tls: TlsListeners,
+    sasl: SaslConfig,
+    audit: Option<Arc<AuditLog>>,
+}
+
+/// What may still refuse the start once the log directories are locked.
+fn prepare(config: &Config, live: &LiveSettings) -> Result<(Security, Held, Cores), Failure> {
+    let tls = TlsListeners::default();
+    tls.configure(TlsListeners::settings(&config.listeners, live));
+    let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
     sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    Ok(sasl)
+    let held = bind::bind(&config.listeners.broker)?;
+    let cores = Cores::choose(&config.cores, process::cores::available(), Quotas::get().cpus)?;
+    Ok((Security { tls, sasl, audit: audit::open(config).map_err(Failure)? }, held, cores))
 }
 
 fn shared(
     config: Config,
-    sasl: SaslConfig,
+    Security { tls, sasl, audit }: Security,
     opened: Opened,
     held: &Held,
     open_files_max: usize,
@@ -92,14 +103,14 @@ fn shared(
         log_dirs: Arc::new(log_dirs),
         open_files_max,
         sasl,
-        tls: Default::default(),
+        tls,
         connection_limits,
         fetch_sessions: slots(config.network.fetch_session_cache_slots),
         share_sessions: slots(config.share.sessions_max),
         log_limits: LogLimits::new(),
         moves: MoveLimits::default(),
         quotas: quota_registry(&config),
-        audit: crate::audit::open(&config).map_err(Failure)?,
+        audit,
         metadata_dir: opened.metadata_dir,
         config: Arc::new(config),
     }))
@@ -208,8 +219,8 @@ async fn close_recovered(shard: &Rc<Shard>) {
 }
 
 /// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
-async fn load_keys(shard: &Rc<Shard>, image: &MetadataImage) -> Result<(), String> {
-    shard.load_certificates(image).await?;
+async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
+    shard.load_certificates().await?;
     let asked_to_stop = async {
         shard.until_end().await;
         Ok(())
@@ -225,15 +236,15 @@ async fn start(
     listeners: Arc<[BoundListener]>,
 ) -> Result<(), Failure> {
     let admin = Admin::start(shard);
+    if let Err(why) = load_keys(shard).await {
+        let dirs = shard.shared.log_dirs.clone();
+        runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
+        return Err(Failure(why));
+    }
     shard.release_reserves().await;
     let log = super::metadata_log::open(shard, peeked).await?;
     let image = Arc::new(log.image().clone());
     shard.take_metadata_log(log);
-    if let Err(why) = load_keys(shard, &image).await {
-        shard.shared.log_dirs.interrupt();
-        close_recovered(shard).await;
-        return Err(Failure(why));
-    }
     keep_missing_partitions(shard, &image, known_dirs).await;
     open_logs(shard, &image).await;
     if shard.shared.log_dirs.is_interrupted() {

@@ -80,7 +80,7 @@ fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
     for dir in dirs.dirs() {
         let finished = dir.write_checkpoints().and_then(|()| match clean.filter(|_| !dir.is_left_unclean()) {
             Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
-            None => Ok(false),
+            None => Ok(dir.has_clean_shutdown()),
         });
         let path = dir.path().display();
         match finished {

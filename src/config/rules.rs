@@ -63,6 +63,8 @@ fn map_to(given: &mut Keys, key: &str, old: &str, value: String, warnings: &mut 
 /// Lets a node be looked into that guards what corelog cannot guard yet.
 const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
 
+const OLD_TOKEN_KEY: &str = "delegation.token.master.key";
+
 /// Why this node must not start with these keys; empty when it may.
 pub(super) fn refusals(given: &Keys, warnings: &mut Vec<String>) -> Vec<String> {
     let mut told = Vec::from_iter(authorizer::refusal(given, warnings));
@@ -101,15 +103,17 @@ fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
 fn is_guard(name: &str, text: &str) -> bool {
     let plain = key_of_listener(name).map_or(name, |key| key.name);
     let known = Table::broker().get(plain);
-    let guards = known.is_some_and(|key| key.treatment == Treatment::Guard) || plain == "delegation.token.master.key";
+    let guards = known.is_some_and(|key| key.treatment == Treatment::Guard) || plain == OLD_TOKEN_KEY;
     guards && !known.is_some_and(|key| is_default(key, text)) && !text.trim().is_empty()
 }
 
 fn refusal(name: &str) -> String {
+    if name == OLD_TOKEN_KEY {
+        return format!("{name} has had no effect since Apache Kafka 4.0: rename it to delegation.token.secret.key");
+    }
     format!(
-        "{name} is set, and corelog cannot act on it yet: it does not start rather than serve unguarded what the file \
-         says is guarded. Remove the key if this node may be open to everyone who reaches it, or set {UNGUARDED}=true \
-         to look at it from this machine alone"
+        "{name} is set, and corelog loads no Java classes. It does not start, because it would serve unguarded what that \
+         class guards. Remove the key, or set {UNGUARDED}=true to look at the node from this machine alone"
     )
 }
 

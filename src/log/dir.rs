@@ -362,6 +362,18 @@ impl LogDir {
         fs::write_atomic(&self.path.join(CLEAN_SHUTDOWN), text.as_bytes())
     }
 
+    /// Puts the clean-shutdown file back, if there was one: the start is refused before any log was opened.
+    pub fn restore_clean_shutdown(&self) {
+        if let Some(Err(e)) = self.clean.map(|epoch| self.write_clean_shutdown(epoch)) {
+            tracing::warn!("{CLEAN_SHUTDOWN} cannot be written in {}: {e}", self.path.display());
+        }
+    }
+
+    /// True where the next start needs no recovery.
+    pub fn has_clean_shutdown(&self) -> bool {
+        fs::exists(&self.path.join(CLEAN_SHUTDOWN))
+    }
+
     fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
         self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -38,6 +38,9 @@ pub struct BadSize {
 
 impl std::fmt::Display for BadSize {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let [0x16, 3, 0..=4, _] = self.size.to_be_bytes() {
+            return f.write_str("a TLS handshake on a listener without TLS");
+        }
         write!(f, "frame of size {} (allowed: 1 to {})", self.size, self.max)
     }
 }

@@ -2,7 +2,6 @@
 
 use super::Shard;
 use crate::config::LiveSettings;
-use crate::metadata::MetadataImage;
 use crate::ring::runtime;
 use crate::security::tls::{ServerTls, TlsListeners};
 use std::rc::Rc;
@@ -13,13 +12,17 @@ const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 const EXPIRY_WARNINGS_MAX: usize = 10;
 
 impl Shard {
-    /// Loads the stores at the start, with what `image` sets over the properties file, and watches them from then on.
-    pub async fn load_certificates(self: &Rc<Self>, image: &MetadataImage) -> Result<(), String> {
-        let (own, all) = image.broker_configs(self.shared.identity.node_id);
-        self.configure_tls(&LiveSettings::new(&self.shared.config, &own, &all));
+    /// Loads the stores at the start, and watches them from then on.
+    pub async fn load_certificates(self: &Rc<Self>) -> Result<(), String> {
         let errors = self.load_changed_stores().await;
         if !errors.is_empty() {
             return Err(errors.join("\n"));
+        }
+        let config = &self.shared.config;
+        let unused =
+            ["ssl.keystore.location", "ssl.keystore.key"].into_iter().find(|key| config.settings.is_given(key));
+        if let Some(key) = unused.filter(|_| !config.listeners.broker.iter().any(|one| one.protocol.uses_tls())) {
+            tracing::warn!("{key} is set, but no listener is SSL or SASL_SSL: clients connect without encryption");
         }
         if !self.shared.tls.all().is_empty() {
             runtime::spawn_background(self.clone().watch_stores()).detach();

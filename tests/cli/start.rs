@@ -48,7 +48,6 @@ fn what_it_must_not_start_with_is_refused_and_nothing_is_created() {
         ("corelog.cores=none", &["corelog.cores", "none"]),
         ("corelog.fetch.path=teleport", &["corelog.fetch.path", "teleport", "sendfile"]),
         ("listeners=PLAINTEXT://127.0.0.1:99999", &["listeners", "99999", "65535"]),
-        ("listeners=SASL_SSL://127.0.0.1:0", &["SASL_SSL", "unguarded"]),
         ("authorizer.class.name=org.example.A", &["authorizer.class.name", "unguarded"]),
         ("super.users=User:a", &["super.users", "unguarded"]),
         ("process.roles=broker", &["process.roles", "cannot join a cluster"]),

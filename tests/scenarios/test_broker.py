@@ -146,7 +146,7 @@ def refused(*argv, cwd):
         (["log.segment.bytes=many"], ["log.segment.bytes", "many"]),
         (["process.roles=broker"], ["process.roles"]),
         (["zookeeper.connect=localhost:2181"], ["zookeeper.connect"]),
-        (["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"], ["authorizer.class.name"]),
+        (["authorizer.class.name=com.example.Authorizer"], ["authorizer.class.name"]),
         (["super.users=User:admin"], ["super.users"]),
         (["listeners=SASL_PLAINTEXT://127.0.0.1:0"], ["SASL"]),
         (["listeners=SSL://127.0.0.1:0"], ["SSL"]),
@@ -231,10 +231,10 @@ set -euo pipefail
 """
 
 
-def readme_blocks(label):
-    """The README's shell blocks of this label, as one script."""
-    blocks = re.findall(rf"^```sh {label}\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S)
-    assert blocks, f"README.md has no block ```sh {label}"
+def readme_blocks(label, page="README.md"):
+    """A page's shell blocks of this label, as one script."""
+    blocks = re.findall(rf"^```sh {label}\n(.*?)^```", (ROOT / page).read_text(), re.M | re.S)
+    assert blocks, f"{page} has no block ```sh {label}"
     return "".join(blocks)
 
 
@@ -265,3 +265,9 @@ def test_the_first_records_of_the_readme_are_written_and_read_as_written():
         assert record in lines, f"{record} was not read back\n{done.out}\n{done.err}"
     committed = [line.split() for line in lines if line.startswith("me ")]
     assert sum(int(columns[3]) for columns in committed) == 2, done.out
+
+
+@pytest.mark.timeout(300)
+def test_the_secured_node_of_the_manual_works_as_written():
+    done = run_on_a_machine_of_its_own("set -e\n" + readme_blocks("secured-node", "docs/SECURITY.md") + "set +e\n" + WALK_ENDS)
+    assert "hello" in done.out.splitlines(), done.out + done.err

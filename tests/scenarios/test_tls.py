@@ -2,12 +2,10 @@
 
 import itertools
 import os
-import re
 import shutil
 import socket
 import ssl
 import struct
-import urllib.request
 
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
@@ -16,6 +14,8 @@ from differential.batches import batch
 from harness import admin, wire
 from harness.broker import free_port
 from harness.certificates import PASSWORD, authority, keytool, openssl
+from harness.observe import ADMIN, metric
+from harness.paths import CORELOG
 from harness.process import run, until_logs
 
 PRODUCE, API_VERSIONS, CREATE_TOPICS, CREATE_TOKEN = 0, 18, 19, 38
@@ -30,7 +30,7 @@ def ca(tmp_path):
 
 def with_listeners(broker, **listeners):
     """Adds an SSL listener for each name, with its own properties; their ports are `broker.ports`."""
-    broker.admin_port, broker.ports, taken = broker.port + 1, {}, {broker.port, broker.port + 1}
+    broker.ports, taken = {}, {broker.port, broker.port + 1}
     for name, own in listeners.items():
         broker.ports[name] = next(port for port in iter(free_port, None) if port not in taken)
         taken.add(broker.ports[name])
@@ -40,7 +40,7 @@ def with_listeners(broker, **listeners):
     broker.properties |= {
         "listeners": ",".join([*addresses, f"PLAINTEXT://{broker.address}"]),
         "listener.security.protocol.map": ",".join([*protocols, "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"]),
-        "corelog.admin.listener": f"127.0.0.1:{broker.admin_port}",
+        **ADMIN,
     }
     return broker
 
@@ -69,11 +69,6 @@ def principal(*where, **how):
 def presented(broker, listener, ca):
     with connect(broker, listener, ca) as connection:
         return ssl.DER_cert_to_PEM_cert(connection.socket.getpeercert(binary_form=True))
-
-
-def metric(broker, name):
-    text = urllib.request.urlopen(f"http://127.0.0.1:{broker.admin_port}/metrics", timeout=30).read().decode()
-    return sum(float(value) for value in re.findall(rf"(?m)^{re.escape(name)}.* (\S+)$", text))
 
 
 def store(path, kind, role="keystore"):
@@ -109,11 +104,12 @@ def test_stores_of_every_format_serve_and_certificates_name_their_principals(mak
     own, ada = middle.issue("broker", key="rsa"), ca.issue("ada", "/C=DE/O=Example/OU=Staff/CN=Ada")
     for kind in ("JKS", "PKCS12"):
         keytool("-importcert", "-file", ca.certificate, "-keystore", tmp_path / kind, "-storetype", kind, "-storepass", PASSWORD)
-    pem = own.key_store() | ca.trust_store()
+    # Of several certificates on one line Apache Kafka reads only the last.
+    pem, single = own.key_store() | ca.trust_store(), ca.issue("single", key="rsa")
     formats = {
         "pem": pem,
-        "inline": inline(own.key, own.certificate) | ca.trust_store(),
-        "des": encrypted(own, "-v1", "PBE-SHA1-3DES") | ca.trust_store(),
+        "inline": inline(single.key, single.certificate) | ca.trust_store(),
+        "des": encrypted(single, "-v1", "PBE-SHA1-3DES") | ca.trust_store(),
         "jks": jks(own) | store(tmp_path / "JKS", "JKS", "truststore"),
         "pkcs": store(own.pkcs12(), "PKCS12") | store(tmp_path / "PKCS12", "PKCS12", "truststore"),
         # keytool writes PKCS12 since Java 9, also into files called .jks.
@@ -190,7 +186,7 @@ def test_changed_files_are_reloaded_and_expiry_is_reported(make_broker, ca, tmp_
     replace(first.pem, second.pem.read_bytes()[:-100], "the previous certificates stay in use")
     with connect(broker, "outer", ca) as connection:
         not_after = ssl.cert_time_to_seconds(connection.socket.getpeercert()["notAfter"])
-    assert metric(broker, 'corelog_tls_certificate_expiry_timestamp_seconds{listener="OUTER",store="keystore"') == not_after
+    assert metric(broker, "corelog_tls_certificate_expiry_timestamp_seconds", listener="OUTER", store="keystore") == not_after
     assert metric(broker, "corelog_tls_reload_failures_total") == 1
     replace(first.pem, second.pem.read_bytes(), "loaded the certificate")
     clients = trusted.issue("ada"), new_ca.issue("bob")
@@ -227,10 +223,16 @@ def test_what_cannot_be_honoured_refuses_the_start_and_names_its_key(make_broker
         (pem | {"ssl.principal.mapping.rules": "RULE:a/b"}, "ssl.principal.mapping.rules"),
         (pem | {"ssl.engine.factory.class": "com.example.Factory"}, "ssl.engine.factory.class"),
     ]:
-        done = run(with_listeners(make_broker(log_dirs=first.data), outer=settings).command(), check=False)
-        said = done.out + done.err
-        assert done.code == 1 and words in said and "-secret" not in said, said
+        refused, file = with_listeners(make_broker(log_dirs=first.data), outer=settings), tmp_path / "server.properties"
+        file.write_text("".join(f"{key}={value}\n" for key, value in refused.properties.items()))
+        for command in (refused.command(), [CORELOG, "takeover", "--check", "--config", file]):
+            done = run(command, check=False)
+            said = done.out + done.err
+            assert done.code == 1 and words in said and "-secret" not in said, said
         assert (first.data / ".kafka_cleanshutdown").exists(), "a wrong password must not cost a recovery"
+    with socket.create_server(("127.0.0.1", first.port)):
+        assert run(first.command(), check=False).code == 1
+    assert (first.data / ".kafka_cleanshutdown").exists(), "nor must a port that is in use"
 
 
 @pytest.mark.corelog

@@ -91,3 +91,11 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "group {{ $labels.consumergroup }} falls further and further behind"}
+      - alert: CertificateExpiresSoon
+        expr: corelog_tls_certificate_expiry_timestamp_seconds{store="keystore"} - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "the certificate {{ $labels.subject }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"}
+      - alert: CertificateRenewalRefused
+        expr: increase(corelog_tls_reload_failures_total[1h]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} refused a changed key store or trust store: see its log"}

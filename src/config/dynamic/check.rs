@@ -41,7 +41,7 @@ fn may_act_on(config: &Config, name: &str, text: &str) -> Result<(), String> {
     let base = keys::base_of_listener(name).unwrap_or(name);
     let guards = Table::broker().get(base).is_some_and(|key| key.treatment == Treatment::Guard);
     if guards {
-        return Err(format!("{name} guards a listener, and corelog cannot act on it yet"));
+        return Err(format!("{name} cannot be set: corelog loads no Java classes"));
     }
     match name {
         "listeners" | "listener.security.protocol.map"

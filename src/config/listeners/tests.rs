@@ -123,14 +123,11 @@ fn advertised_names_must_be_listened_on_and_stand_once() {
 }
 
 #[test]
-fn guarded_listeners_refuse_the_start() {
-    for protocol in ["SASL_PLAINTEXT", "SASL_SSL"] {
-        let listener = format!("{protocol}://127.0.0.1:9093,PLAINTEXT://127.0.0.1:9092");
-        let told = read(&[("listeners", &listener)]).unwrap_err();
-        assert!(told.contains(protocol) && told.contains("unguarded"), "{told}");
+fn a_listener_has_the_protocol_that_its_name_maps_to() {
+    for protocol in ["SSL", "SASL_PLAINTEXT", "SASL_SSL"] {
         let map = format!("IN:{protocol}");
         let named = [("listeners", "IN://127.0.0.1:9093"), ("listener.security.protocol.map", map.as_str())];
-        assert!(read(&named).unwrap_err().contains("unguarded"));
+        assert_eq!(read(&named).unwrap().protocol_of("IN").unwrap().name(), protocol);
     }
 }
 

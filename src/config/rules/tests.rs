@@ -14,26 +14,17 @@ fn refusal(pairs: &[(&str, &str)]) -> String {
 #[test]
 fn what_guards_refuses_the_start() {
     for (key, value) in [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("authorizer.class.name", "com.example.Authorizer"),
         ("super.users", "User:admin"),
         ("create.topic.policy.class.name", "com.example.Policy"),
         ("alter.config.policy.class.name", "com.example.Policy"),
         ("principal.builder.class", "com.example.Builder"),
         ("client.quota.callback.class", "com.example.Quota"),
-        ("delegation.token.secret.key", "secret"),
-        ("ssl.keystore.location", "/k.jks"),
-        ("ssl.client.auth", "required"),
-        ("sasl.enabled.mechanisms", "PLAIN"),
-        ("sasl.jaas.config", "x"),
-        ("listener.name.plaintext.sasl.enabled.mechanisms", "PLAIN"),
-        ("listener.name.plaintext.plain.sasl.jaas.config", "x"),
-        ("listener.name.plaintext.ssl.client.auth", "required"),
         ("listener.name.plaintext.principal.builder.class", "com.example.Builder"),
-        ("security.inter.broker.protocol", "SASL_SSL"),
+        ("listener.name.sasl_ssl.ssl.engine.factory.class", "com.example.Factory"),
     ] {
         let told = refusal(&[(key, value)]);
         assert!(told.starts_with(key) && told.contains("unguarded"), "{told}");
-        assert!(!told.contains("secret") || key.contains("secret"), "no value is shown: {told}");
     }
 }
 

@@ -52,6 +52,9 @@ pub fn run(
         report.against(format!("{} is not in log.dirs of the properties file", other.display()));
     }
     check::check(&subject, &mut report);
+    if let Some(config) = &config {
+        super::security::check(config, &mut report);
+    }
     if arguments.check || !report.is_clear() {
         return Ok(ended(report, "nothing stands against a take-over", "it cannot be taken over like this"));
     }

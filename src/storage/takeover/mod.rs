@@ -6,6 +6,7 @@ mod command;
 mod guards;
 mod look;
 mod report;
+mod security;
 #[cfg(test)]
 mod tests;
 mod topic_configs;
@@ -13,3 +14,4 @@ mod zookeeper;
 
 pub use command::{Takeover, run};
 pub use guards::check_start;
+pub use security::settings_at_start;

@@ -1,0 +1,32 @@
+//! Whether the key stores and login settings of a node can be used, tried without starting it.
+
+use super::report::Report;
+use crate::base::BrokerId;
+use crate::config::{Config, LiveSettings};
+use crate::metadata::store::{self, Peeked};
+use crate::security::jaas::JavaOptions;
+use crate::security::sasl::SaslConfig;
+use crate::security::tls::{ServerTls, TlsListeners};
+
+/// The properties file, and what `kafka-configs` has set over it.
+pub fn settings_at_start(config: &Config, metadata: Option<&Peeked>) -> LiveSettings {
+    let node = BrokerId(config.node.node_id);
+    let (own, all) = metadata.map(|found| found.image().broker_configs(node)).unwrap_or_default();
+    LiveSettings::new(config, &own, &all)
+}
+
+/// Reads the files that the settings name. No OAuth provider is asked. Blocking.
+pub(super) fn check(config: &Config, report: &mut Report) {
+    // A metadata log that cannot be read is reported by the check of the directories.
+    let live = settings_at_start(config, store::peek(&config.metadata_log_dir).ok().flatten().as_ref());
+    for (listener, settings) in TlsListeners::settings(&config.listeners, &live) {
+        match ServerTls::load(&settings) {
+            Ok(tls) => tls.warnings.iter().for_each(|warning| report.fact(format!("listener {listener}: {warning}"))),
+            Err(why) => report.against(format!("listener {listener}: {why}")),
+        }
+    }
+    match SaslConfig::load(&config.listeners, &live, &JavaOptions::from_environment()) {
+        Ok(sasl) => sasl.warnings.into_iter().for_each(|warning| report.fact(warning)),
+        Err(why) => report.against(why),
+    }
+}
