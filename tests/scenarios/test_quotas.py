@@ -21,7 +21,7 @@ BATCH = batch([(None, b"x" * 3000)])
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(corelog_cores=2, share_coordinator_state_topic_num_partitions=1, offsets_topic_num_partitions=1, **ADMIN).start()
+    return _module_brokers(corelog_cores=2, log_retention_ms=-1, share_coordinator_state_topic_num_partitions=1, offsets_topic_num_partitions=1, **ADMIN).start()
 
 
 def ask(broker, client_id, key, version, **body):
