@@ -14,8 +14,7 @@ pub const NULL_PROTOCOL_FROM: i16 = 7;
 pub async fn handle(ctx: &RequestContext, request: JoinGroupRequest) -> Result<JoinGroupResponse, Close> {
     let group = request.group_id.clone();
     let mut response: JoinGroupResponse = ask(ctx, &group, Request::Join(caller(ctx), request)).await?;
-    if ctx.api_version < NULL_PROTOCOL_FROM && response.protocol_name.is_none() {
-        response.protocol_name = Some(Str::new());
-    }
+    let name = response.protocol_name.take().filter(|name| !name.is_empty());
+    response.protocol_name = name.or_else(|| (ctx.api_version < NULL_PROTOCOL_FROM).then(Str::new));
     Ok(response)
 }
