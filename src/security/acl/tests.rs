@@ -71,7 +71,7 @@ fn pick<T: Copy>(rng: &mut StdRng, from: &[T]) -> T {
 }
 
 fn random_name(rng: &mut StdRng, length_min: usize) -> String {
-    (0..rng.random_range(length_min..4)).map(|_| pick(rng, &['a', 'h', 'é', '*'])).collect()
+    (0..rng.random_range(length_min..4)).map(|_| pick(rng, &["a", "h", "é", "*", "nineteen-bytes-long"])).collect()
 }
 
 fn random_acl(rng: &mut StdRng, types: &[ResourceType]) -> Acl {

@@ -2,6 +2,7 @@
 //! log keeps the index up to date, and all cores read the same one.
 
 mod binding;
+mod name;
 mod patterns;
 mod shared_map;
 
@@ -9,6 +10,7 @@ pub use binding::{Acl, Host, Operation, PatternType, Permission, ResourceType, W
 pub use patterns::Patterns;
 
 use crate::base::Uuid;
+use name::Name;
 use shared_map::SharedMap;
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ pub struct AclsImage {
 struct TypeIndex {
     /// How many ACLs each pattern has, for any principal.
     counts: Patterns<usize>,
-    by_principal: SharedMap<Arc<str>, PrincipalIndex>,
+    by_principal: SharedMap<Name, PrincipalIndex>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -77,7 +79,7 @@ impl AclsImage {
 
     /// What the ACLs that name `principal` say of every host, and of `host`.
     pub fn grants(&self, resource_type: ResourceType, principal: &str, host: Host) -> [Option<&Patterns<Grants>>; 2] {
-        let index = self.by_type[slot(resource_type)].by_principal.get(principal);
+        let index = self.by_type[slot(resource_type)].by_principal.get(principal.as_bytes());
         index.map_or([None, None], |index| [Some(&index.any_host), index.by_host.get(&host)])
     }
 
@@ -108,7 +110,7 @@ impl AclsImage {
         let Some(resource_type) = ResourceType::from_code(acl.resource_type) else { return };
         let index = &mut self.by_type[slot(resource_type)];
         index.counts.update(acl, |count| if added { count + 1 } else { count - 1 });
-        index.by_principal.update(acl.principal.clone(), |old| {
+        index.by_principal.update(Name::new(&acl.principal), |old| {
             let mut new = old.unwrap_or_default();
             new.update(acl, added);
             (!new.any_host.is_empty() || !new.by_host.is_empty()).then_some(new)

@@ -1,15 +1,15 @@
 //! Values by resource pattern, found by the name of a resource.
 
 use super::binding::{Acl, PatternType, WILDCARD};
+use super::name::Name;
 use super::shared_map::SharedMap;
-use std::sync::Arc;
 
 /// A lookup is one probe for the name and one for each distinct length of a prefix. `V::default()` is no value.
 #[derive(Clone, Debug, Default)]
 pub struct Patterns<V> {
     wildcard: V,
-    literal: SharedMap<Arc<str>, V>,
-    prefixed: SharedMap<Arc<str>, V>,
+    literal: SharedMap<Name, V>,
+    prefixed: SharedMap<Name, V>,
     /// Lengths in bytes, ascending, and how many prefixes have each.
     prefix_lengths: Vec<(usize, usize)>,
 }
@@ -17,20 +17,20 @@ pub struct Patterns<V> {
 impl<V: Copy + Default + PartialEq> Patterns<V> {
     /// The values of all patterns that match `name`.
     pub fn matching(&self, name: &str) -> impl Iterator<Item = V> {
-        self.covering(name).chain(self.literal.get(name).copied())
+        self.covering(name).chain(self.literal.get(name.as_bytes()).copied())
     }
 
     /// The values of the patterns that match every name beginning with `prefix`.
     pub fn covering(&self, prefix: &str) -> impl Iterator<Item = V> {
         let lengths = self.prefix_lengths.iter().take_while(|(length, _)| *length <= prefix.len());
-        let prefixed = lengths.filter_map(|(length, _)| self.prefixed.get(prefix.get(..*length)?).copied());
+        let prefixed = lengths.filter_map(|(length, _)| self.prefixed.get(prefix.as_bytes().get(..*length)?).copied());
         std::iter::once(self.wildcard).chain(prefixed)
     }
 
     /// All patterns; the wildcard is the empty prefix.
     pub fn iter(&self) -> impl Iterator<Item = (PatternType, &str, V)> {
-        let prefixed = self.prefixed.iter().map(|(name, value)| (PatternType::Prefixed, &**name, *value));
-        let literal = self.literal.iter().map(|(name, value)| (PatternType::Literal, &**name, *value));
+        let prefixed = self.prefixed.iter().map(|(name, value)| (PatternType::Prefixed, name.as_str(), *value));
+        let literal = self.literal.iter().map(|(name, value)| (PatternType::Literal, name.as_str(), *value));
         std::iter::once((PatternType::Prefixed, "", self.wildcard)).chain(prefixed).chain(literal)
     }
 
@@ -43,15 +43,15 @@ impl<V: Copy + Default + PartialEq> Patterns<V> {
         let name = &acl.resource_name;
         let change = |old: Option<V>| Some(change(old.unwrap_or_default())).filter(|new| *new != V::default());
         if !acl.is_literal() {
-            let existed = self.prefixed.get(name).is_some();
-            self.prefixed.update(name.clone(), change);
-            if existed != self.prefixed.get(name).is_some() {
+            let existed = self.prefixed.get(name.as_bytes()).is_some();
+            self.prefixed.update(Name::new(name), change);
+            if existed != self.prefixed.get(name.as_bytes()).is_some() {
                 self.count_prefix(name.len(), !existed);
             }
         } else if &**name == WILDCARD {
             self.wildcard = change(Some(self.wildcard)).unwrap_or_default();
         } else {
-            self.literal.update(name.clone(), change);
+            self.literal.update(Name::new(name), change);
         }
     }
 

@@ -1,21 +1,27 @@
 //! A hash trie whose copies share their nodes: a clone is one reference count, and a change copies one path.
 
 use std::borrow::Borrow;
-use std::hash::{Hash, Hasher};
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
 const BITS_PER_LEVEL: u32 = 5;
 const FANOUT: usize = 1 << BITS_PER_LEVEL;
-/// A leaf with more entries is split, as long as the hash has bits left.
-const LEAF_ENTRIES_MAX: usize = 8;
+/// A leaf with more entries is split, as long as the hash has bits left. Large leaves keep the branches few enough
+/// to stay in the processor's cache.
+const LEAF_ENTRIES_MAX: usize = 256;
+/// The bits of a hash that choose branches. A leaf's table uses the lowest and the highest ones.
+const BRANCH_BITS: std::ops::Range<u32> = 16..56;
+
+type Table<K, V> = HashMap<K, V, BuildHasherDefault<ChainedHasher>>;
 
 /// The hash is not keyed: only administrators choose what is inserted.
 #[derive(Clone, Debug, Default)]
 pub enum SharedMap<K, V> {
     #[default]
     Empty,
-    Leaf(Arc<[(u64, K, V)]>),
+    Leaf(Arc<Table<K, V>>),
     Branch(Arc<[SharedMap<K, V>; FANOUT]>),
 }
 
@@ -28,20 +34,20 @@ impl<K: Clone + Eq + Hash, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        if self.is_empty() {
-            return None;
-        }
-        let (hash, mut node, mut shift) = (hash_of(key), self, 0);
-        while let Self::Branch(children) = node {
-            node = &children[slot(hash, shift)];
+        let (mut node, mut hash, mut shift) = (self, None, BRANCH_BITS.start);
+        loop {
+            match node {
+                Self::Empty => return None,
+                Self::Leaf(table) => return table.get(key),
+                Self::Branch(children) => node = &children[slot(*hash.get_or_insert_with(|| hash_of(key)), shift)],
+            }
             shift += BITS_PER_LEVEL;
         }
-        node.entries().iter().find(|entry| entry.0 == hash && entry.1.borrow() == key).map(|entry| &entry.2)
     }
 
     /// Replaces the value of `key` with what `change` makes of it; `None` is no value.
     pub fn update(&mut self, key: K, change: impl FnOnce(Option<V>) -> Option<V>) {
-        self.update_at(hash_of(&key), 0, key, change);
+        self.update_at(hash_of(&key), BRANCH_BITS.start, key, change);
     }
 
     fn update_at(&mut self, hash: u64, shift: u32, key: K, change: impl FnOnce(Option<V>) -> Option<V>) {
@@ -52,31 +58,28 @@ impl<K: Clone + Eq + Hash, V: Clone> SharedMap<K, V> {
             }
             return;
         }
-        // The old leaf is dropped first, so that a map nested in the value is changed in place unless it is shared.
-        let mut entries = std::mem::take(self).entries().to_vec();
-        let old = entries.iter().position(|entry| entry.0 == hash && entry.1 == key);
-        let old = old.map(|at| entries.swap_remove(at).2);
-        entries.extend(change(old).map(|value| (hash, key, value)));
-        *self = Self::of_entries(entries, shift);
+        let mut table = match std::mem::take(self) {
+            Self::Leaf(table) => Arc::unwrap_or_clone(table),
+            Self::Empty | Self::Branch(_) => Table::default(),
+        };
+        if let Some(value) = change(table.remove(&key)) {
+            table.insert(key, value);
+        }
+        *self = Self::of_table(table, shift);
     }
 
-    fn of_entries(entries: Vec<(u64, K, V)>, shift: u32) -> Self {
-        if entries.is_empty() {
+    fn of_table(table: Table<K, V>, shift: u32) -> Self {
+        if table.is_empty() {
             return Self::Empty;
         }
-        if entries.len() <= LEAF_ENTRIES_MAX || shift >= u64::BITS {
-            return Self::Leaf(entries.into());
+        if table.len() <= LEAF_ENTRIES_MAX || shift >= BRANCH_BITS.end {
+            return Self::Leaf(Arc::new(table));
         }
-        let mut children: [Vec<_>; FANOUT] = Default::default();
-        entries.into_iter().for_each(|entry| children[slot(entry.0, shift)].push(entry));
-        Self::Branch(Arc::new(children.map(|entries| Self::of_entries(entries, shift + BITS_PER_LEVEL))))
-    }
-
-    fn entries(&self) -> &[(u64, K, V)] {
-        match self {
-            Self::Leaf(entries) => entries,
-            Self::Empty | Self::Branch(_) => &[],
+        let mut children: [Table<K, V>; FANOUT] = Default::default();
+        for (key, value) in table {
+            children[slot(hash_of(&key), shift)].insert(key, value);
         }
+        Self::Branch(Arc::new(children.map(|table| Self::of_table(table, shift + BITS_PER_LEVEL))))
     }
 
     /// All entries, in no particular order.
@@ -89,7 +92,7 @@ impl<K: Clone + Eq + Hash, V: Clone> SharedMap<K, V> {
             }
             Some(node)
         });
-        nodes.flat_map(Self::entries).map(|(_, key, value)| (key, value))
+        nodes.filter_map(|node| if let Self::Leaf(table) = node { Some(&**table) } else { None }).flatten()
     }
 }
 
@@ -104,15 +107,16 @@ fn hash_of<Q: Hash + ?Sized>(key: &Q) -> u64 {
 }
 
 /// XXH3 of each piece; XXH3's own streaming hasher allocates.
-struct ChainedHasher(u64);
+#[derive(Default)]
+pub struct ChainedHasher(u64);
 
 impl Hasher for ChainedHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 = self.0.rotate_left(23) ^ XxHash3_64::oneshot(bytes);
     }
 
-    fn write_u8(&mut self, byte: u8) {
-        self.0 = self.0.rotate_left(8) ^ u64::from(byte);
+    fn write_usize(&mut self, length: usize) {
+        self.0 = self.0.rotate_left(8) ^ length as u64;
     }
 
     fn finish(&self) -> u64 {
@@ -148,7 +152,7 @@ mod tests {
             fn hash<H: Hasher>(&self, _: &mut H) {}
         }
         let mut map = SharedMap::default();
-        (0..50).for_each(|key| map.update(Colliding(key), |_| Some(key)));
-        assert!((0..50).all(|key| map.get(&Colliding(key)) == Some(&key)));
+        (0..300).for_each(|key| map.update(Colliding(key), |_| Some(key)));
+        assert!((0..300).all(|key| map.get(&Colliding(key)) == Some(&key)));
     }
 }
