@@ -100,6 +100,7 @@ impl Connection {
             Ok(End::Unauthenticated) => {
                 self.pending.close();
                 writer.await;
+                self.linger().await;
                 self.close();
                 return None;
             }
@@ -124,6 +125,12 @@ impl Connection {
                 None
             }
         }
+    }
+
+    /// Lets a refused client read why: kafka-python drops an answer that arrives together with the end of the stream.
+    async fn linger(&self) {
+        let delay = self.info.sasl.as_ref().map(|session| session.borrow().listener.failure_delay);
+        future::or(runtime::sleep(delay.unwrap_or_default()), async { _ = self.stream.recv().await }).await;
     }
 
     /// The core that had better serve it, looked for now and then.
@@ -199,6 +206,7 @@ impl Connection {
                     if let Some(left) = self.info.throttle.remaining() {
                         self.pause(left).await;
                     }
+                    let _slot = sasl.as_ref().map(SaslGate::large_frame_slot).transpose()?;
                     self.stream.recv_exact(len, arrived).await.map_err(|e| quiet(&e))?
                 }
             };

@@ -134,13 +134,17 @@ impl Served {
     fn begin(&self, stream: Stream, peer: SocketAddr, name: &Arc<str>, permit: Permit) {
         let shard = &self.shard;
         let Some(security_protocol) = shard.shared.config.listeners.protocol_of(name) else { return };
+        let sasl = shard.shared.sasl.listener(name);
+        if security_protocol.uses_sasl() && sasl.is_none() {
+            return self.warn("accept", &format!("connection from {peer} closed: {name} has no SASL mechanisms"));
+        }
         let info = ConnectionInfo {
             listener: name.clone(),
             peer,
             software: RefCell::default(),
             principal: RefCell::new(Principal::anonymous()),
             security_protocol,
-            sasl: shard.shared.sasl.listener(name).map(|sasl| Box::new(Session::new(sasl.clone()).into())),
+            sasl: sasl.map(|sasl| Box::new(Session::new(sasl.clone()).into())),
             ending: Default::default(),
             traffic: Default::default(),
             transaction: Default::default(),

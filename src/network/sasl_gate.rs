@@ -52,6 +52,17 @@ impl<'a> SaslGate<'a> {
         is_logging_in
     }
 
+    /// To be held while a large frame is received; an authenticated client needs none. The error closes the connection.
+    pub fn large_frame_slot(&self) -> Result<Option<Rc<()>>, &'static str> {
+        if self.login.session.borrow().identity().is_some() {
+            return Ok(None);
+        }
+        self.shard
+            .large_login_frame_slot()
+            .map(Some)
+            .ok_or("too many large requests of unauthenticated clients at once")
+    }
+
     /// True where `frame` is a message of the mechanism after SaslHandshake v0, and no request.
     pub fn takes_raw_message(&self, frame: &Bytes) -> bool {
         if !self.login.session.borrow().expects_raw_message() {

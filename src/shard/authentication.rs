@@ -13,6 +13,10 @@ use std::sync::Arc;
 /// Threads of the blocking pool that logins may occupy. The others stay free for the disks.
 const LOGIN_THREADS_MAX: usize = 4;
 
+/// Large frames that one core receives at once from clients that have not logged in. They share their memory with
+/// produce requests, which must not have to wait for strangers.
+const LARGE_LOGIN_FRAMES_MAX: usize = 16;
+
 /// So much of what a client sent is logged.
 const LOGGED_CHARS_MAX: usize = 256;
 
@@ -52,6 +56,8 @@ pub struct FailedAuthentication<'a> {
 pub(super) struct Authentication {
     counts: RefCell<AuthenticationCounts>,
     login_thread: Lock,
+    /// Each clone is one slot in use.
+    large_frames: Rc<()>,
     pub(super) key_readers: super::signing_keys::KeyReaders,
 }
 
@@ -84,6 +90,12 @@ impl Shard {
         let reason = escaped(&failure.reason, &['\'', '"']);
         let text = format!("Failed {what} with {peer} on {listener}{by}{user}: {reason}");
         self.shared.log_limits.warn("authentication", &text, self.now().mono);
+    }
+
+    /// Room for one large frame before a login, until the result is dropped.
+    pub fn large_login_frame_slot(&self) -> Option<Rc<()>> {
+        let slots = &self.authentication.large_frames;
+        (Rc::strong_count(slots) <= LARGE_LOGIN_FRAMES_MAX).then(|| slots.clone())
     }
 
     /// Runs `job` on the blocking pool, on which all cores together run at most [`LOGIN_THREADS_MAX`] such jobs.

@@ -40,7 +40,7 @@ func logins(ctx context.Context) error {
 }
 
 func (l login) options() []kgo.Opt {
-	options := []kgo.Opt{kgo.SeedBrokers(l.Address), kgo.RecordRetries(0), kgo.RequestRetries(0), kgo.DisableClientMetrics()}
+	options := []kgo.Opt{kgo.SeedBrokers(l.Address), kgo.DisableClientMetrics()}
 	salted := scram.Auth{User: l.User, Pass: l.Password, IsToken: l.Delegated}
 	switch l.Mechanism {
 	case "PLAIN":
@@ -81,7 +81,8 @@ func (l login) roundTrip(ctx context.Context) error {
 		return err
 	}
 	var record *kgo.Record
-	for began := time.Now(); record == nil || time.Since(began).Seconds() < l.Seconds; {
+	for _, idle := range []float64{0, l.Seconds} {
+		time.Sleep(time.Duration(idle * float64(time.Second)))
 		record = &kgo.Record{Topic: l.Topic, Value: []byte(l.Value)}
 		if err := producer.ProduceSync(ctx, record).FirstErr(); err != nil {
 			return err

@@ -35,7 +35,7 @@ class Login:
     ca: str = ""
     #: PEM file with the client's key and certificate
     certificate: str = ""
-    #: goes on writing for so long, without retries (Java and franz-go)
+    #: stays idle for so long after its first record, then writes another (Java and franz-go)
     seconds: float = 0
     #: further settings in the client's own words, for example for GSSAPI (Java, librdkafka and kafka-python)
     settings: dict = field(default_factory=dict)

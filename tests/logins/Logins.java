@@ -20,15 +20,15 @@ public class Logins {
     }
 
     static boolean roundTrip(JsonNode login) throws Exception {
-        Map<String, Object> settings = new HashMap<>(Map.of("retries", 0, "fetch.max.wait.ms", 10, "enable.metrics.push", false));
+        Map<String, Object> settings = new HashMap<>(Map.of("fetch.max.wait.ms", 10, "enable.metrics.push", false));
         login.get("settings").properties().forEach(entry -> settings.put(entry.getKey(), entry.getValue().asText()));
         String topic = login.get("topic").asText(), value = login.get("value").asText();
         long offset;
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             var record = new ProducerRecord<String, String>(topic, 0, null, value);
             offset = producer.send(record).get().offset();
-            long end = System.nanoTime() + (long) (login.get("seconds").asDouble() * 1e9);
-            while (System.nanoTime() < end) producer.send(record).get();
+            Thread.sleep((long) (login.get("seconds").asDouble() * 1000));
+            producer.send(record).get();
         }
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             var partition = new TopicPartition(topic, 0);

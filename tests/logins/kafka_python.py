@@ -1,7 +1,11 @@
 """kafka-python for harness/logins.py."""
 
 import json
+import logging
+import os
+import queue
 import sys
+import threading
 from contextlib import closing
 
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
@@ -28,8 +32,24 @@ def round_trip(login):
         return next(consumer).value == value
 
 
-for login in json.load(sys.stdin):
+def attempt(login, results):
     try:
-        print("ok" if round_trip(login) else "read another record")
+        results.put("ok" if round_trip(login) else "read another record")
     except Exception as error:
-        print(repr(error))
+        results.put(repr(error))
+
+
+class Refusals(logging.Handler):
+    """The client only logs a refused login, and goes on trying until a timeout: such a case has to be the last."""
+
+    def emit(self, record):
+        if "SaslAuthenticationFailed" in record.getMessage():
+            results.put(repr(record.getMessage()))
+
+
+logging.getLogger("kafka").addHandler(Refusals())
+for login in json.load(sys.stdin):
+    results = queue.Queue()
+    threading.Thread(target=attempt, args=(login, results), daemon=True).start()
+    print(results.get(), flush=True)
+os._exit(0)

@@ -6,21 +6,25 @@ from dataclasses import replace
 
 import pytest
 
-from harness import certificates, jwt, wire
+from harness import certificates, jwt, observe, wire
 from harness.broker import IS_CORELOG
 from harness.logins import CLIENTS, TOPIC, Login
 from harness.sasl import AUTHORIZER, CREATE_TOKEN, PLAIN_USERS, SCRAM, Session, add_listener, allow, eventually, outcome, set_scram_password
 
-SESSION_SECONDS = 2.5
+SESSION_SECONDS = 1.5
 
 
 @pytest.fixture(scope="module")
-def logins(_module_brokers):
-    """Ways to log in as alice, who alone may use the topic."""
-    broker = _module_brokers(
+def broker(_module_brokers):
+    return _module_brokers(
         **AUTHORIZER, allow_everyone_if_no_acl_found="true", delegation_token_secret_key="token-secret",
-        group_initial_rebalance_delay_ms=0, offsets_topic_num_partitions=1,
+        group_initial_rebalance_delay_ms=0, offsets_topic_num_partitions=1, **observe.ADMIN,
     )
+
+
+@pytest.fixture(scope="module")
+def logins(broker):
+    """Starts the broker. Ways to log in as alice, who alone may use the topic."""
     authority, key, jwks = certificates.authority(broker.directory), jwt.SigningKey(broker.directory, "rsa"), broker.directory / "jwks"
     jwks.write_text(jwt.jwks(key))
     jwt.allow_urls(broker, jwks.as_uri())
@@ -50,7 +54,7 @@ def logins(_module_brokers):
     return found
 
 
-#: What a client cannot do. Apache Kafka 4 refuses the SCRAM nonce of librdkafka before 2.6.1.
+#: What a client, or its program here, does not do. Apache Kafka 4 refuses the SCRAM nonce of librdkafka before 2.6.1.
 LACKS = {
     "java": (),
     "franz-go": ("unsecured",),
@@ -61,11 +65,15 @@ LACKS = {
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_client_writes_and_reads_over_every_login_it_has(logins, client):
+def test_a_client_writes_and_reads_over_every_login_it_has(broker, logins, client):
+    renewals = lambda: IS_CORELOG and observe.metric(broker, "kafka_server_socket_server_metrics_successful_reauthentication_total")
+    before = renewals()
     cases = {name: login for name, login in logins.items() if not name.endswith(LACKS[client])}
     plain = logins["SASL_SSL PLAIN"]
-    refused = [replace(plain, password="wrong"), replace(plain, user="bob", password="bob-secret")]
-    *results, wrong_password, other_user = CLIENTS[client]([*cases.values(), *refused])
+    refused = [replace(plain, user="bob", password="bob-secret"), replace(plain, password="wrong")]
+    *results, other_user, wrong_password = CLIENTS[client]([*cases.values(), *refused])
     assert dict(zip(cases, results)) == dict.fromkeys(cases, "ok")
     assert "Invalid username or password" in wrong_password
     assert re.search("authoriz", other_user, re.IGNORECASE), other_user
+    if IS_CORELOG and "re-authenticating" in cases:
+        assert renewals() > before, "the client connected anew instead"

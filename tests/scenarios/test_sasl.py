@@ -2,6 +2,7 @@
 
 import os
 import re
+import select
 import struct
 
 import pytest
@@ -213,10 +214,28 @@ def test_a_user_made_at_format_logs_in_with_a_jaas_file_named_in_kafka_opts(make
     properties, file = broker.directory / "format.properties", broker.directory / "jaas.conf"
     properties.write_text("\n".join(broker.command()[2::2]))
     file.write_text(f"KafkaServer {{ {jaas('SCRAM-SHA-512')} }};")
-    run([CORELOG, "storage", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", properties, "--add-scram", "SCRAM-SHA-512=[name=admin,password=first]"])
+    run([CORELOG, "storage", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", properties,
+         "--add-scram", "SCRAM-SHA-512=[name=admin,password=first]"])
     broker.prefix = ["env", f"KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config={file}"]
     broker.start()
     assert outcome(Session(address).scram, "SCRAM-SHA-512", "admin", "first") == "admin"
+
+
+@pytest.mark.corelog
+def test_clients_that_have_not_logged_in_get_little_of_the_memory_for_large_frames(make_broker):
+    broker = make_broker()
+    address = add_listener(broker, "SASL", {"PLAIN": PLAIN_USERS})
+    broker.prefix = ["taskset", "-c", str(min(os.sched_getaffinity(0)))]
+    broker.start()
+    alice, strangers = Session(address).plain("alice"), [Session(address).socket for _ in range(17)]
+    for stranger in strangers:
+        stranger.sendall(struct.pack(">i", 500_000))
+    assert select.select(strangers, [], [], 30)[0]
+    eventually(lambda: broker.tail().count("too many large requests") == 1)
+    assert alice.ask(AUTHENTICATE, 2, AuthBytes=bytes(600_000))["ErrorCode"] == ILLEGAL_STATE
+    for stranger in strangers:
+        stranger.close()
+    eventually(lambda: outcome(Session(address).plain, "alice", "x" * 500_000) == WRONG_PASSWORD)
 
 
 SIGNED_HANDLER = f"{PACKAGE}.oauthbearer.OAuthBearerValidatorCallbackHandler"
