@@ -272,7 +272,8 @@ async fn start(
         shard.post(core, |shard| shard.resume_moves());
     }
     shard.hire_cleaners();
-    runtime::spawn_background(shard.clone().sweep_delegation_tokens()).detach();
+    // Not in the background: it takes the turn of the metadata writer, which requests wait for.
+    runtime::spawn(shard.clone().sweep_delegation_tokens()).detach();
     admin.set_serving();
     tracing::info!("ready");
     Ok(())
