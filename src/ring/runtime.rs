@@ -106,13 +106,22 @@ impl<T> Future for Task<T> {
 
 /// Starts a task on the calling core.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
-    Task(Core::with(|core| glommio::spawn_local(core.activity.counted(future))))
+    let (foreground, future) = (glommio::TaskQueueHandle::default(), Core::with(|core| core.activity.counted(future)));
+    if glommio::executor().current_task_queue() == foreground {
+        return Task(glommio::spawn_local(future));
+    }
+    // In the caller's background queue the pump would not see that it is runnable, and the core would sleep.
+    spawn_into(foreground, future)
 }
 
 /// Starts a task on the calling core that gets only a small share of its time while others want it.
 pub fn spawn_background<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     let (queue, future) = Core::with(|core| (core.background.get(), core.activity.background(future)));
-    match glommio::spawn_local_into(future, queue.unwrap_or_default()) {
+    spawn_into(queue.unwrap_or_default(), future)
+}
+
+fn spawn_into<T: 'static>(queue: glommio::TaskQueueHandle, future: impl Future<Output = T> + 'static) -> Task<T> {
+    match glommio::spawn_local_into(future, queue) {
         Ok(task) => Task(task),
         Err(_) => unreachable!("a core's queues live as long as its executor"),
     }
@@ -272,6 +281,15 @@ mod tests {
             sum
         });
         assert_eq!(sum, 45);
+    }
+
+    #[test]
+    fn a_task_that_a_background_task_starts_runs_in_the_foreground() {
+        let queue = || glommio::executor().current_task_queue();
+        block_on_test(async move {
+            let started_in = spawn_background(async move { spawn(async move { queue() }).await }).await;
+            assert_eq!(started_in, queue());
+        });
     }
 
     #[test]
