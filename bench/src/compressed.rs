@@ -56,7 +56,7 @@ pub fn run(args: &Args) -> io::Result<()> {
 
 fn once(args: &Args, codec: Option<Codec>, trust: bool) -> io::Result<f64> {
     let properties = vec![("corelog.produce.trust.compressed".into(), trust.to_string())];
-    let setup = Setup { cores: Some(1), properties, group: None };
+    let setup = Setup { cores: Some(1), properties, ..Setup::default() };
     let server = Server::start_in(&Kind::Corelog(args.binary.clone()), &args.dir, &setup)?;
     let requests = (args.data << 20) / args.size as u64;
     let mut flags = vec!["produce".to_owned(), "--closed".to_owned(), "--in-flight=2".to_owned()];

@@ -1,6 +1,7 @@
 //! How, and on what, a workload runs: what a campaign's file may say for each workload, and what is said once on the
 //! command line.
 
+use crate::security::Security;
 use crate::server::Servers;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -43,6 +44,9 @@ pub struct Setting {
     /// MB of memory, page cache included, in a memory group (root).
     #[arg(long)]
     pub memory: Option<u64>,
+    /// How the load connects to them.
+    #[arg(long, value_enum, default_value_t)]
+    pub security: Security,
     /// A line of their file, KEY=VALUE; may be given several times.
     #[arg(long = "property", value_parser = key_value)]
     pub properties: Vec<(String, String)>,
@@ -55,6 +59,9 @@ pub struct Once {
     /// A broker that runs already, instead of servers of our own.
     #[arg(long)]
     pub address: Option<SocketAddr>,
+    /// Client properties with TLS and SASL for it, as for the tools.
+    #[arg(long, requires = "address")]
+    pub command_config: Option<PathBuf>,
     /// Its process on this machine, for CPU and memory.
     #[arg(long, requires = "address", conflicts_with_all = ["metrics", "cgroup"])]
     pub pid: Option<u32>,

@@ -1,5 +1,6 @@
 //! Kafka requests as frames, by corelog's own codec.
 
+use crate::socket::Socket;
 use bytes::Bytes;
 use corelog::base::{Offset, ProducerEpoch, ProducerId, TimestampMs};
 use corelog::protocol::messages::{
@@ -12,8 +13,8 @@ use corelog::protocol::messages::{
 use corelog::protocol::{ApiKey, Message, Records, Str, decode_all, encode_to_bytes};
 use corelog::record::rebuild::{Packing, rebuild};
 use corelog::record::{BatchBuilder, BatchView, Compression, batches};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use zerocopy::IntoBytes;
 
@@ -61,14 +62,10 @@ pub fn parse<M: Message>(key: ApiKey, version: i16, reply: &[u8]) -> io::Result<
 }
 
 fn call(address: SocketAddr, frame: &[u8]) -> io::Result<Vec<u8>> {
-    let mut socket = TcpStream::connect(address)?;
-    socket.set_read_timeout(Some(Duration::from_secs(120)))?;
+    let mut socket = Socket::connect(address)?;
+    socket.tcp().set_read_timeout(Some(Duration::from_secs(120)))?;
     socket.write_all(frame)?;
-    let mut size = [0; 4];
-    socket.read_exact(&mut size)?;
-    let mut reply = vec![0; u32::from_be_bytes(size) as usize];
-    socket.read_exact(&mut reply)?;
-    Ok(reply)
+    socket.read_frame()
 }
 
 /// A topic name not used before.

@@ -2,6 +2,7 @@
 //! ports, dirs and replication.
 
 use crate::cpu;
+use crate::security::{self, Security};
 use crate::target::{Gauge, Target};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -72,6 +73,8 @@ pub struct Setup {
     pub group: Option<PathBuf>,
     /// It may use the first so many cores; `None`: all.
     pub cores: Option<usize>,
+    /// How the load connects.
+    pub security: Security,
     /// Lines of its file, beside ports and dirs.
     pub properties: Vec<(Cow<'static, str>, String)>,
 }
@@ -106,25 +109,31 @@ impl Server {
         let port = free_port()?;
         let dir = parent.join(format!("bench-server-{port}"));
         std::fs::create_dir_all(&dir)?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let plain = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let (mut address, mut listeners, mut properties) = (plain, format!("PLAINTEXT://{plain}"), Vec::new());
+        if setup.security != Security::Plaintext {
+            address.set_port(free_port()?);
+            listeners = format!("{listeners},SECURED://{address}");
+            properties = setup.security.listen(&dir, address)?;
+        }
+        properties.extend(setup.properties.clone());
         let command: Box<dyn Fn() -> Command> = match kind {
             Kind::Corelog(binary) => {
                 let (binary, dir) = (binary.clone(), dir.clone());
-                let mut properties = setup.properties.clone();
                 properties.extend(setup.cores.map(|cores| ("corelog.cores".into(), cores.to_string())));
                 Box::new(move || {
                     let mut command = Command::new(&binary);
                     for (key, value) in &properties {
                         command.args(["--override", &format!("{key}={value}")]);
                     }
-                    command.args(["--override", &format!("listeners=PLAINTEXT://127.0.0.1:{port}")]);
+                    command.args(["--override", &format!("listeners={listeners}")]);
                     command.args(["--override", &format!("log.dirs={}", dir.join("data").display())]);
                     command
                 })
             }
             Kind::Kafka(libs) => {
                 let java = java(libs);
-                let config = kafka_properties(&dir, port, &setup.properties)?;
+                let config = kafka_properties(&dir, &listeners, &properties)?;
                 let id = "ZGVmYXVsdC1iZW5jaC1pZA";
                 let format = java(&["kafka.tools.StorageTool", "format", "-t", id, "-c", &config]).output()?;
                 if !format.status.success() {
@@ -137,13 +146,17 @@ impl Server {
         setup.confine(&mut first);
         let child = first.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let mut server = Self { child, command, setup: setup.clone(), dir, address, until_listening: Duration::ZERO };
-        server.until_listening = server.await_listening()?;
+        server.until_listening = server.await_listening(address)?;
+        if setup.security == Security::Full {
+            server.await_listening(plain)?;
+            security::create_acls_and_quotas(plain)?;
+        }
         Ok(server)
     }
 
-    fn await_listening(&mut self) -> io::Result<Duration> {
+    fn await_listening(&mut self, address: SocketAddr) -> io::Result<Duration> {
         let began = Instant::now();
-        while TcpStream::connect(self.address).is_err() {
+        while TcpStream::connect(address).is_err() {
             if began.elapsed() > Duration::from_secs(60) || self.child.try_wait()?.is_some() {
                 return Err(io::Error::other("the server does not come up"));
             }
@@ -174,7 +187,7 @@ impl Server {
         let mut again = (self.command)();
         self.setup.confine(&mut again);
         self.child = again.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        self.until_listening = self.await_listening()?;
+        self.until_listening = self.await_listening(self.address)?;
         Ok(())
     }
 
@@ -187,6 +200,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop();
+        crate::socket::forget(self.address);
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
@@ -202,12 +216,12 @@ fn java(libs: &Path) -> impl Fn(&[&str]) -> Command + use<> {
     }
 }
 
-fn kafka_properties(dir: &Path, port: u16, more: &[(Cow<'static, str>, String)]) -> io::Result<String> {
+fn kafka_properties(dir: &Path, listeners: &str, more: &[(Cow<'static, str>, String)]) -> io::Result<String> {
     let controller = free_port()?;
     let mut text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\ncontroller.listener.names=CONTROLLER\n\
+         listeners={listeners},CONTROLLER://127.0.0.1:{controller}\n\
+         advertised.listeners={listeners}\ncontroller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n",
         dir.join("data").display()

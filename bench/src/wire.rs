@@ -1,14 +1,15 @@
 //! One connection: requests by corelog's codec, replies in order.
 
 use crate::kafka;
+use crate::socket::Socket;
 use corelog::protocol::{ApiKey, Message};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A connection to a broker.
 pub struct Connection {
-    socket: TcpStream,
+    socket: Socket,
     /// What the next reply answers.
     asked: std::collections::VecDeque<(ApiKey, i16)>,
 }
@@ -23,9 +24,8 @@ pub struct Reply {
 impl Connection {
     /// Opens one.
     pub fn open(address: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect(address)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(Duration::from_secs(60)))?;
+        let socket = Socket::connect(address)?;
+        socket.tcp().set_read_timeout(Some(Duration::from_secs(60)))?;
         Ok(Self { socket, asked: std::collections::VecDeque::new() })
     }
 
@@ -39,10 +39,7 @@ impl Connection {
     /// Waits for the reply to the oldest request without one.
     pub fn receive(&mut self) -> io::Result<Reply> {
         let (key, version) = self.asked.pop_front().ok_or_else(|| io::Error::other("nothing was asked"))?;
-        let mut size = [0; 4];
-        self.socket.read_exact(&mut size)?;
-        let mut bytes = vec![0; u32::from_be_bytes(size) as usize];
-        self.socket.read_exact(&mut bytes)?;
+        let bytes = self.socket.read_frame()?;
         Ok(Reply { key, version, bytes })
     }
 }

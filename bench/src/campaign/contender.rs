@@ -4,6 +4,7 @@ use crate::campaign::plan::Item;
 use crate::cgroup::MemoryGroup;
 use crate::floor::Floor;
 use crate::how::{Once, Setting};
+use crate::security::Security;
 use crate::server::{Kind, Server, Setup};
 use crate::target::{Gauge, Target};
 use std::io;
@@ -37,6 +38,10 @@ pub fn of(once: &Once, item: &Item) -> io::Result<Vec<Contender>> {
     let setting = item.workload.how().setting;
     let mut all = Vec::new();
     if let Some(address) = once.address {
+        if setting.security != Security::Plaintext {
+            return Err(io::Error::other("--security is for servers of our own: give --command-config with --address"));
+        }
+        once.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
         let gauge = match (once.pid, once.metrics, &once.cgroup) {
             (Some(pid), ..) => Gauge::Process(pid),
             (_, Some(metrics), _) => Gauge::Metrics(metrics),
@@ -49,8 +54,8 @@ pub fn of(once: &Once, item: &Item) -> io::Result<Vec<Contender>> {
     for kind in once.servers.kinds() {
         all.push(own(&kind, once, setting, item.workload.work().properties())?);
     }
-    // The floors are bare loops on one core.
-    if !once.no_floor && setting.cores == Some(1) {
+    // The floors are bare loops on one core, without TLS.
+    if !once.no_floor && setting.security == Security::Plaintext && setting.cores == Some(1) {
         all.extend(item.workload.work().floor()?.map(Contender::Floor));
     }
     Ok(all)
@@ -63,6 +68,7 @@ fn own(kind: &Kind, once: &Once, setting: &Setting, more: Vec<(&'static str, &'s
     let own = setting.properties.iter().map(|(key, value)| (key.clone().into(), value.clone()));
     let setup = Setup {
         group: group.as_ref().map(MemoryGroup::entrance),
+        security: setting.security,
         cores: setting.cores.map(|cores| cores as usize),
         properties: more.into_iter().map(|(key, value)| (key.into(), value.to_owned())).chain(own).collect(),
     };

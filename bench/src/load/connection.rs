@@ -1,6 +1,7 @@
 //! One connection of a load: what it has to write, and the replies it waits for.
 
 use super::{Frames, Outcome, Replies};
+use crate::socket::Socket;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,7 +15,7 @@ const DROP_BYTES: usize = 32 << 10;
 
 /// A connection.
 pub struct Connection {
-    socket: TcpStream,
+    socket: Socket,
     frames: Frames,
     replies: Replies,
     /// Requests that were begun, and of which no byte is written.
@@ -30,16 +31,15 @@ pub struct Connection {
 impl Connection {
     /// Opens one.
     pub fn open(address: SocketAddr, frames: Frames, replies: Replies) -> io::Result<Self> {
-        let socket = TcpStream::connect(address)?;
-        socket.set_nodelay(true)?;
-        socket.set_nonblocking(true)?;
+        let socket = Socket::connect(address)?;
+        socket.tcp().set_nonblocking(true)?;
         let (due, head) = (VecDeque::new(), Vec::with_capacity(HEAD_BYTES));
         Ok(Self { socket, frames, replies, pending: 0, due, received: 0, size: [0; 4], head })
     }
 
     /// Its socket.
-    pub const fn socket(&self) -> &TcpStream {
-        &self.socket
+    pub fn socket(&self) -> &TcpStream {
+        self.socket.tcp()
     }
 
     /// `count` more requests are due.
@@ -59,7 +59,7 @@ impl Connection {
         loop {
             if self.frames.rest().is_empty() {
                 if self.pending == 0 {
-                    return Ok(done);
+                    return self.socket.try_flush().map(|()| done);
                 }
                 self.pending -= self.frames.take(self.pending);
             }
@@ -81,7 +81,8 @@ impl Connection {
         let mut replies = 0;
         loop {
             let left = self.left_of_reply();
-            let dropped = left >= DROP_BYTES && self.head.len() >= HEAD_BYTES.min(self.received - 4);
+            let dropped =
+                self.socket.is_plain() && left >= DROP_BYTES && self.head.len() >= HEAD_BYTES.min(self.received - 4);
             let n = match if dropped { self.drop_bytes(left) } else { self.socket.read(buffer) } {
                 Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection")),
                 Ok(n) => n,
@@ -99,7 +100,7 @@ impl Connection {
                 rest = self.take(rest);
                 replies += self.end_if_complete(outcome)?;
             }
-            if n < buffer.len() && self.left_of_reply() < DROP_BYTES {
+            if self.socket.is_plain() && n < buffer.len() && self.left_of_reply() < DROP_BYTES {
                 return Ok(replies);
             }
         }
@@ -108,7 +109,7 @@ impl Connection {
     /// What a consumer would copy out is of no use here: the kernel frees it where it is.
     fn drop_bytes(&self, bytes: usize) -> io::Result<usize> {
         // SAFETY: with MSG_TRUNC a TCP socket writes nothing to the buffer.
-        let n = unsafe { libc::recv(self.socket.as_raw_fd(), std::ptr::null_mut(), bytes, libc::MSG_TRUNC) };
+        let n = unsafe { libc::recv(self.socket().as_raw_fd(), std::ptr::null_mut(), bytes, libc::MSG_TRUNC) };
         if n < 0 { Err(io::Error::last_os_error()) } else { Ok(n as usize) }
     }
 

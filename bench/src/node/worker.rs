@@ -19,6 +19,9 @@ pub struct Args {
     /// The core it runs on; without it the last one.
     #[arg(long)]
     core: Option<usize>,
+    /// Client properties with TLS and SASL for the brokers that it loads, as for the tools.
+    #[arg(long)]
+    command_config: Option<std::path::PathBuf>,
 }
 
 /// `node`: until it is ended.
@@ -28,6 +31,7 @@ pub fn run(args: &Args) -> io::Result<()> {
         Some(id) => return Err(io::Error::other(format!("core {id} cannot be had"))),
         None => on_last_core(),
     }
+    args.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
     let listener = TcpListener::bind(args.listen)?;
     println!("{}", listener.local_addr()?);
     loop {

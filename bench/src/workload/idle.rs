@@ -33,16 +33,7 @@ impl Work for Idle {
         let mut connections = Vec::with_capacity(count as usize);
         let mut latency = histogram()?;
         for _ in 0..count {
-            interrupt::check()?;
-            let begun = Instant::now();
-            let mut connection = Connection::open(on.address)?;
-            connection.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
-            let reply: ApiVersionsResponse = connection.receive()?.parse()?;
-            if reply.error_code != 0 {
-                return Err(io::Error::other(format!("ApiVersions was answered with error {}", reply.error_code)));
-            }
-            let _ = latency.record(begun.elapsed().as_nanos() as u64);
-            connections.push(connection);
+            connections.push(open_and_ask(on, &mut latency)?);
         }
         gate.connected()?;
         // What came with the connections is over: buffers that go back after some seconds too.
@@ -71,6 +62,20 @@ impl Work for Idle {
     fn open_loop(&self) -> bool {
         true
     }
+}
+
+/// Opens a connection and asks for the server's versions; records how long both took.
+pub fn open_and_ask(on: &Target, latency: &mut hdrhistogram::Histogram<u64>) -> io::Result<Connection> {
+    interrupt::check()?;
+    let begun = Instant::now();
+    let mut connection = Connection::open(on.address)?;
+    connection.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
+    let reply: ApiVersionsResponse = connection.receive()?.parse()?;
+    if reply.error_code != 0 {
+        return Err(io::Error::other(format!("ApiVersions was answered with error {}", reply.error_code)));
+    }
+    let _ = latency.record(begun.elapsed().as_nanos() as u64);
+    Ok(connection)
 }
 
 /// Sleeps, unless Ctrl-C comes.

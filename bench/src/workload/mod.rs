@@ -180,6 +180,8 @@ workloads! {
     small::Small,
     /// Batches to very many partitions in turn.
     partitions::Partitions,
+    /// New connections, with their TLS handshake and login.
+    connect::Connect,
     /// Connections that are open and silent.
     idle::Idle,
     /// Single records and their consumer, who waits at the end of the log: from when a record was due to its arrival.

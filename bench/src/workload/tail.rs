@@ -5,11 +5,12 @@
 
 use super::Measured;
 use crate::load::histogram;
+use crate::socket::Socket;
 use crate::{interrupt, kafka};
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -49,14 +50,13 @@ impl Schedule {
 }
 
 /// A connection on which frames go out and replies come in, in order.
-pub struct Connection(TcpStream);
+pub struct Connection(Socket);
 
 impl Connection {
     /// Opens one.
     pub fn open(address: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect(address)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(Duration::from_secs(20)))?;
+        let socket = Socket::connect(address)?;
+        socket.tcp().set_read_timeout(Some(Duration::from_secs(20)))?;
         Ok(Self(socket))
     }
 
