@@ -10,7 +10,7 @@ exec </dev/null
 export LC_ALL=C.UTF-8 CARGO_TERM_COLOR=never PYTHONDONTWRITEBYTECODE=1 DEBIAN_FRONTEND=noninteractive
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target
 tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$tools" "$logs"
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG=0
 only=${1:-all}; [ $# -eq 0 ] || shift
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
@@ -40,6 +40,7 @@ packages() { # Debian packages of the commands that are missing
   has make || want+=(make)
   has g++ || want+=(g++)
   has curl || want+=(curl ca-certificates)
+  has openssl || want+=(openssl)
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run
   has python3 || want+=(python3)
@@ -84,10 +85,10 @@ rust_tests() {
   count "$suite" "$p" "$f"
 }
 # short_campaign: the broker against the floors; fails where a ratio is far outside of the recorded one (bench/README.md).
-# The bench is the debug build that its tests made most of: what counts is that it is the same as when recorded.
+# The bench is the debug build: what counts is that it is the same as when recorded.
 short_campaign() {
   local log=$logs/short-campaign.log; say "short campaign"
-  if cargo build -p bench >"$log" 2>&1 && "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
+  if "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
     --binary "$target/release/corelog" --dir "$tools" >>"$log" 2>&1; then count "short campaign" 1 0; else tail -30 "$log"; count "short campaign" 0 1; fi
 }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
@@ -113,13 +114,18 @@ step "packages" packages
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
-step "release build" cargo build --release --bin corelog
+# Always both packages: each alone gives dependencies other features, and the broker would be compiled again.
+both=(-p corelog -p bench)
+# Beside the release build, since the compiler uses one core for minutes of each.
+([ "$only" != all ] || cargo build "${both[@]}" --bins --tests) >"$logs/debug-build.log" 2>&1 & debug=$!
+step "release build" cargo build --release "${both[@]}" --bin corelog
 step "librdkafka" cargo build --release -p corelog-clients
 step "franz-go" franz_go
 step "python packages" wait "$python"
 step "Apache Kafka tools" wait "$maven"
 { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
-if [ "$only" = all ]; then rust_tests rust; rust_tests bench -p bench; short_campaign; fi
+step "debug build" wait "$debug"
+if [ "$only" = all ]; then rust_tests rust "${both[@]}"; short_campaign; fi
 step "old clients" wait "$old"
 scenarios clients "$@"
 finish
