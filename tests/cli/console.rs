@@ -258,8 +258,9 @@ fn a_signal_is_told_by_the_exit_code() {
     for (signal, code) in [(Signal::SIGHUP, 129), (Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
         let mut producer = Tool::start(&address, "console-producer", &["--timeout", "0"]);
         let mut consumer = Tool::start(&address, "console-consumer", &["--from-beginning"]);
-        producer.write("line");
-        consumer.line();
+        // Only this round's line shows that this producer is running.
+        producer.write(signal.as_str());
+        while consumer.line() != signal.as_str() {}
         for tool in [producer, consumer] {
             tool.signal(signal);
             assert_eq!(tool.end().0, Some(code), "{signal}");
