@@ -62,6 +62,16 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("file max.connection.creation.rate=0", "takes", "nobody could connect"),
     ("broker =listener.name.plaintext.max.connections=3 | =max.connections=0", "takes", "nobody could connect"),
     ("file authorizer.class.name=", "takes", "corelog loads no Java classes"),
+    ("broker =ssl.provider=", "takes", "corelog loads no Java classes"),
+    ("file sasl.kerberos.ticket.renew.", "takes", "NaN is no factor; nobody writes hexadecimals"),
+    ("file sasl.login.refresh.window.", "takes", "NaN is no factor; nobody writes hexadecimals"),
+    ("broker =sasl.kerberos.ticket.renew.", "takes", "NaN is no factor; nobody writes hexadecimals"),
+    ("broker =sasl.login.refresh.window.", "takes", "NaN is no factor; nobody writes hexadecimals"),
+    ("file sasl.client.callback.handler.class=", "refuses", "classes are checked where a listener uses SASL"),
+    ("file sasl.login.callback.handler.class=", "refuses", "classes are checked where a listener uses SASL"),
+    ("file sasl.login.class=", "refuses", "classes are checked where a listener uses SASL"),
+    ("file sasl.oauthbearer.jwt.", "refuses", "classes are checked where a listener uses SASL"),
+    ("file sasl.server.callback.handler.class=", "refuses", "classes are checked where a listener uses SASL"),
     ("broker =config.providers=", "takes", "the properties file refuses the same"),
     ("broker =log.flush.interval.ms=-", "takes", "the properties file refuses the same, also Apache Kafka's"),
     ("broker =log.cleaner.min.compaction.lag.ms=10 | =log.cleaner.max", "takes", "as above: it would not start again"),
@@ -135,7 +145,9 @@ fn a_properties_file_is_taken_or_refused_as_by_apache_kafka() {
         let mut effects = Vec::new();
         for (name, _) in question.given.iter().map(|pair| pair.split_once('=').unwrap()) {
             if let Some(setting) = config.settings.get(name) {
-                effects.push(format!("{name}={}", setting.value.text().unwrap_or_else(|| "null".into())));
+                let text =
+                    setting.value.text().map(|text| if setting.key.sensitive() { "[hidden]".into() } else { text });
+                effects.push(format!("{name}={}", text.unwrap_or_else(|| "null".into())));
             }
         }
         let changed = topic_defaults(&config).into_iter().filter(|(name, value)| usual.get(name) != Some(value));

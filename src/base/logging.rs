@@ -20,6 +20,7 @@ const LOGGERS: &[&str] = &[
     "corelog",
     "corelog.admin",
     "corelog.api",
+    "corelog.audit",
     "corelog.base",
     "corelog.broker",
     "corelog.commands",

@@ -191,6 +191,11 @@ fn empty_elements(s: &Settings) -> Vec<String> {
         "kafka.metrics.reporters",
         "listeners",
         "metric.reporters",
+        "sasl.enabled.mechanisms",
+        "sasl.kerberos.principal.to.local.rules",
+        "sasl.oauthbearer.expected.audience",
+        "ssl.cipher.suites",
+        "ssl.enabled.protocols",
     ];
     let has_gap = |key: &&str| {
         s.list(key).iter().any(String::is_empty) || (NEEDED.contains(key) && s.is_given(key) && s.list(key).is_empty())

@@ -114,6 +114,8 @@ fn every_dynamic_key_holds_after_a_restart_as_it_did_before() {
     let none = BTreeMap::new();
     let before = LiveSettings::new(&config, &none, &none);
     let keys = Table::broker().keys().iter().filter(|key| is_dynamic(key.name) && key.treatment == Treatment::Acts);
+    // Stores change by listener: tests/scenarios/test_tls.py.
+    let keys = keys.filter(|key| !key.name.contains("store.") && key.name != "ssl.key.password");
     let mut tried = 0;
     for key in
         keys.filter(|key| !matches!(key.name, "listeners" | "listener.security.protocol.map" | "config.providers"))
@@ -131,6 +133,7 @@ fn every_dynamic_key_holds_after_a_restart_as_it_did_before() {
             "compact",
             "LogAppendTime",
             "zstd",
+            "required",
             "/a",
             "127.0.0.1:5",
         ];

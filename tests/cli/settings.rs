@@ -75,6 +75,8 @@ fn tool(name: &str, server: &str, arguments: &[&str], dir: &Path) -> Vec<String>
 #[test]
 fn every_key_that_was_set_while_the_broker_ran_holds_after_a_restart() {
     let acting = Table::broker().keys().iter().filter(|key| is_dynamic(key.name) && key.treatment == Treatment::Acts);
+    // These need a secured listener: tests/scenarios/test_tls.py and test_sasl.py restart with changes of theirs.
+    let acting = acting.filter(|key| !key.name.starts_with("ssl.") && !key.name.starts_with("sasl."));
     for key in acting.filter(|key| !AS_AT_THE_START.contains(&key.name)) {
         assert!(SET.lines().any(|line| line.split('=').next() == Some(key.name)), "{} is not tried", key.name);
     }

@@ -126,9 +126,9 @@ pub(super) fn not_dynamic(name: &str) -> bool {
     (Table::broker().get(name).is_some() && !is_dynamic(name)) || is_kafkas_own(name)
 }
 
-/// True for a key of TLS, which may change for one listener only: by its name with the listener's before it.
+/// True for a key of a key store or trust store, which may change only with a listener's prefix.
 pub(super) fn needs_listener(name: &str) -> bool {
-    name.starts_with("ssl.") && name != "ssl.client.auth" && is_dynamic(name)
+    ["ssl.keystore.", "ssl.truststore.", "ssl.key."].iter().any(|store| name.starts_with(store)) && is_dynamic(name)
 }
 
 /// True for a key that is one broker's own and cannot be set for all.
