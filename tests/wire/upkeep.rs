@@ -17,11 +17,8 @@ use corelog::record::BatchBuilder;
 use std::time::Instant;
 
 fn create(wire: &mut Wire, name: &str, configs: &[(&str, &str)]) {
-    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
-        name: (*name).into(),
-        value: Some((*value).into()),
-        ..Default::default()
-    };
+    let config =
+        |(name, value): &(&str, &str)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) };
     let configs = configs.iter().map(config).collect();
     let topic =
         CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, configs, ..Default::default() };

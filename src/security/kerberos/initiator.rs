@@ -23,13 +23,13 @@ struct TicketSource {
 pub struct InitiatorExchange {
     context: Context,
     target: String,
-    state: State,
+    state: Awaiting,
 }
 
-enum State {
-    AwaitingReply,
-    AwaitingOffer,
-    AwaitingOutcome,
+enum Awaiting {
+    Reply,
+    Offer,
+    Outcome,
 }
 
 impl Initiator {
@@ -60,7 +60,7 @@ impl Initiator {
             let context = Context::initiator(self.principal.as_deref(), cache.as_deref(), keytab.as_deref());
             match context.and_then(|mut context| Ok((context.initiate(&target, &[])?.0, context))) {
                 Ok((token, context)) => {
-                    return Ok((InitiatorExchange { context, target, state: State::AwaitingReply }, token));
+                    return Ok((InitiatorExchange { context, target, state: Awaiting::Reply }, token));
                 }
                 Err(reason) => reasons.push(format!("{}: {reason}", keytab.as_deref().unwrap_or("the ticket cache"))),
             }
@@ -73,19 +73,19 @@ impl InitiatorExchange {
     /// The answer to the broker's message; `None` when the login is complete.
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self.state {
-            State::AwaitingReply => {
+            Awaiting::Reply => {
                 let (token, true) = self.context.initiate(&self.target, message)? else {
                     return Err("the broker did not prove its Kerberos identity".into());
                 };
-                self.state = State::AwaitingOffer;
+                self.state = Awaiting::Offer;
                 Ok(Some(token))
             }
-            State::AwaitingOffer => {
+            Awaiting::Offer => {
                 after_security_layer(&self.context.verify(message)?)?;
-                self.state = State::AwaitingOutcome;
+                self.state = Awaiting::Outcome;
                 self.context.sign(&NO_SECURITY_LAYER).map(Some)
             }
-            State::AwaitingOutcome => Ok(None),
+            Awaiting::Outcome => Ok(None),
         }
     }
 }
