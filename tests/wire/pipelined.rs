@@ -187,13 +187,26 @@ fn check(wire: &mut Wire, step: Step) -> Result<(), String> {
     if found == expected { Ok(()) } else { Err(format!("{found:?} instead of {expected:?}")) }
 }
 
+/// The previous connection may have ended with acks=0. Those records arrive, but in no order with another connection.
+fn await_ends(wire: &mut Wire, model: &Model) {
+    let began = std::time::Instant::now();
+    for (partition, is) in model.ends.into_iter().enumerate() {
+        let step = Step::Offset { partition, timestamp: -1, is };
+        post(wire, step);
+        while let Err(why) = check(wire, step) {
+            assert!(began.elapsed() < crate::support::DEADLINE, "records sent before a close are lost: {why}");
+            post(wire, step);
+        }
+    }
+}
+
 #[test]
 fn each_request_sees_what_those_before_it_in_the_pipeline_did() {
     let broker = start();
     let mut rng = codec_support::rng(codec_support::seed(), TOPIC);
     let mut wire = broker.connect();
     wire.create_topic_of(TOPIC, PARTITIONS as i32);
-    let mut model = Model { starts: [0; _], ends: [0; _], committed: [[-1; _]; _] };
+    let mut model = Model { starts: [0; PARTITIONS], ends: [0; PARTITIONS], committed: [[-1; PARTITIONS]; GROUPS] };
     for group in 0..GROUPS {
         // Creates `__consumer_offsets`.
         let group_id = format!("pipelined-{group}");
@@ -209,6 +222,7 @@ fn each_request_sees_what_those_before_it_in_the_pipeline_did() {
     for pipeline in 0..PIPELINES {
         // Connections come to both cores.
         let mut wire = broker.connect();
+        await_ends(&mut wire, &model);
         let steps: Vec<Step> = (0..STEPS).map(|_| model.step(&mut rng)).collect();
         steps.iter().for_each(|step| post(&mut wire, *step));
         for (n, step) in steps.iter().enumerate() {
