@@ -43,6 +43,7 @@ pub mod producers;
 pub mod progress;
 pub mod read;
 mod rebuild;
+mod recent_batches;
 mod record_checks;
 pub mod recover;
 pub mod replace;

@@ -157,6 +157,31 @@ impl Producers {
         self.entries.insert(producer.0, entry);
     }
 
+    /// True where a producer may have written batches before the few that are known of it.
+    pub fn lack_earlier_batches(&self) -> bool {
+        let short = self.entries.values().filter(|entry| entry.batches.len() < BATCHES_KEPT);
+        short.filter_map(|entry| entry.batches.front()).any(|oldest| oldest.first_sequence() != 0)
+    }
+
+    /// Takes note of a batch of the log, if it comes right before the oldest that is known of its producer.
+    pub fn add_earlier(&mut self, header: &BatchHeader) {
+        if let Some(entry) = self.entries.get_mut(&header.producer_id().0)
+            && let Some(oldest) = entry.batches.front().copied()
+            && entry.batches.len() < BATCHES_KEPT
+            && entry.epoch == header.producer_epoch()
+            && !header.is_control()
+            && header.base_sequence() >= 0
+            && sequence_plus(header.last_sequence(), 1) == oldest.first_sequence()
+        {
+            entry.batches.push_front(ProducerBatch {
+                last_sequence: header.last_sequence(),
+                last_offset: header.last_offset(),
+                offset_delta: header.last_offset_delta(),
+                timestamp: header.max_timestamp(),
+            });
+        }
+    }
+
     /// True where a client's batch repeats one of the last ones.
     pub fn is_repeat(&self, header: &BatchHeader) -> bool {
         self.entries.get(&header.producer_id().0).is_some_and(|entry| repeat_of(entry, header).is_some())

@@ -106,6 +106,10 @@ impl UnrecoveredLog {
         epochs.truncate_from_start(start);
         let snapshots = self.sort_snapshots(&segments, end)?;
         let mut producers = replay_producers(&self.dir, segments.make_contiguous(), &snapshots, end)?;
+        if let Err(e) = super::recent_batches::restore(&self.dir, segments.make_contiguous(), &mut producers, now.wall)
+        {
+            tracing::warn!("{}: the producers' last batches cannot be read: {e}", self.partition);
+        }
         producers.recovered(now);
         txn_rebuild::restore(&self.dir, segments.make_contiguous(), &snapshots)?;
         // Its directory was not made durable either: nobody wrote to it before the last stop, or the broker was killed.

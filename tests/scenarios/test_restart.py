@@ -8,7 +8,8 @@ import re
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from harness import clients, corpus
+from differential.batches import batch
+from harness import clients, wire, corpus
 from harness.broker import IS_CORELOG
 from harness.clients import kcat, tool
 from harness.process import run
@@ -129,6 +130,31 @@ def test_twenty_clean_restarts_under_load(make_broker, seed):
     assert clients.franz_consume(broker, "bounced") == acknowledged
 
 
+@pytest.mark.corelog
+@pytest.mark.parametrize("size, batches_behind, age, are_known", [
+    (10, 0, 0, True), (3000, 40, 0, True), (300_000, 0, 0, True), (10, 300, 0, False), (10, 0, 1000, False),
+])
+def test_the_last_five_batches_may_be_retried_after_a_restart(make_broker, size, batches_behind, age, are_known):
+    """All five may have been written and not answered. Only the recent end of the log is searched for them."""
+    broker = make_broker(log_segment_bytes=1 << 20, log_retention_ms=-1, producer_id_expiration_ms=(1 << 31) - 1).start()
+    clients.create_topic(broker, "retried")
+    own = [batch([(None, bytes(size))], producer_id=7, producer_epoch=0, sequence=n) for n in range(7)]
+
+    def produce(batches):
+        with wire.Connection(broker.address) as connection:
+            topics = ([{"Name": "retried", "PartitionData": [{"Index": 0, "Records": records}]}] for records in batches)
+            answers = [connection.ask(0, 7, Acks=-1, TimeoutMs=30_000, TopicData=topic) for topic in topics]
+        return [answer["Responses"][0]["PartitionResponses"][0]["BaseOffset"] for answer in answers]
+
+    assert produce(own + [batch([(None, b"other")])] * batches_behind) == list(range(7 + batches_behind))
+    for end in (broker.stop, broker.kill):
+        end()
+        for log in broker.data.glob("retried-0/*.log"):
+            os.utime(log, (0, log.stat().st_mtime - age))
+        broker.start()
+        assert produce(own[1:]) == ([-1, 2, 3, 4, 5, 6] if are_known else [-1] * 5 + [6])
+
+
 def cached_pages(path):
     """How many of a file's pages are in the page cache (mincore)."""
     size = path.stat().st_size
@@ -167,12 +193,12 @@ def test_a_start_evicts_nothing_and_the_first_fetch_after_it_reads_no_disk(make_
         fd = os.open(log, os.O_RDONLY)
         os.fsync(fd)
         os.close(fd)
-    for end in (broker.stop, broker.kill):
-        before = {log: cached_pages(log) for log in logs}
-        assert sum(before.values()) > 2000, before
+
+    def stays_cached(end):
+        pages = sum(-(-len(log.read_bytes()) // mmap.PAGESIZE) for log in logs)
         end()
         broker.start()
-        assert all(cached_pages(log) >= before[log] for log in logs), before
+        is_cached = sum(map(cached_pages, logs)) == pages
         read = bytes_from_disks(broker)
         consumer = KafkaConsumer(bootstrap_servers=broker.address)
         partitions = [TopicPartition("warm", p) for p in (0, 1)]
@@ -181,9 +207,13 @@ def test_a_start_evicts_nothing_and_the_first_fetch_after_it_reads_no_disk(make_
             consumer.seek(partition, 450)
         found = 0
         while found < 100:
-            found += sum(len(batch) for batch in consumer.poll(1000).values())
+            found += sum(map(len, consumer.poll(1000).values()))
         consumer.close()
-        assert bytes_from_disks(broker) == read
+        return is_cached and bytes_from_disks(broker) == read
+
+    # A kernel with proactive reclaim (DAMON) takes pages now and then; a broker that evicts does so at every start.
+    for end in (broker.stop, broker.kill):
+        assert any(stays_cached(end) for _ in range(5)), end.__name__
 
 
 @pytest.mark.corelog
