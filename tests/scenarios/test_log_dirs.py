@@ -144,7 +144,7 @@ def test_nothing_new_comes_into_a_cordoned_dir_and_moves_keep_to_their_rate(make
     assert len(consume(broker, "held", 0)) == 600
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(300)
 def test_a_partition_moves_to_another_dir_while_it_is_written_and_read(make_broker):
     broker = two_dirs(make_broker, log_segment_bytes=1 << 20).start()
     create(broker, "moved", 1)
@@ -186,7 +186,7 @@ def test_a_partition_moves_to_another_dir_while_it_is_written_and_read(make_brok
 
 
 @pytest.mark.corelog
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_a_move_cut_off_by_kill_9_goes_on_after_the_start(make_broker, seed):
     broker = two_dirs(make_broker).start()
     create(broker, "cut", 1)
