@@ -8,6 +8,7 @@ use super::consumer_groups::ConsumerGroupConfig;
 use super::dynamic::Dynamic;
 use super::listeners::Listeners;
 use super::log_dirs::check_cordoned;
+use super::member::{self, MemberConfig};
 use super::settings::Settings;
 use super::share::ShareConfig;
 use super::streams_groups::StreamsGroupConfig;
@@ -21,6 +22,8 @@ use std::time::Duration;
 pub struct Config {
     /// Who this node is.
     pub node: NodeConfig,
+    /// How it joins its cluster; none for a standalone node.
+    pub member: Option<MemberConfig>,
     /// Where clients connect and what they are told.
     pub listeners: Listeners,
     /// `authorizer.class.name` and its keys; none where every client may do everything.
@@ -174,7 +177,7 @@ pub struct GroupConfig {
     pub offsets_commit_timeout_ms: i32,
     /// `offsets.topic.num.partitions`.
     pub offsets_topic_partitions: i32,
-    /// `offsets.topic.replication.factor`, lowered to the number of brokers there are.
+    /// `offsets.topic.replication.factor`, lowered to 1 on a standalone node.
     pub offsets_topic_replication_factor: i16,
     /// `offsets.topic.segment.bytes`.
     pub offsets_topic_segment_bytes: i32,
@@ -195,7 +198,7 @@ pub struct TransactionConfig {
     pub max_timeout_ms: i32,
     /// `transaction.state.log.num.partitions`.
     pub state_log_partitions: i32,
-    /// `transaction.state.log.replication.factor`, lowered to the number of brokers there are.
+    /// `transaction.state.log.replication.factor`, lowered to 1 on a standalone node.
     pub state_log_replication_factor: i16,
     /// `transaction.state.log.min.isr`.
     pub state_log_min_isr: i32,
@@ -225,18 +228,17 @@ impl Config {
         super::Given { file: None, overrides }.config(&super::Outside::NOTHING)
     }
 
+    /// True for a broker under KRaft controllers (`process.roles=broker`), false for a standalone node.
+    pub fn is_member(&self) -> bool {
+        self.member.is_some()
+    }
+
     /// Builds the structs out of checked settings.
     pub(super) fn from_settings(settings: Settings, properties_file: Option<PathBuf>) -> Result<Self, Vec<String>> {
         let mut errors = Vec::new();
         let mut warnings = Vec::new();
         let s = &settings;
-        let mut replication_factor = |name: &str| -> i16 {
-            let wanted: i16 = s.number(name);
-            if wanted > LIVE_BROKERS {
-                warnings.push(format!("{name}={wanted} is lowered to {LIVE_BROKERS}: there are no more live brokers"));
-            }
-            wanted.min(LIVE_BROKERS)
-        };
+        let mut replication_factor = |name: &str| internal_replication_factor(s, name, &mut warnings);
         let groups = group_config(s, replication_factor("offsets.topic.replication.factor"));
         let transactions = transaction_config(s, replication_factor("transaction.state.log.replication.factor"));
         let share = ShareConfig::of(s, replication_factor("share.coordinator.state.topic.replication.factor"));
@@ -266,6 +268,7 @@ impl Config {
         };
         Ok(Self {
             node: NodeConfig { node_id: s.number("node.id"), rack: s.text("broker.rack").map(str::to_owned) },
+            member: MemberConfig::read(s, &listeners).map_err(|e| vec![e])?,
             listeners,
             authorizer: AuthorizerConfig::of(s).map(Arc::new),
             log_dirs,
@@ -302,6 +305,15 @@ impl Config {
             settings,
         })
     }
+}
+
+fn internal_replication_factor(s: &Settings, name: &str, warnings: &mut Vec<String>) -> i16 {
+    let wanted: i16 = s.number(name);
+    if wanted <= LIVE_BROKERS || member::is_member(s) {
+        return wanted;
+    }
+    warnings.push(format!("{name}={wanted} is lowered to {LIVE_BROKERS}: there are no more live brokers"));
+    LIVE_BROKERS
 }
 
 fn network_config(s: &Settings) -> NetworkConfig {

@@ -138,7 +138,8 @@ fn listeners(s: &Settings) -> Vec<String> {
     };
     let (listeners, controller) = (named("listeners"), upper(CONTROLLER));
     let is_listener = |name: &str| listeners.iter().any(|(listener, _)| listener == name);
-    for name in controller.iter().filter(|name| s.is_given(CONTROLLER) && !is_listener(name)) {
+    let listens_as_controller = s.is_given(CONTROLLER) && !super::member::is_member(s);
+    for name in controller.iter().filter(|name| listens_as_controller && !is_listener(name)) {
         told.push(format!("{CONTROLLER} has {name}, which is no name in listeners"));
     }
     for (at, (name, address)) in listeners.iter().enumerate() {

@@ -163,6 +163,19 @@ fn protocol_map(settings: &Settings) -> Result<ProtocolMap, String> {
     Ok(map)
 }
 
+/// The protocol of the controllers' listener `name`. As in Kafka, PLAINTEXT is assumed only where no map is given and no
+/// listener is secured.
+pub(super) fn controller_protocol(settings: &Settings, name: &str) -> Result<SecurityProtocol, String> {
+    const KEY: &str = "listener.security.protocol.map";
+    let map = protocol_map(settings)?;
+    let own = endpoints("listeners", settings.list("listeners"), &map)?;
+    let all_plain = !settings.is_given(KEY) && own.iter().all(|own| own.protocol == SecurityProtocol::Plaintext);
+    let mapped = map.iter().find(|(mapped, _)| mapped == name).map(|(_, protocol)| *protocol);
+    mapped.or(all_plain.then_some(SecurityProtocol::Plaintext)).ok_or_else(|| {
+        format!("no security protocol is defined for {name} of controller.listener.names: add it to {KEY}")
+    })
+}
+
 fn endpoints(key: &str, list: &[String], map: &ProtocolMap) -> Result<Vec<ListenerConfig>, String> {
     let texts = list.iter().filter(|text| !text.is_empty());
     texts

@@ -2,7 +2,7 @@
 
 use super::consistency::Contradictions;
 use super::settings::Settings;
-use super::{Config, properties, providers, rules, typing};
+use super::{Config, member, properties, providers, rules, typing};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -63,9 +63,10 @@ impl From<String> for ConfigError {
 }
 
 /// The defaults of a node started without a properties file, where they differ from Kafka's.
-const WITHOUT_FILE: &[(&str, &str)] = &[
-    ("listeners", "PLAINTEXT://127.0.0.1:9092"),
-    ("log.dirs", "./data"),
+const WITHOUT_FILE: &[(&str, &str)] = &[("listeners", "PLAINTEXT://127.0.0.1:9092"), ("log.dirs", "./data")];
+
+/// Further defaults without a properties file, for a standalone node only.
+const SINGLE_REPLICA: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
@@ -125,7 +126,8 @@ fn checked(
         }
     };
     let absent: &[_] = if properties_file.is_none() { WITHOUT_FILE } else { &[] };
-    for (name, text) in STANDALONE.iter().chain(absent) {
+    let single: &[_] = if absent.is_empty() || member::is_member(&settings) { &[] } else { SINGLE_REPLICA };
+    for (name, text) in STANDALONE.iter().chain(absent).chain(single) {
         let log_dir_given = *name == "log.dirs" && settings.is_given("log.dir");
         if !settings.is_given(name) && !log_dir_given {
             settings.put(name, text)?;

@@ -21,6 +21,7 @@ mod load;
 mod log_dirs;
 #[cfg(test)]
 mod marks;
+mod member;
 pub mod meta_properties;
 pub mod properties;
 mod providers;
@@ -53,6 +54,7 @@ pub use dynamic::LiveSettings;
 pub use listeners::{ListenerConfig, Listeners, SecurityProtocol};
 pub use load::{ConfigError, Given, Outside};
 pub use log_dirs::LogDirSettings;
+pub use member::{ControllerAddress, MemberConfig};
 pub use security::SecuritySettings;
 pub use settings::{ConfigSource, Setting, Settings};
 pub use share::{ShareConfig, ShareGroupSettings, ShareOffsetReset};

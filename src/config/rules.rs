@@ -125,23 +125,23 @@ fn roles(given: &Keys) -> Option<String> {
     let text = given.get("process.roles")?.trim();
     let roles = split_list(text);
     let has = |role: &str| roles.iter().any(|r| r == role);
-    if has("broker") && has("controller") {
+    if has("broker") {
         return None;
     }
     if text.is_empty() {
-        return Some("Invalid value for configuration process.roles: it must be broker,controller".into());
+        return Some("Invalid value for configuration process.roles: it must be broker,controller or broker".into());
     }
-    (has("broker") || has("controller")).then(|| {
+    has("controller").then(|| {
         format!(
-            "process.roles is {text}: corelog cannot join a cluster yet and runs as a standalone node only, whose \
-             process.roles are broker,controller"
+            "process.roles is {text}: corelog cannot join a cluster as a controller. It runs as a broker under Apache \
+             Kafka's controllers (broker) or as a standalone node (broker,controller)"
         )
     })
 }
 
 /// What keeps a node with these values from being one of its own.
 pub(super) fn identity(settings: &Settings) -> Vec<String> {
-    let mut told: Vec<String> = voters(settings).into_iter().collect();
+    let mut told: Vec<String> = voters(settings).filter(|_| !super::member::is_member(settings)).into_iter().collect();
     if settings.is_given("broker.id") && settings.int("broker.id") != Some(-1) {
         let (broker, node) = (settings.int("broker.id"), settings.int("node.id"));
         if broker != node {
@@ -174,8 +174,8 @@ fn voters(settings: &Settings) -> Option<String> {
     }
     foreign.unwrap_or(false).then(|| {
         format!(
-            "{KEY} is {}: it names other nodes than this one ({node_id}), and corelog cannot join a cluster yet. A \
-             standalone node's only voter is itself",
+            "{KEY} is {}: it names other nodes than this one ({node_id}), and corelog cannot join a cluster as a \
+             controller. A standalone node's only voter is itself; a broker of that cluster has process.roles=broker",
             list.join(",")
         )
     })

@@ -50,7 +50,7 @@ fn what_it_must_not_start_with_is_refused_and_nothing_is_created() {
         ("listeners=PLAINTEXT://127.0.0.1:99999", &["listeners", "99999", "65535"]),
         ("authorizer.class.name=org.example.A", &["authorizer.class.name", "unguarded"]),
         ("super.users=User:a", &["super.users", "unguarded"]),
-        ("process.roles=broker", &["process.roles", "cannot join a cluster"]),
+        ("process.roles=broker", &["process.roles", "controller.quorum.bootstrap.servers"]),
         ("controller.quorum.voters=2@b:9093", &["controller.quorum.voters", "cannot join a cluster"]),
     ];
     for (property, words) in table {

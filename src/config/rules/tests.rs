@@ -45,7 +45,7 @@ fn a_guard_left_at_its_default_or_empty_is_none() {
 #[test]
 fn only_a_node_of_its_own_starts() {
     for (key, value, why) in [
-        ("process.roles", "broker", "cannot join a cluster"),
+        ("process.roles", "broker", "controller.quorum.bootstrap.servers"),
         ("process.roles", "controller", "cannot join a cluster"),
         ("process.roles", "", "process.roles"),
         ("process.roles", "broker,king", "process.roles"),
