@@ -124,6 +124,7 @@ step "franz-go" franz_go
 step "python packages" wait "$python"
 step "Apache Kafka tools" wait "$maven"
 { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
+step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
 step "debug build" wait "$debug"
 if [ "$only" = all ]; then rust_tests rust "${both[@]}"; short_campaign; fi
 step "old clients" wait "$old"

@@ -8,6 +8,7 @@ import pytest
 
 from harness import container, loopfs
 from harness.broker import IS_CORELOG, Broker
+from harness.cluster import Cluster
 from harness.paths import BROKER, SCRATCH
 
 FAILED = pytest.StashKey[bool]()
@@ -36,11 +37,12 @@ def pytest_runtest_makereport(item, call):
     if report.failed:
         for node in (item, item.parent):
             node.stash[FAILED] = True
-        for broker in BROKERS:
+        for broker in [*BROKERS, *(node for cluster in CLUSTERS for node in cluster.nodes)]:
             report.sections.append((f"log of the broker in {broker.directory}", broker.tail()))
 
 
 BROKERS = []
+CLUSTERS = []
 
 
 def _brokers(request, name):
@@ -85,6 +87,40 @@ def broker(_module_brokers):
 def make_broker(request):
     """Brokers of this scenario alone, not yet started."""
     yield from _brokers(request, request.node.name.replace("/", "-").replace("[", "-").rstrip("]"))
+
+
+def _clusters(request, name):
+    """Hands out clusters; afterwards their nodes are killed, and none may have panicked."""
+    made = []
+
+    def make(*kinds, **options):
+        made.append(Cluster(SCRATCH / f"{name}-{os.getpid()}-cluster{len(made)}", *kinds, **options))
+        CLUSTERS.append(made[-1])
+        return made[-1]
+
+    yield make
+    for cluster in made:
+        CLUSTERS.remove(cluster)
+        cluster.close()
+    for cluster in made:
+        panicked = [node.log for node in cluster.brokers if node.log.exists() and b"panicked at" in node.log.read_bytes()]
+        assert not panicked
+        if request.node.stash.get(FAILED, False):
+            print(f"kept: {cluster.directory}")
+        else:
+            shutil.rmtree(cluster.directory, ignore_errors=True)
+
+
+@pytest.fixture(scope="module")
+def module_clusters(request):
+    """Clusters for all scenarios of a file, not yet started (`harness/cluster.py`)."""
+    yield from _clusters(request, request.module.__name__)
+
+
+@pytest.fixture
+def make_cluster(request):
+    """Clusters of this scenario alone, not yet started."""
+    yield from _clusters(request, request.node.name.replace("/", "-").replace("[", "-").rstrip("]"))
 
 
 @pytest.fixture

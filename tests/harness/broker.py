@@ -1,42 +1,18 @@
 """A broker under test: corelog, or an Apache Kafka in its place."""
 
 import os
-import random
 import shutil
 import signal
-import socket
 import subprocess
 from pathlib import Path
 
-from .paths import BROKER, CORELOG, KAFKA_JARS, LOG4J
-from .process import Late, die_with_us, run, until_listens, until_nobody_listens, until_logs
+from .jvm import java
+from .paths import BROKER, CORELOG
+from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs
 
 IS_CORELOG = BROKER == "corelog"
 #: Apache Kafka takes its time
 START_DEADLINE = 20 if IS_CORELOG else 150
-
-
-def _bindable(port):
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
-
-
-def free_port():
-    """A port that is free, with a free one after it (Apache Kafka's controller), below the ephemeral range."""
-    for port in random.SystemRandom().sample(range(20000, 32000), 500):
-        if _bindable(port) and _bindable(port + 1):
-            return port
-    raise AssertionError("no free port")
-
-
-def java(*argv, options=("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"), heap="-Xmx512m", level="ERROR"):
-    """The command line that runs a class of Apache Kafka."""
-    return ["java", heap, *options, f"-Dlevel={level}", f"-Dlog4j2.configurationFile={LOG4J}", "-cp", f"{KAFKA_JARS}/*", *argv]
 
 
 class Broker:
@@ -100,7 +76,7 @@ class Broker:
         file.write_text("".join(f"{key}={value}\n" for key, value in properties.items() if not key.startswith("corelog.")))
         if not (self.data / "meta.properties").exists():
             run(java("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", str(file)))
-        return java("kafka.Kafka", str(file), options=("-XX:+UseG1GC", "-XX:TieredStopAtLevel=1"), heap="-Xmx1g", level="WARN")
+        return java("kafka.Kafka", str(file), heap="-Xmx1g", level="WARN")
 
     def _limited(self, argv):
         limits = [] if self.nofile is None else ["prlimit", f"--nofile={self.nofile}:{self.nofile}"]

@@ -14,9 +14,7 @@ JARS = TOOLS / "compat-java"
 
 def compat_java(*argv, **how):
     """The command line that runs a class of Connect, MirrorMaker or Streams."""
-    command = java(*argv, **{"level": "WARN", **how})
-    command[command.index("-cp") + 1] = f"{JARS}/*"
-    return command
+    return java(*argv, **{"level": "WARN", **how}, class_path=f"{JARS}/*")
 
 
 def properties_file(path, properties):

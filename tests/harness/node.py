@@ -20,10 +20,7 @@ def jars(release):
 
 def kafka(release, *argv, **how):
     """The command line that runs a class of a release of Apache Kafka."""
-    command = java(*argv, **how)
-    at = command.index("-cp") + 1
-    command[at] = f"{jars(release)}/*"
-    return command
+    return java(*argv, jars=jars(release), **how)
 
 
 class Node:
@@ -67,8 +64,7 @@ class Node:
     def command(self, which, *overrides):
         if which == "corelog":
             return [str(CORELOG), str(self.file), *[word for pair in overrides for word in ("--override", pair)]]
-        options = {"options": ("-XX:TieredStopAtLevel=1",), "heap": "-Xmx768m", "level": "WARN"}
-        return kafka(self.release, "kafka.Kafka", str(self.file), **options)
+        return kafka(self.release, "kafka.Kafka", str(self.file), heap="-Xmx768m", level="WARN")
 
     def start(self, which, *overrides):
         with open(self.log, "ab") as log:

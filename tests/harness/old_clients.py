@@ -39,8 +39,7 @@ def _librdkafka(version, **how):
 
 
 def _java(jars):
-    command = java("OldJava")
-    command[command.index("-cp") + 1] = f"{LIBRARIES / f'classes-{Path(jars).name}'}:{jars}/*"
+    command = java("OldJava", class_path=f"{LIBRARIES / f'classes-{Path(jars).name}'}:{jars}/*")
     return OldClient(command, ALL)
 
 

@@ -1,9 +1,11 @@
 """Programs: run to their end, or watched line by line while they run. Every wait has a deadline."""
 
+import random
 import socket
 import subprocess
 import threading
 import time
+from collections import deque
 from dataclasses import dataclass
 
 
@@ -114,6 +116,29 @@ class Running:
         self.process.wait(10)
         for reader in self._readers:
             reader.join(10)
+
+
+#: a node may bind its port long after it got it
+_HANDED_OUT = deque(maxlen=200)
+
+
+def _bindable(port):
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+        return True
+
+
+def free_port():
+    """A port that is free, with a free one after it (Apache Kafka's controller), below the ephemeral range."""
+    for port in random.SystemRandom().sample(range(20000, 32000, 2), 500):
+        if port not in _HANDED_OUT and _bindable(port) and _bindable(port + 1):
+            _HANDED_OUT.append(port)
+            return port
+    raise AssertionError("no free port")
 
 
 def until_listens(port, process, tail, *, within, pause):

@@ -13,7 +13,7 @@ import pytest
 from harness import clients
 from harness.broker import IS_CORELOG, free_port, java
 from harness.clients import tool
-from harness.paths import CORELOG, KAFKA_JARS, LOG4J, ROOT, SCRATCH
+from harness.paths import CORELOG, ROOT, SCRATCH
 from harness.process import Late, die_with_us, run
 
 #: so many times the broker is killed while it compacts (Apache Kafka takes seconds to start)
@@ -163,7 +163,7 @@ class Side:
         file.write_text("".join(f"{key}={value}\n" for key, value in given.items()))
         if not (self.data / "meta.properties").exists():
             run(java("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", str(file)))
-        kafka = java("kafka.Kafka", str(file), options=("-XX:TieredStopAtLevel=1",), heap="-Xmx768m", level="WARN")
+        kafka = java("kafka.Kafka", str(file), heap="-Xmx768m", level="WARN")
         command = [str(CORELOG), str(file)] if which == "corelog" else kafka
         with open(self.directory / "node.log", "ab") as log:
             self.process = subprocess.Popen(die_with_us(command), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -209,7 +209,7 @@ def dirty(side, seed, count):
     """Random keys, tombstones, headers, all codecs, idempotent and transactional producers, some of which abort; and in
     the directory `old` segments in the formats 0 and 1."""
     source = ROOT / "tests" / "harness" / "Dirty.java"
-    argv = ["java", "-Dlevel=ERROR", f"-Dlog4j2.configurationFile={LOG4J}", "-cp", f"{KAFKA_JARS}/*", str(source)]
+    argv = java(source)
     old = side.directory / "old"
     old.mkdir()
     run([*argv, side.address, "c", str(seed.randrange(1 << 30)), str(count), str(old)], timeout=180)
