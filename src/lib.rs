@@ -17,6 +17,8 @@
 //! security     principals, TLS, SASL mechanisms, the authorizer
 //! quota        token buckets of users, client ids and addresses, pure
 //! audit        the audit log: refused requests and administrative changes
+//! transport    the bytes of a connection: frames, TLS
+//! peer         connections to controllers and other brokers
 //! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
@@ -49,6 +51,7 @@ pub mod log;
 pub mod metadata;
 pub mod network;
 pub mod partition;
+pub mod peer;
 pub mod protocol;
 pub mod quota;
 pub mod record;
@@ -60,3 +63,4 @@ pub mod share;
 pub mod storage;
 pub mod telemetry;
 pub mod tools;
+pub mod transport;

@@ -2,7 +2,7 @@
 
 use crate::log::FileRange;
 use crate::protocol::{self, DecodeError, EncodeError, Encoder};
-use crate::ring::file::File;
+pub use crate::transport::Part;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -22,36 +22,6 @@ pub enum Response {
     Memory(Bytes),
     /// Memory and file ranges, in the order in which they leave.
     Parts(Vec<Part>),
-}
-
-/// A piece of a response.
-pub enum Part {
-    /// Bytes in memory.
-    Bytes(Bytes),
-    /// Bytes of a segment, sent without passing through user space where possible.
-    File {
-        /// The segment; the handle keeps it readable also after a delete.
-        file: File,
-        /// Where the range begins in the file.
-        position: u64,
-        /// Its length in bytes.
-        len: u32,
-    },
-}
-
-impl Part {
-    /// Length in bytes.
-    pub fn len(&self) -> usize {
-        match self {
-            Self::Bytes(bytes) => bytes.len(),
-            Self::File { len, .. } => *len as usize,
-        }
-    }
-
-    /// True for a part of no bytes.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
 }
 
 /// Why a connection is closed without an answer.

@@ -1,10 +1,8 @@
 //! One connection: a reader that starts requests in order, a writer that answers in that order.
 
-use super::frame::{Assembler, SIZE_BYTES, Step};
 use super::pending::{InFlight, Pending};
 use super::sasl_gate::SaslGate;
 use super::send;
-use super::transport::{DetachedTransport, Transport};
 use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
 use crate::base::Instant;
 use crate::config;
@@ -14,6 +12,8 @@ use crate::ring::net::FetchPath;
 use crate::ring::runtime;
 use crate::shard::placement::stay::{CONNECTION_PATIENCE, Stay};
 use crate::shard::{Shard, ShardIndex};
+use crate::transport::frame::{Assembler, SIZE_BYTES, Step};
+use crate::transport::{DetachedTransport, Transport};
 use bytes::Bytes;
 use futures_lite::future;
 use std::cell::Cell;

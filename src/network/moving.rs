@@ -1,6 +1,5 @@
 //! A connection on its way from one core to another: between two requests, with nothing in flight.
 
-use super::transport::DetachedTransport;
 use crate::api::ConnectionInfo;
 use crate::api::Traffic;
 use crate::config::SecurityProtocol;
@@ -10,6 +9,7 @@ use crate::shard::connection_limits::Permit;
 use crate::shard::fetch_session::Session;
 use crate::shard::placement::stay::Stay;
 use crate::shard::{Shard, ShardIndex};
+use crate::transport::DetachedTransport;
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::sync::Arc;

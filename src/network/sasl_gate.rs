@@ -1,7 +1,6 @@
 //! What the reader of a connection on a SASL listener does beyond that of any other. Until the client has authenticated,
 //! frames are small and each is read only after the one before it is answered, so pipelining gains nothing.
 
-use super::frame::{Assembler, SIZE_BYTES};
 use super::pending::{InFlight, Pending};
 use crate::api::{ConnectionInfo, Login, Reply, Response, ResponseHeader, Started};
 use crate::protocol::ApiKey;
@@ -9,6 +8,7 @@ use crate::ring::clock;
 use crate::security::sasl::{Admission, Failure};
 use crate::shard::Shard;
 use crate::shard::authentication::AuthenticationEvent;
+use crate::transport::frame::{Assembler, SIZE_BYTES};
 use bytes::Bytes;
 use std::rc::Rc;
 use zeroize::Zeroizing;

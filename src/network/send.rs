@@ -1,9 +1,9 @@
 //! Answers on their way out: runs of memory leave in one vectored send, file ranges by the path
 //! the ring chooses.
 
-use super::Transport;
 use crate::api::{Part, Response, ResponseHeader};
 use crate::ring::net::FetchPath;
+use crate::transport::Transport;
 use bytes::{BufMut, Bytes};
 use std::io;
 
@@ -22,7 +22,7 @@ pub struct Batch {
 impl Batch {
     /// Adds an answer: its size, its header, its body.
     pub fn push(&mut self, header: ResponseHeader, body: Response) {
-        let (in_front, len) = (super::frame::SIZE_BYTES + header.len(), body.len());
+        let (in_front, len) = (crate::transport::frame::SIZE_BYTES + header.len(), body.len());
         self.bytes += in_front + len;
         let copied = match body {
             Response::Memory(_) if len <= COPIED_TOGETHER_BYTES_MAX => len,

@@ -65,6 +65,19 @@ pub trait Message: Element + Default + Clone + PartialEq + std::fmt::Debug {
     }
 }
 
+/// A request, and the response that belongs to it.
+pub trait Request: Message + 'static {
+    /// What the server sends back.
+    type Response: Message + 'static;
+    /// The API of both.
+    const API: super::ApiKey;
+
+    /// The response's top-level error code; 0 where it has none.
+    fn error_code(_response: &Self::Response) -> i16 {
+        0
+    }
+}
+
 /// Reads a message that fills `bytes` to the end.
 pub fn decode_all<M: Message>(bytes: Bytes, version: i16) -> Result<M, DecodeError> {
     let mut decoder = Decoder::new(bytes);

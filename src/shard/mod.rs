@@ -8,6 +8,7 @@ mod auto_create;
 mod calls;
 mod certificates;
 mod changes;
+pub mod cluster;
 pub mod connection_limits;
 mod coordinator_log;
 mod coordinators;
@@ -34,6 +35,7 @@ mod waits;
 
 pub use calls::{CallFuture, Job, ShardStopped};
 pub use changes::{CONTROLLER, Circumstances};
+pub use cluster::ControllerChannel;
 pub use coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
@@ -80,6 +82,7 @@ pub struct Shard {
     pub stats: ShardStats,
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
+    cluster: cluster::Cluster,
     authentication: authentication::Authentication,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
@@ -126,6 +129,7 @@ impl Shard {
             stats: ShardStats::default(),
             peers,
             calls: calls::Calls::default(),
+            cluster: cluster::Cluster::default(),
             authentication: authentication::Authentication::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),

@@ -23,7 +23,21 @@ pub fn messages(messages: &[Message]) -> String {
         let _ = writeln!(out, "}}\npub use {module}::{};\n", message.name);
     }
     catalog(messages, &mut out);
+    requests(messages, &mut out);
     out
+}
+
+fn requests(messages: &[Message], out: &mut String) {
+    for response in messages.iter().filter(|message| message.kind == "response") {
+        let api = response.name.strip_suffix("Response").expect("a response's name ends in Response");
+        let _ = writeln!(out, "impl crate::protocol::Request for {api}Request {{");
+        let _ = writeln!(out, "    type Response = {api}Response;");
+        let _ = writeln!(out, "    const API: crate::protocol::ApiKey = crate::protocol::ApiKey::{api};");
+        if response.fields.iter().any(|field| field.name == "ErrorCode") {
+            out.push_str("    fn error_code(response: &Self::Response) -> i16 { response.error_code }\n");
+        }
+        out.push_str("}\n");
+    }
 }
 
 fn catalog(messages: &[Message], out: &mut String) {

@@ -1,6 +1,7 @@
 //! TCP: listeners shared by the cores, and streams that stay on the core that accepted them.
 
 mod budget;
+mod connect;
 mod large;
 mod listener;
 mod receive;
@@ -14,6 +15,7 @@ mod tests;
 pub(crate) use budget::{Budget, Charge};
 pub(crate) use receive::Receive;
 
+pub use connect::connect;
 pub use large::LargeFrame;
 pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve};
 pub use stream::{Detached, Stream};

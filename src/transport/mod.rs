@@ -1,6 +1,12 @@
 //! The bytes of a connection, plain or encrypted.
 
-use super::tls::TlsStream;
+pub mod frame;
+mod part;
+mod tls;
+
+pub use part::Part;
+pub use tls::TlsStream;
+
 use crate::ring::net::{Detached, Stream};
 use bytes::Bytes;
 use rustls::ServerConnection;
@@ -42,7 +48,7 @@ impl Transport {
     pub async fn send(&self, parts: Vec<Bytes>) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.send(parts).await,
-            Self::Tls(stream) => stream.send(parts.into_iter().map(crate::api::Part::Bytes)).await,
+            Self::Tls(stream) => stream.send(parts.into_iter().map(Part::Bytes)).await,
         }
     }
 

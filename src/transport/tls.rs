@@ -1,6 +1,6 @@
 //! TLS over a stream of the ring.
 
-use crate::api::Part;
+use super::Part;
 use crate::base::local::Lock;
 use crate::ring::net::{Detached, FileChunks, LargeFrame, Stream};
 use crate::ring::runtime;
@@ -162,7 +162,7 @@ impl TlsStream {
     }
 
     /// Encrypts and sends `parts`, one after the other.
-    pub(super) async fn send(&self, parts: impl IntoIterator<Item = Part>) -> io::Result<()> {
+    pub async fn send(&self, parts: impl IntoIterator<Item = Part>) -> io::Result<()> {
         let mut unsent = 0;
         for part in parts {
             match part {
