@@ -8,6 +8,8 @@ mod cluster;
 mod configs;
 mod coordinate;
 mod data;
+mod error_response;
+mod forward;
 mod groups;
 mod security;
 mod share;

@@ -22,34 +22,50 @@ pub struct Api {
     pub versions: RangeInclusive<i16>,
     /// Advertised in ApiVersions below what is served (librdkafka wants to see Produce v0).
     pub advertised_from: i16,
+    /// A member passes it on to the controller, and so offers only the versions that the controller has too.
+    pub forwardable: bool,
     /// Decodes the body, answers it. The ordered part happens in the first poll.
     pub handle: fn(Rc<RequestContext>, Bytes) -> ReplyFuture,
 }
 
 /// A handler over decoded messages: `module::handle(&ctx, request) -> Result<response, Close>`.
+/// On a member the controller answers a `forwarded` request instead; `forwarded_by_handler` has local checks first.
 macro_rules! api {
     ($key:ident, $versions:expr, $($module:ident)::+) => {
+        api!(@ $key, $versions, false, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
+    };
+    ($key:ident, $versions:expr, $($module:ident)::+, forwarded_by_handler) => {
+        api!(@ $key, $versions, true, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
+    };
+    ($key:ident, $versions:expr, $($module:ident)::+, forwarded) => {
+        api!(@ $key, $versions, true, |ctx, request| match ctx.shard.is_member() {
+            false => super::$($module)::+::handle(&ctx, request).await,
+            true => ctx.forward(&request).await,
+        })
+    };
+    (@ $key:ident, $versions:expr, $forwardable:expr, |$ctx:ident, $request:ident| $answer:expr) => {
         Api {
             key: ApiKey::$key,
             versions: $versions,
             advertised_from: *$versions.start(),
-            handle: |ctx, body| {
+            forwardable: $forwardable,
+            handle: |$ctx, body| {
                 Box::pin(async move {
-                    let mut request = match protocol::decode_request(body, ctx.api_version) {
+                    let mut $request = match protocol::decode_request(body, $ctx.api_version) {
                         Ok(request) => request,
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
-                    let amendment = match ctx.has_authorizer().then(|| guards::$key(&ctx, &mut request)) {
+                    let amendment = match $ctx.has_authorizer().then(|| guards::$key(&$ctx, &mut $request)) {
                         None | Some(Verdict::Pass) => None,
                         Some(Verdict::Amend(amendment)) => Some(amendment),
-                        Some(Verdict::Refuse(response)) => return encode(response, &ctx),
+                        Some(Verdict::Refuse(response)) => return encode(response, &$ctx),
                     };
-                    match super::$($module)::+::handle(&ctx, request).await {
+                    match $answer {
                         Ok(mut response) => {
                             if let Some(amend) = amendment {
-                                amend(&ctx, &mut response);
+                                amend(&$ctx, &mut response);
                             }
-                            encode(response, &ctx)
+                            encode(response, &$ctx)
                         }
                         Err(close) => Reply::Close(close),
                     }
@@ -66,6 +82,7 @@ macro_rules! raw_api {
             key: ApiKey::$key,
             versions: $versions,
             advertised_from: $from,
+            forwardable: false,
             handle: |ctx, body| {
                 // Compiles only where the API's row in the table of authorization leaves the checks to the handler.
                 let _ = guards::$key::<(), ()>;
@@ -101,8 +118,8 @@ pub static APIS: &[Api] = &[
     api!(ListGroups, 0..=5, groups::list_groups),
     api!(SaslHandshake, 0..=1, security::sasl_handshake),
     raw_api!(ApiVersions, 0..=4, 0, cluster::api_versions),
-    api!(CreateTopics, 0..=7, topics::create_topics),
-    api!(DeleteTopics, 0..=6, topics::delete_topics),
+    api!(CreateTopics, 0..=7, topics::create_topics, forwarded),
+    api!(DeleteTopics, 0..=6, topics::delete_topics, forwarded),
     api!(DeleteRecords, 0..=2, data::delete_records),
     api!(InitProducerId, 0..=5, transactions::init_producer_id),
     api!(AddPartitionsToTxn, 0..=5, transactions::add_partitions_to_txn),
@@ -112,32 +129,32 @@ pub static APIS: &[Api] = &[
     api!(TxnOffsetCommit, 0..=5, transactions::txn_offset_commit),
     api!(OffsetForLeaderEpoch, 2..=4, data::offset_for_leader_epoch),
     api!(DescribeAcls, 1..=3, security::describe_acls),
-    api!(CreateAcls, 1..=3, security::create_acls),
-    api!(DeleteAcls, 1..=3, security::delete_acls),
+    api!(CreateAcls, 1..=3, security::create_acls, forwarded),
+    api!(DeleteAcls, 1..=3, security::delete_acls, forwarded),
     api!(DescribeConfigs, 1..=4, configs::describe_configs),
-    api!(AlterConfigs, 0..=2, configs::alter_configs),
+    api!(AlterConfigs, 0..=2, configs::alter_configs, forwarded_by_handler),
     api!(AlterReplicaLogDirs, 0..=2, topics::alter_replica_log_dirs),
     api!(DescribeLogDirs, 0..=5, topics::describe_log_dirs),
     api!(SaslAuthenticate, 0..=2, security::sasl_authenticate),
-    api!(CreatePartitions, 0..=3, topics::create_partitions),
-    api!(CreateDelegationToken, 1..=3, security::create_delegation_token),
-    api!(RenewDelegationToken, 1..=2, security::renew_delegation_token),
-    api!(ExpireDelegationToken, 1..=2, security::expire_delegation_token),
+    api!(CreatePartitions, 0..=3, topics::create_partitions, forwarded),
+    api!(CreateDelegationToken, 1..=3, security::create_delegation_token, forwarded_by_handler),
+    api!(RenewDelegationToken, 1..=2, security::renew_delegation_token, forwarded_by_handler),
+    api!(ExpireDelegationToken, 1..=2, security::expire_delegation_token, forwarded_by_handler),
     api!(DescribeDelegationToken, 1..=3, security::describe_delegation_token),
     api!(DeleteGroups, 0..=2, groups::delete_groups),
-    api!(ElectLeaders, 0..=2, topics::elect_leaders),
-    api!(IncrementalAlterConfigs, 0..=1, configs::incremental_alter_configs),
-    api!(AlterPartitionReassignments, 0..=1, topics::alter_partition_reassignments),
-    api!(ListPartitionReassignments, 0..=0, topics::list_partition_reassignments),
+    api!(ElectLeaders, 0..=2, topics::elect_leaders, forwarded),
+    api!(IncrementalAlterConfigs, 0..=1, configs::incremental_alter_configs, forwarded_by_handler),
+    api!(AlterPartitionReassignments, 0..=1, topics::alter_partition_reassignments, forwarded),
+    api!(ListPartitionReassignments, 0..=0, topics::list_partition_reassignments, forwarded),
     api!(OffsetDelete, 0..=0, groups::offset_delete),
     api!(DescribeClientQuotas, 0..=1, configs::describe_client_quotas),
-    api!(AlterClientQuotas, 0..=1, configs::alter_client_quotas),
+    api!(AlterClientQuotas, 0..=1, configs::alter_client_quotas, forwarded),
     api!(DescribeUserScramCredentials, 0..=0, security::describe_user_scram_credentials),
-    api!(AlterUserScramCredentials, 0..=0, security::alter_user_scram_credentials),
-    api!(DescribeQuorum, 0..=2, cluster::describe_quorum),
-    api!(UpdateFeatures, 0..=2, cluster::update_features),
+    api!(AlterUserScramCredentials, 0..=0, security::alter_user_scram_credentials, forwarded),
+    api!(DescribeQuorum, 0..=2, cluster::describe_quorum, forwarded),
+    api!(UpdateFeatures, 0..=2, cluster::update_features, forwarded),
     api!(DescribeCluster, 0..=2, cluster::describe_cluster),
-    api!(UnregisterBroker, 0..=0, cluster::unregister_broker),
+    api!(UnregisterBroker, 0..=0, cluster::unregister_broker, forwarded),
     api!(GetTelemetrySubscriptions, 0..=0, cluster::get_telemetry_subscriptions),
     api!(PushTelemetry, 0..=0, cluster::push_telemetry),
     api!(ListConfigResources, 0..=1, configs::list_config_resources),
@@ -151,8 +168,8 @@ pub static APIS: &[Api] = &[
     api!(ShareGroupDescribe, 1..=1, share::share_group_describe),
     raw_api!(ShareFetch, 1..=2, 1, share::share_fetch),
     api!(ShareAcknowledge, 1..=2, share::share_acknowledge),
-    api!(AddRaftVoter, 0..=1, cluster::add_raft_voter),
-    api!(RemoveRaftVoter, 0..=0, cluster::remove_raft_voter),
+    api!(AddRaftVoter, 0..=1, cluster::add_raft_voter, forwarded),
+    api!(RemoveRaftVoter, 0..=0, cluster::remove_raft_voter, forwarded),
     api!(InitializeShareGroupState, 0..=0, share::initialize_share_group_state),
     api!(ReadShareGroupState, 0..=0, share::read_share_group_state),
     api!(WriteShareGroupState, 0..=1, share::write_share_group_state),

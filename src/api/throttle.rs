@@ -42,12 +42,17 @@ impl Throttle {
         Some(left)
     }
 
+    /// Pauses the connection at least until `end`.
+    pub(super) fn pause_until(&self, end: Instant) {
+        self.paused_until.set(self.paused_until.get().max(Some(end)));
+    }
+
     /// Pauses the connection if `bucket` is over its quota.
     fn pause_for(&self, bucket: &Bucket, now: Instant) {
         let time = bucket.throttle_time(now);
         if !time.is_zero() {
             bucket.count_throttle(time);
-            self.paused_until.set(self.paused_until.get().max(Some(now.plus(time))));
+            self.pause_until(now.plus(time));
         }
     }
 }

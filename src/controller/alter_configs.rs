@@ -15,6 +15,8 @@ use std::collections::HashSet;
 /// The feature under which `min.insync.replicas` belongs to the whole cluster (KIP-966).
 const ELR: &str = "eligible.leader.replicas.version";
 
+const REPEATED: &str = "Each resource must appear at most once.";
+
 /// What is done to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
@@ -62,13 +64,12 @@ pub fn alter_configs(
     validate_only: bool,
     context: AlterContext<'_>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
-    let mut seen = HashSet::new();
-    let twice: HashSet<_> = alterations.iter().map(resource).filter(|resource| !seen.insert(*resource)).collect();
+    let twice = repeated(alterations);
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(alterations.len());
     for alteration in alterations {
         let altered = match twice.contains(&resource(alteration)) {
-            true => Err(Refusal::new(ErrorCode::InvalidRequest, "Each resource must appear at most once.")),
+            true => Err(invalid_request(REPEATED)),
             false => alter(image, alteration, context),
         };
         response.push(altered.map(|mut new| records.append(&mut new)));
@@ -81,6 +82,26 @@ pub fn alter_configs(
         records.clear();
     }
     Decision { records, response }
+}
+
+/// The checks that a member makes itself: the form of each alteration, and all that concerns brokers.
+pub fn check_before_forwarding(
+    image: &MetadataImage,
+    alterations: &[Alteration],
+    context: AlterContext<'_>,
+) -> Vec<Result<(), Refusal>> {
+    let twice = repeated(alterations);
+    let check = |alteration: &Alteration| match ResourceType::of(alteration.resource_type) {
+        _ if twice.contains(&resource(alteration)) => Err(invalid_request(REPEATED)),
+        Some(ResourceType::Topic | ResourceType::Group | ResourceType::ClientMetrics) => check_form(alteration),
+        Some(ResourceType::Broker | ResourceType::BrokerLogger) | None => alter(image, alteration, context).map(drop),
+    };
+    alterations.iter().map(check).collect()
+}
+
+fn repeated(alterations: &[Alteration]) -> HashSet<(i8, &str)> {
+    let mut seen = HashSet::new();
+    alterations.iter().map(resource).filter(|resource| !seen.insert(*resource)).collect()
 }
 
 fn resource(alteration: &Alteration) -> (i8, &str) {

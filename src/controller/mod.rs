@@ -21,7 +21,9 @@ mod topic_config;
 mod unregister_broker;
 
 pub use acls::{AclMatches, create_acls, delete_acls, find_acls_to_delete};
-pub use alter_configs::{AlterContext, Alteration, KeyChange, SET, alter_configs, apply_log_levels};
+pub use alter_configs::{
+    AlterContext, Alteration, KeyChange, SET, alter_configs, apply_log_levels, check_before_forwarding,
+};
 pub use assignment::check_manual_assignment;
 pub use auto_create::{InternalTopics, creatable};
 pub use broker::{

@@ -32,7 +32,7 @@ impl ActiveController {
     }
 
     /// Waits until a controller other than `old` is known.
-    async fn other_than(&self, old: Option<&Node>) -> Node {
+    pub async fn other_than(&self, old: Option<&Node>) -> Node {
         loop {
             if let Some(node) = self.get().filter(|node| Some(node) != old) {
                 return node;

@@ -32,11 +32,7 @@ impl Link {
     pub(super) async fn negotiate(transport: Transport, client_id: Str) -> Result<Self, Cause> {
         let assembler = Assembler::new(FIRST_RESPONSE_BYTES_MAX, LARGE_RESPONSE_BYTES);
         let mut link = Self { transport, assembler, client_id, correlation_id: 0, supported: Default::default() };
-        let request = ApiVersionsRequest {
-            client_software_name: Str::from_static("corelog"),
-            client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
-        };
-        link.supported = link.exchange(&request, API_VERSIONS_VERSION).await?;
+        link.supported = link.exchange(&api_versions_request(), API_VERSIONS_VERSION).await?;
         if ErrorCode::from_code(link.supported.error_code) != Some(ErrorCode::None) {
             return Err(Cause::UnsupportedVersion(ApiKey::ApiVersions));
         }
@@ -114,6 +110,14 @@ impl Link {
 impl Drop for Link {
     fn drop(&mut self) {
         self.transport.shutdown();
+    }
+}
+
+/// How this broker introduces itself.
+pub fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: Str::from_static("corelog"),
+        client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
     }
 }
 

@@ -3,6 +3,7 @@
 mod backoff;
 mod connection;
 mod controller;
+pub mod envelope;
 mod error;
 mod link;
 mod pool;
@@ -11,6 +12,7 @@ pub use backoff::Backoff;
 pub use connection::{Connection, ConnectionOptions};
 pub use controller::ActiveController;
 pub use error::{Cause, PeerError};
+pub use link::api_versions_request;
 pub use pool::Pool;
 
 use crate::base::{BrokerId, Instant};

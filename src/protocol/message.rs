@@ -76,6 +76,11 @@ pub trait Request: Message + 'static {
     fn error_code(_response: &Self::Response) -> i16 {
         0
     }
+
+    /// The response's throttle time; 0 where it has none.
+    fn throttle_time_ms(_response: &Self::Response) -> i32 {
+        0
+    }
 }
 
 /// Reads a message that fills `bytes` to the end.

@@ -29,8 +29,11 @@ impl Shard {
     /// An id no producer ever had.
     ///
     /// # Errors
-    /// The metadata log takes no change: the broker stops, or its disk failed.
+    /// The metadata log takes no change: the broker stops, or its disk failed. On a member: the controller is away.
     pub async fn next_producer_id(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
+        if self.is_member() {
+            return self.producer_id_from_controller().await;
+        }
         if let Some(id) = self.producer_ids.take() {
             return Ok(id);
         }

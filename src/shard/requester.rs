@@ -2,9 +2,14 @@
 
 use super::Shard;
 use crate::audit::{Actor, Entry, Event};
+use crate::base::ErrorCode;
+use crate::controller::{TopicContext, create_topics};
+use crate::peer::envelope::Origin;
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
 use crate::quota::MutationQuota;
 use serde_json::json;
+use std::rc::Rc;
 
 /// The client whose request makes the broker create topics.
 #[derive(Clone, Debug)]
@@ -13,16 +18,43 @@ pub struct Requester {
     pub quota: MutationQuota,
     /// Named in the audit log.
     pub actor: Option<Actor>,
+    /// Authorized and charged by the controller of a cluster.
+    pub origin: Option<Origin>,
 }
 
 impl Requester {
     /// The broker itself, for its internal topics.
-    pub const BROKER: Self = Self { quota: MutationQuota::Unlimited, actor: None };
+    pub const BROKER: Self = Self { quota: MutationQuota::Unlimited, actor: None, origin: None };
 }
 
 impl Shard {
+    /// Has the controller create `topics`, and returns those that it refused.
+    pub(super) async fn create_topics_for(
+        self: &Rc<Self>,
+        Requester { quota, actor, origin }: Requester,
+        topics: Vec<CreatableTopic>,
+    ) -> Result<Vec<CreatableTopicResult>, ErrorCode> {
+        let timeout_ms = self.shared.config.settings.number("request.timeout.ms");
+        let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
+        let mut results = if self.is_member() {
+            self.create_topics_at_controller(origin.as_ref(), &request).await?.topics
+        } else {
+            let shared = self.shared.clone();
+            let created = self.change_metadata(move |image, circumstances| {
+                let defaults = &shared.topic_defaults(image);
+                let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota };
+                create_topics(image, &request, context, &mut || (circumstances.random)())
+            });
+            created.await?
+        };
+        self.audit_created(actor.as_ref(), &results);
+        // Somebody else may have asked a moment ago.
+        results.retain(|result| result.error_code != 0 && result.error_code != ErrorCode::TopicAlreadyExists.code());
+        Ok(results)
+    }
+
     /// Records the topics that were created.
-    pub(super) fn audit_created(&self, actor: Option<&Actor>, results: &[CreatableTopicResult]) {
+    fn audit_created(&self, actor: Option<&Actor>, results: &[CreatableTopicResult]) {
         let (Some(log), Some(actor)) = (&self.shared.audit, actor) else { return };
         for topic in results.iter().filter(|topic| topic.error_code == 0) {
             let details = json!({ "auto_created": true, "partitions": topic.num_partitions });

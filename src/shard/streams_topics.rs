@@ -2,14 +2,14 @@
 //! waits: the heartbeat is told that they are missing, the next ones why, should that not change
 //! (`AutoTopicCreationManager.createStreamsInternalTopics`).
 
+use super::auto_create::AutoCreate;
 use super::{Requester, Shard};
 use crate::base::{ErrorCode, Instant};
-use crate::controller::{Decision, TopicContext, create_topics};
 use crate::protocol::Str;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::ring::runtime;
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::rc::Rc;
 
 /// So many reasons are kept; those that end soonest go first.
@@ -18,7 +18,7 @@ const FAILURES_MAX: usize = 1_000;
 /// What this core has asked for and not heard of yet, and what could not be created lately.
 #[derive(Default)]
 pub struct StreamsTopics {
-    asked: RefCell<HashSet<Str>>,
+    asked: AutoCreate,
     failures: RefCell<Failures>,
 }
 
@@ -56,7 +56,7 @@ impl Shard {
         for topic in topics {
             match self.streams_topics.failures.borrow().get(&topic.name, now) {
                 Some(why) => failed.push((topic.name, why.to_owned())),
-                None if self.streams_topics.asked.borrow_mut().insert(topic.name.clone()) => fresh.push(topic),
+                None if self.streams_topics.asked.begin(&topic.name) => fresh.push(topic),
                 None => {}
             }
         }
@@ -72,29 +72,15 @@ impl Shard {
         self: Rc<Self>,
         topics: Vec<CreatableTopic>,
         keep_failures_ms: i64,
-        Requester { quota, actor }: Requester,
+        requester: Requester,
     ) {
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let shared = self.shared.clone();
-        let created = self.change_metadata(move |image, circumstances| {
-            // Somebody else may have asked a moment ago.
-            let missing = topics.iter().filter(|topic| image.topic_by_name(&topic.name).is_none());
-            let topics: Vec<_> = missing.cloned().collect();
-            if topics.is_empty() {
-                return Decision::unchanged(Vec::new());
-            }
-            let request = CreateTopicsRequest { topics, ..Default::default() };
-            let context =
-                TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image), quota: &quota };
-            create_topics(image, &request, context, &mut || (circumstances.random)())
-        });
-        let failures: Vec<(Str, String)> = match created.await {
-            Ok(results) => {
-                self.audit_created(actor.as_ref(), &results);
-                let failed = results.into_iter().filter(|result| result.error_code != 0);
+        let failures: Vec<(Str, String)> = match self.create_topics_for(requester, topics).await {
+            Ok(refused) => {
                 let why =
                     |code: i16| ErrorCode::from_code(code).map_or_else(|| code.to_string(), |c| c.name().to_owned());
-                failed
+                refused
+                    .into_iter()
                     .map(|result| {
                         let text = result.error_message.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
                         (result.name, text.unwrap_or_else(|| why(result.error_code)))
@@ -109,7 +95,7 @@ impl Shard {
             self.shared.log_limits.warn("streams-topics", &text, now);
             self.streams_topics.failures.borrow_mut().put(name.copied(), why, now, now.plus_ms(keep_failures_ms));
         }
-        self.streams_topics.asked.borrow_mut().retain(|name| !names.contains(name));
+        self.streams_topics.asked.finish(&names);
     }
 }
 

@@ -114,6 +114,10 @@ impl RequestContext {
 
     /// For topics that are created in the background because of this request.
     pub fn requester(&self) -> Requester {
-        Requester { quota: self.mutation_quota(), actor: self.shard.shared.audit.as_ref().map(|_| self.actor()) }
+        Requester {
+            quota: self.mutation_quota(),
+            actor: self.shard.shared.audit.as_ref().map(|_| self.actor()),
+            origin: Some(self.origin()),
+        }
     }
 }

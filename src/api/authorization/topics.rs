@@ -121,7 +121,9 @@ pub fn create_partitions(
 
 /// Topics that do not exist are answered here too: they could exist by the time the controller decides.
 pub fn delete_topics(ctx: &RequestContext, request: &mut DeleteTopicsRequest) -> Verdict<DeleteTopicsResponse> {
-    if !ctx.shard.shared.config.topics.delete_enable || ctx.is_authorized(Delete, Cluster, CLUSTER_NAME) {
+    // On a member the controller's `delete.topic.enable` decides.
+    let is_disabled = !ctx.shard.is_member() && !ctx.shard.shared.config.topics.delete_enable;
+    if is_disabled || ctx.is_authorized(Delete, Cluster, CLUSTER_NAME) {
         return Verdict::Pass;
     }
     let Refusals(names) = Refusals::take(&mut request.topic_names, |name| refuse_deletion_by_name(ctx, name));

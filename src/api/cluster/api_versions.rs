@@ -42,25 +42,40 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
 
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
     let image = ctx.shard.image();
+    let controller = ctx.shard.controller_versions();
+    let served = if ctx.shard.is_member() { features::REGISTERED } else { features::SUPPORTED };
     // Kafka leaves out a feature whose lowest version is 0 before v4: older clients cannot read it.
-    let supported = features::SUPPORTED.iter().filter(|f| ctx.api_version >= 4 || f.min > 0);
+    let supported = served.iter().filter(|f| ctx.api_version >= 4 || f.min > 0);
+    // The quorum's own feature is not in the image.
+    let of_quorum = controller.iter().flat_map(|it| &it.finalized_features).filter(|f| f.name == "kraft.version");
     ApiVersionsResponse {
-        api_keys: table::APIS.iter().map(line).collect(),
+        api_keys: table::APIS.iter().filter_map(|api| offered(api, controller.as_deref())).collect(),
         supported_features: supported
             .map(|f| SupportedFeatureKey { name: Str::from(f.name), min_version: f.min, max_version: f.max })
             .collect(),
         finalized_features_epoch: image.offset().0,
         finalized_features: image
             .features()
-            .filter(|(name, _)| features::is_served(name))
+            .filter(|(name, _)| ctx.shard.is_member() || features::is_served(name))
             .map(|(name, level)| FinalizedFeatureKey {
                 name: Str::from(name),
                 max_version_level: level,
                 min_version_level: level,
             })
+            .chain(of_quorum.cloned())
             .collect(),
         ..ApiVersionsResponse::default()
     }
+}
+
+/// A forwarded request keeps its version, which the controller must therefore support too.
+fn offered(api: &table::Api, controller: Option<&ApiVersionsResponse>) -> Option<ApiVersion> {
+    let ours = line(api);
+    let Some(controller) = controller.filter(|_| api.forwardable) else { return Some(ours) };
+    let theirs = controller.api_keys.iter().find(|theirs| theirs.api_key == ours.api_key)?;
+    let (min_version, max_version) =
+        (ours.min_version.max(theirs.min_version), ours.max_version.min(theirs.max_version));
+    (min_version <= max_version).then_some(ApiVersion { min_version, max_version, ..ours })
 }
 
 fn line(api: &table::Api) -> ApiVersion {

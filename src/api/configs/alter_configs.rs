@@ -1,6 +1,6 @@
 //! AlterConfigs (key 33, v0-2): the configuration of a resource as a whole.
 
-use super::{sasl_changes, tls_changes};
+use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::controller::{AlterContext, Alteration, KeyChange, Refusal, SET, alter_configs, apply_log_levels};
@@ -23,7 +23,7 @@ pub async fn handle(ctx: &RequestContext, request: AlterConfigsRequest) -> Resul
         replaces_all: true,
     };
     let alterations = request.resources.iter().map(alteration).collect();
-    let outcomes = alter(ctx, alterations, request.validate_only).await;
+    let outcomes = alter(ctx, alterations, request.validate_only).await?;
     let responses = request.resources.into_iter().zip(outcomes).map(|(resource, outcome)| {
         let (error_code, error_message) = told(outcome);
         AlterConfigsResourceResponse {
@@ -42,12 +42,12 @@ pub(in crate::api) fn told(outcome: Result<(), Refusal>) -> (i16, Option<Str>) {
     outcome.err().map_or((0, None), |refusal| (refusal.code.code(), refusal.text()))
 }
 
-/// Lets the controller alter configurations; the answers come when every core acts on them.
+/// Lets the controller alter configurations. On a standalone node the answers come when every core acts on them.
 pub(in crate::api) async fn alter(
     ctx: &RequestContext,
     alterations: Vec<Alteration>,
     validate_only: bool,
-) -> Vec<Result<(), Refusal>> {
+) -> Result<Vec<Result<(), Refusal>>, Close> {
     let mut mentions: HashMap<_, usize> = HashMap::new();
     let resource = |alteration: &Alteration| (alteration.resource_type, alteration.resource_name.clone());
     alterations.iter().for_each(|alteration| *mentions.entry(resource(alteration)).or_default() += 1);
@@ -58,22 +58,29 @@ pub(in crate::api) async fn alter(
         let checked = if is_repeated { Ok(()) } else { check_security(ctx, &alteration).await };
         outcomes.push(checked.map(|()| accepted.push(alteration)));
     }
-    let applied = apply(ctx, accepted, validate_only).await;
+    let applied = apply(ctx, accepted, validate_only).await?;
     for (outcome, applied) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(applied) {
         *outcome = applied;
     }
-    outcomes
+    Ok(outcomes)
 }
 
-async fn apply(ctx: &RequestContext, alterations: Vec<Alteration>, validate_only: bool) -> Vec<Result<(), Refusal>> {
-    let shared = ctx.shard.shared.clone();
+async fn apply(
+    ctx: &RequestContext,
+    alterations: Vec<Alteration>,
+    validate_only: bool,
+) -> Result<Vec<Result<(), Refusal>>, Close> {
     let alterations = Arc::new(alterations);
-    let decided = alterations.clone();
-    let altered = ctx.shard.change_metadata(move |image, _| {
-        let context = AlterContext { config: &shared.config, node: shared.identity.node_id };
-        alter_configs(image, &decided, validate_only, context)
-    });
-    let outcomes = altered.await.unwrap_or_else(|error| vec![Err(error.into()); alterations.len()]);
+    let outcomes = if ctx.shard.is_member() {
+        forwarded::alter(ctx, &alterations, validate_only).await?
+    } else {
+        let (shared, decided) = (ctx.shard.shared.clone(), alterations.clone());
+        let altered = ctx.shard.change_metadata(move |image, _| {
+            let context = AlterContext { config: &shared.config, node: shared.identity.node_id };
+            alter_configs(image, &decided, validate_only, context)
+        });
+        altered.await.unwrap_or_else(|error| vec![Err(error.into()); alterations.len()])
+    };
     for (alteration, outcome) in alterations.iter().zip(&outcomes) {
         if outcome.is_ok() && !validate_only {
             apply_log_levels(alteration);
@@ -85,7 +92,7 @@ async fn apply(ctx: &RequestContext, alterations: Vec<Alteration>, validate_only
             }
         }
     }
-    outcomes
+    Ok(outcomes)
 }
 
 async fn check_security(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {

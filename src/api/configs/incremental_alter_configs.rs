@@ -31,7 +31,7 @@ pub async fn handle(
         replaces_all: false,
     };
     let alterations = request.resources.iter().map(alteration).collect();
-    let outcomes = alter(ctx, alterations, request.validate_only).await;
+    let outcomes = alter(ctx, alterations, request.validate_only).await?;
     let responses = request.resources.into_iter().zip(outcomes).map(|(resource, outcome)| {
         let (error_code, error_message) = told(outcome);
         AlterConfigsResourceResponse {

@@ -4,6 +4,7 @@ pub(super) mod alter_client_quotas;
 pub(super) mod alter_configs;
 pub(super) mod describe_client_quotas;
 pub(super) mod describe_configs;
+mod forwarded;
 pub(super) mod incremental_alter_configs;
 pub(super) mod list_config_resources;
 mod sasl_changes;

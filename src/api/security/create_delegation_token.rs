@@ -35,6 +35,9 @@ pub async fn handle(
     if request.renewers.iter().any(|renewer| renewer.principal_type != "User") {
         return Ok(refused(response, ErrorCode::InvalidPrincipalType));
     }
+    if ctx.shard.is_member() {
+        return ctx.forward(&request).await;
+    }
     let renewers = request.renewers.iter().map(|renewer| Principal::user(&renewer.principal_name)).collect();
     Ok(match create(ctx, NewToken { owner, requester, renewers, lifetime_ms_max: request.max_lifetime_ms }).await {
         Ok((token, hmac)) => CreateDelegationTokenResponse {

@@ -11,6 +11,9 @@ pub async fn handle(
     ctx: &RequestContext,
     request: RenewDelegationTokenRequest,
 ) -> Result<RenewDelegationTokenResponse, Close> {
+    if ctx.shard.is_member() && token_requests::is_allowed(ctx) {
+        return ctx.forward(&request).await;
+    }
     let change = ExpiryChange::Renew(request.renew_period_ms);
     let (error_code, expiry_timestamp_ms) = token_requests::change_expiry(ctx, &request.hmac, change).await;
     Ok(RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })

@@ -99,7 +99,8 @@ fn describe(
     let partitions = rest.by_ref().take(limit).map(|(index, partition)| {
         let leader = view.leader(partition, true);
         DescribeTopicPartitionsResponsePartition {
-            error_code: leader.error.code(),
+            // Unlike in Metadata, a partition without a leader is not an error.
+            error_code: 0,
             partition_index: *index,
             leader_id: leader.id.0,
             leader_epoch: partition.leader_epoch.0,

@@ -36,6 +36,9 @@ fn requests(messages: &[Message], out: &mut String) {
         if response.fields.iter().any(|field| field.name == "ErrorCode") {
             out.push_str("    fn error_code(response: &Self::Response) -> i16 { response.error_code }\n");
         }
+        if response.fields.iter().any(|field| field.name == "ThrottleTimeMs") {
+            out.push_str("    fn throttle_time_ms(response: &Self::Response) -> i32 { response.throttle_time_ms }\n");
+        }
         out.push_str("}\n");
     }
 }

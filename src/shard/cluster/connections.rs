@@ -25,8 +25,10 @@ pub enum ControllerChannel {
     AlterPartition,
     /// AssignReplicasToDirs.
     DirectoryAssignments,
-    /// Clients' admin requests, topic creation and producer ids.
+    /// Clients' admin requests and topic creation.
     Forwarding,
+    /// AllocateProducerIds.
+    ProducerIds,
 }
 
 #[derive(Default)]
@@ -95,6 +97,7 @@ impl Shard {
             ControllerChannel::Heartbeat => ("heartbeat", 1),
             ControllerChannel::AlterPartition => ("alter-partition", 1),
             ControllerChannel::DirectoryAssignments => ("directory-assignments", 1),
+            ControllerChannel::ProducerIds => ("producer-ids", 1),
             ControllerChannel::Forwarding => ("forwarding", POOLED_CONNECTIONS_MAX),
         };
         let new = || Rc::new(Pool::new(self.connection_options(purpose), connections_max));

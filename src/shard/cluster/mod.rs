@@ -1,20 +1,29 @@
 //! A core's part in a cluster: the broker epoch, the active controller, and connections to other nodes.
 
 mod connections;
+mod forwarding;
+mod producer_ids;
 
 pub use connections::ControllerChannel;
 
 use super::{Shard, ShardIndex};
 use crate::peer::{ActiveController, Node};
-use std::cell::Cell;
+use crate::protocol::messages::ApiVersionsResponse;
+use crate::ring::runtime;
+use futures_lite::future;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// One core's copy of what a member knows beyond the metadata image.
 #[derive(Default)]
 pub(super) struct Cluster {
     broker_epoch: Cell<Option<i64>>,
     controller: Rc<ActiveController>,
+    controller_versions: RefCell<Option<Arc<ApiVersionsResponse>>>,
+    follows_controller_versions: Cell<bool>,
     pools: connections::Pools,
+    producer_ids: producer_ids::ProducerIdBlocks,
 }
 
 impl Shard {
@@ -42,6 +51,13 @@ impl Shard {
     pub fn set_active_controller(&self, node: Option<Node>) {
         if node != self.active_controller() {
             self.update_all_cores(move |cluster| cluster.controller.set(node.clone()));
+        }
+        if !self.cluster.follows_controller_versions.replace(true) {
+            self.post(self.index, |shard| {
+                let shard = shard.clone();
+                let follow = shard.clone().follow_controller_versions();
+                runtime::spawn(async move { future::or(shard.until_stopping(), follow).await }).detach();
+            });
         }
     }
 
