@@ -1,11 +1,13 @@
 //! What the coordinators of a core, and its share partitions, tell the metrics.
 
+use crate::base::TopicPartition;
 use crate::coordinator::group::{Groups, GroupsFacts};
 use crate::coordinator::share::ShareStates;
 use crate::coordinator::transaction::{TransactionFacts, Transactions};
 use crate::coordinator::{Machine, Phase};
 use crate::ring::runtime;
 use crate::shard::{Hosted, Shard, ShareFacts};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Partitions of an internal topic by where their coordinator stands.
@@ -44,6 +46,8 @@ pub struct CoordinatorFacts {
     pub share: ShareFacts,
     /// Share partitions whose progress is kept here.
     pub share_states: usize,
+    /// End offsets of the partitions that groups read and this broker does not lead; `None` if unknown.
+    pub remote_ends: BTreeMap<TopicPartition, Option<i64>>,
     pub group_phases: Phases,
     pub transaction_phases: Phases,
     pub share_phases: Phases,

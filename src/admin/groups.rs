@@ -2,18 +2,24 @@
 //! to do on the core has it done in between.
 
 use super::render::GROUPS_MAX;
+use super::survey::CoreFacts;
+use crate::base::TopicPartition;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::{GroupFacts, Groups};
 use crate::ring::runtime;
 use crate::shard::Shard;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Committed offsets copied before others have their turn on the core.
 const OFFSETS_AT_ONCE: usize = 1000;
 /// Committed offsets copied on a core in all. A group whose offsets do not fit is left out: half of them would tell less
 /// lag than there is.
 const OFFSETS_MAX: usize = 100_000;
+/// How long a scrape waits for the end offsets of other brokers.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Owner = Rc<Coordinator<Groups>>;
 
@@ -59,4 +65,23 @@ async fn one(name: &Arc<str>, owner: &Owner, offsets_max: usize, copied: &mut us
             return Some(group);
         }
     }
+}
+
+/// Asks other brokers for the end offsets that the lag of these groups needs, and stores them with the first core.
+pub async fn with_remote_ends(shard: &Rc<Shard>, mut cores: Vec<CoreFacts>) -> Vec<CoreFacts> {
+    if !shard.is_member() {
+        return cores;
+    }
+    let mut partitions = BTreeSet::new();
+    let offsets = cores.iter().flat_map(|core| &core.groups).flat_map(|group| &group.offsets);
+    for (seen, (topic, partition, _)) in offsets.enumerate() {
+        partitions.insert(TopicPartition::new(topic.clone(), *partition));
+        if seen % OFFSETS_AT_ONCE == OFFSETS_AT_ONCE - 1 {
+            runtime::yield_now().await;
+        }
+    }
+    if let Some(first) = cores.first_mut() {
+        first.coordinators.remote_ends = shard.remote_end_offsets(partitions, LEADER_TIMEOUT).await;
+    }
+    cores
 }

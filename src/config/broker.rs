@@ -216,6 +216,8 @@ pub struct TransactionConfig {
     pub append_timeout_ms: i32,
     /// `add.partitions.to.txn.retry.backoff.max.ms`.
     pub add_partitions_backoff_ms_max: i32,
+    /// `add.partitions.to.txn.retry.backoff.ms`.
+    pub add_partitions_backoff_ms: i32,
 }
 
 /// Only this node is alive as long as corelog runs standalone.
@@ -371,6 +373,7 @@ fn transaction_config(s: &Settings, replication_factor: i16) -> TransactionConfi
         abort_interval_ms: s.number("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
         two_phase_commit: s.flag("transaction.two.phase.commit.enable"),
         append_timeout_ms: s.number("request.timeout.ms"),
+        add_partitions_backoff_ms: s.number("add.partitions.to.txn.retry.backoff.ms"),
         add_partitions_backoff_ms_max: s.number("add.partitions.to.txn.retry.backoff.max.ms"),
     }
 }

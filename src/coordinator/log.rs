@@ -26,7 +26,7 @@ pub trait CoordinatorLog {
     fn start_offset(&self) -> Offset;
 
     /// Batches from the one with `from` on, at least one whole one unless the end is reached: then
-    /// nothing. The last may be cut off. Reads up to the log's end, not the high watermark.
+    /// nothing. The last may be cut off. Reads up to the log's end, and waits until that is committed.
     fn read(&self, from: Offset) -> Pending<Result<Bytes, ErrorCode>>;
 
     /// Where this log ended when the broker's start found it after a crash; `None` after a clean stop.

@@ -17,6 +17,7 @@ pub mod share;
 mod shell;
 #[cfg(test)]
 mod shell_test;
+mod stall;
 #[cfg(test)]
 mod test_log;
 mod timers;

@@ -10,6 +10,7 @@ use super::log::{CoordinatorLog, Pending};
 use super::machine::{Effects, Entry, Machine, Step, Token, Unreadable};
 use super::outbox::{How, Outcome};
 use super::pipeline::Pipeline;
+use super::stall::Stall;
 use crate::base::local::{self, Event, Receiver, Sender};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Uuid};
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -81,6 +82,7 @@ struct State<M: Machine> {
     /// Requests whose answer waits for the log, oldest first.
     late: VecDeque<(Instant, Token)>,
     pipeline: Pipeline,
+    stall: Stall,
     last_token: u64,
     /// The newest image so far, while the log is being read.
     image_while_loading: Option<Arc<MetadataImage>>,
@@ -102,6 +104,7 @@ impl<M: Machine> Coordinator<M> {
             waiting: HashMap::new(),
             late: VecDeque::new(),
             pipeline: Pipeline::default(),
+            stall: Stall::default(),
             last_token: 0,
             image_while_loading: None,
             deleted_while_loading: Vec::new(),
@@ -134,7 +137,7 @@ impl<M: Machine> Coordinator<M> {
         self.phase.get()
     }
 
-    /// The partition is led in `epoch`: to be said before [`run`](Self::run), and while loading.
+    /// The partition is led in `epoch`: to be said before [`run`](Self::run).
     pub fn led_in(&self, epoch: LeaderEpoch) {
         self.epoch.set(epoch);
     }
@@ -152,7 +155,7 @@ impl<M: Machine> Coordinator<M> {
         let refused = match self.phase.get() {
             Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
             Phase::Resigned => Some(ErrorCode::NotCoordinator),
-            Phase::Active => None,
+            Phase::Active => self.state.borrow().stall.is_full().then_some(ErrorCode::CoordinatorNotAvailable),
         };
         if let Some(error) = refused {
             sender.send(M::refuse(&request, error));
@@ -169,17 +172,30 @@ impl<M: Machine> Coordinator<M> {
         state.machine.handle(request, &mut Step { token, now, random, fx: &mut fx });
         let wrote = !fx.appends.is_empty();
         let work = state.take(fx);
-        if waits_for_log && state.waiting.contains_key(&token) {
+        let waits = waits_for_log && state.waiting.contains_key(&token);
+        let first_to_wait = waits && state.late.is_empty();
+        if wrote || waits {
+            state.stall.note_queued(now.mono);
+        }
+        if waits {
             state.late.push_back((now.mono.plus(self.config.commit_timeout), token));
         }
         // Later deadlines are found when the earlier one rings.
         let sooner = state.machine.next_deadline() < deadline_before || deadline_before.is_none();
         drop(state);
-        if wrote || sooner {
+        if wrote || sooner || first_to_wait {
             self.wake.notify();
         }
         self.see_to(work);
         receiver
+    }
+
+    /// Hands the machine the outcome of its work. Unlike a request it gets no answer and is never refused.
+    pub fn report(&self, outcome: M::Request, now: Now) {
+        if self.phase.get() == Phase::Active {
+            self.step(now, |machine, step| machine.handle(outcome, step));
+            self.wake.notify();
+        }
     }
 
     /// A newer metadata image; `delta` says what differs from the one before.
@@ -314,6 +330,8 @@ impl<M: Machine> Coordinator<M> {
     fn complain_of_load(&self, error: &LoadError) {
         let partition = &*self.config.name;
         match error {
+            // The leadership has just moved, and this coordinator is about to resign.
+            LoadError::Read(ErrorCode::NotLeaderOrFollower) => {}
             LoadError::Read(error) => tracing::error!(partition, ?error, "{} could not be loaded yet", M::WHAT),
             LoadError::Unreadable(Unreadable { offset, why }) => {
                 let (offset, file) = (offset.0, self.log.file_of(*offset));
@@ -332,6 +350,9 @@ impl<M: Machine> Coordinator<M> {
             self.write(&mut writing, now);
             if self.phase.get() != Phase::Active {
                 return;
+            }
+            if !writing.is_empty() {
+                self.state.borrow_mut().stall.begin(now.mono.plus(self.config.commit_timeout));
             }
             let deadline = self.state.borrow().next_deadline();
             let mut listener = pin!(listener);
@@ -362,6 +383,7 @@ impl<M: Machine> Coordinator<M> {
         if let Err(error) = outcome {
             self.complain(error, now.mono);
         }
+        self.state.borrow_mut().stall.end();
         let told = self.state.borrow_mut().pipeline.done(outcome);
         for (id, outcome) in told {
             self.step(now, |machine, step| machine.on_append(id, outcome, step));
@@ -387,6 +409,9 @@ impl<M: Machine> Coordinator<M> {
                 break;
             }
             state.late.pop_front();
+            if answered {
+                continue;
+            }
             let mut fx = Effects::default();
             state.machine.give_up(token, ErrorCode::CoordinatorNotAvailable, &mut fx);
             work.extend(state.take(fx));

@@ -2,6 +2,7 @@
 //! leadership and load from the partition's log. Each kind of machine that a core can host is one [`Hosted`].
 
 use super::Shard;
+use super::coordination::CoordinationChannels;
 use super::coordinator_log::PartitionLog;
 use crate::base::local::{self, Receiver};
 use crate::base::topic::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
@@ -9,19 +10,19 @@ use crate::base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
 use crate::coordinator::group::{GroupConfig, Groups, ShareGroups};
 use crate::coordinator::share::{ShareStateConfig, ShareStates, Work as ShareWork};
 use crate::coordinator::transaction::Transactions;
-use crate::coordinator::{Coordinator, CoordinatorConfig, Machine, Phase};
+use crate::coordinator::{Coordinator, CoordinatorConfig, Machine};
 use crate::metadata::MetadataDelta;
 use crate::partition::Partition;
 use crate::record::Compression;
 use crate::ring::{process, runtime};
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The coordinators of one kind on one core, by partition.
 pub struct Family<M: Machine> {
-    running: RefCell<HashMap<TopicIdPartition, (LeaderEpoch, Rc<Coordinator<M>>)>>,
+    running: RefCell<BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Coordinator<M>>)>>,
 }
 
 impl<M: Machine> Default for Family<M> {
@@ -36,6 +37,7 @@ pub struct Coordinators {
     groups: Family<Groups>,
     share: Family<ShareStates>,
     pub(super) transactions: Family<Transactions>,
+    pub(super) channels: CoordinationChannels,
 }
 
 /// A machine that cores host: where its state lies and what it is started with.
@@ -112,29 +114,23 @@ impl Shard {
     }
 
     fn follow_leadership_of<M: Hosted>(self: &Rc<Self>) {
-        let led: HashMap<TopicIdPartition, (LeaderEpoch, Rc<Partition>)> = self
-            .open_partitions()
-            .into_iter()
-            .filter(|p| &*p.name.topic == M::TOPIC)
-            .filter_map(|p| Some((p.id, (p.leads()?, p))))
-            .collect();
+        let image = self.image();
+        let ids = image.topic_by_name(M::TOPIC).into_iter().flat_map(|topic| {
+            topic.partitions.keys().map(|&partition| TopicIdPartition { topic_id: topic.id, partition })
+        });
+        let led: BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Partition>)> =
+            ids.filter_map(|id| self.partition(&id)).filter_map(|p| Some((p.id, (p.leads()?, p)))).collect();
         let now = self.now();
         let running = &M::family(&self.coordinators).running;
         running.borrow_mut().retain(|id, (epoch, coordinator)| {
-            let current = led.get(id).map(|(current, _)| *current);
-            // A new epoch fails the appends under way although they may stay in the log: what is
-            // active reads the log again. What is still reading has nothing under way.
-            let kept = current == Some(*epoch) || (current.is_some() && coordinator.phase() == Phase::Loading);
-            match current.filter(|_| kept) {
-                Some(current) => {
-                    *epoch = current;
-                    coordinator.led_in(current);
-                }
-                None => coordinator.resign(now),
+            // A new epoch fails the appends in flight although they may stay in the log, so the log is loaded again.
+            let kept = led.get(id).is_some_and(|(current, _)| current == epoch);
+            if !kept {
+                coordinator.resign(now);
             }
             kept
         });
-        if !self.is_unfenced() {
+        if !self.is_unfenced() || self.is_stopping() {
             return;
         }
         for (id, (epoch, partition)) in led {
@@ -153,6 +149,16 @@ impl Shard {
         image.broker(own.node_id).is_some_and(|broker| broker.incarnation_id == own.incarnation_id && !broker.fenced)
     }
 
+    /// Replaces a running coordinator whose memory may differ from its log.
+    fn reload_coordinator<M: Hosted>(self: &Rc<Self>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
+        let running = &M::family(&self.coordinators).running;
+        let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
+        tracing::warn!(partition = %partition.name, "an append failed but may still commit; loading {} again", M::WHAT);
+        previous.resign(self.now());
+        let coordinator = self.start_coordinator::<M>(partition, epoch);
+        running.borrow_mut().insert(partition.id, (epoch, coordinator));
+    }
+
     fn start_coordinator<M: Hosted>(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -165,7 +171,8 @@ impl Shard {
                 M::perform(&shard, coordinator, work);
             }
         };
-        let coordinator = Coordinator::new(config, Box::new(PartitionLog::of(self, partition)), Box::new(perform));
+        let log = PartitionLog::of(self, partition, epoch, Self::reload_coordinator::<M>);
+        let coordinator = Coordinator::new(config, Box::new(log), Box::new(perform));
         coordinator.led_in(epoch);
         coordinator.take_image(&self.image(), &MetadataDelta::default());
         runtime::spawn(coordinator.clone().run()).detach();
@@ -236,7 +243,7 @@ impl Shard {
 
     fn resign_all<M: Hosted>(&self) {
         let now = self.now();
-        for (_, (_, coordinator)) in M::family(&self.coordinators).running.borrow_mut().drain() {
+        for (_, coordinator) in M::family(&self.coordinators).running.take().into_values() {
             coordinator.resign(now);
         }
     }

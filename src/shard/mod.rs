@@ -10,6 +10,7 @@ mod certificates;
 mod changes;
 pub mod cluster;
 pub mod connection_limits;
+mod coordination;
 mod coordinator_log;
 mod coordinators;
 mod failure;

@@ -1,10 +1,12 @@
-//! Transactions on their cores: hosting the coordinators, and writing markers to the partitions of all cores.
+//! Transactions on their cores: hosting the coordinators, and writing markers to the partitions of all cores and
+//! brokers.
 
+use super::coordination::within;
 use super::coordinators::{Coordinators, Family, Hosted, random};
 use super::{Shard, ShardIndex};
 use crate::base::local::join_all;
 use crate::base::topic::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
-use crate::base::{ErrorCode, Instant, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
+use crate::base::{BrokerId, ErrorCode, Instant, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
 use crate::coordinator::group::{self, Groups, TxnEnd};
 use crate::coordinator::transaction::{MarkerWork, Request, TransactionNumbers, Transactions, Work, bumps_epochs};
 use crate::coordinator::{Coordinator, CoordinatorConfig};
@@ -12,10 +14,13 @@ use crate::log::{AppendOrigin, Guard, Seen, Verification};
 use crate::metadata::features::TRANSACTION_VERSION;
 use crate::record::{BatchBuilder, Compression};
 use crate::ring::runtime;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
+
+/// In a cluster a marker usually fails because a leader is moving, and readers wait until it is written.
+const MEMBER_RETRY_MS_MAX: i64 = 400;
 
 impl Hosted for Transactions {
     const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
@@ -42,7 +47,7 @@ impl Hosted for Transactions {
                     Request::Written(work, results)
                 }
             };
-            drop(coordinator.ask(outcome, shard.now()));
+            coordinator.report(outcome, shard.now());
         })
         .detach();
     }
@@ -61,7 +66,7 @@ impl Shard {
 
     pub(super) fn transaction_numbers(&self) -> TransactionNumbers {
         let settings = &self.shared.config.transactions;
-        TransactionNumbers {
+        let mut numbers = TransactionNumbers {
             timeout_ms_max: settings.max_timeout_ms,
             id_expiration_ms: i64::from(settings.id_expiration_ms),
             expiry_interval_ms: i64::from(settings.expiry_interval_ms),
@@ -70,7 +75,13 @@ impl Shard {
             parked_ms_max: i64::from(settings.add_partitions_backoff_ms_max),
             version: self.transaction_version(),
             ..TransactionNumbers::default()
+        };
+        if self.is_member() {
+            numbers.retry_ms_max = MEMBER_RETRY_MS_MAX;
+            // A parked add holds up its leader's whole batch. The leader retries instead.
+            numbers.parked_ms_max = numbers.parked_ms_max.min(i64::from(settings.add_partitions_backoff_ms));
         }
+        numbers
     }
 
     /// Writes what a coordinator decided to all partitions of the transaction. Those that are gone have no marker.
@@ -79,13 +90,17 @@ impl Shard {
         let image = self.image();
         let mut results = Vec::new();
         let mut asked = Vec::new();
+        let mut remote: BTreeMap<BrokerId, BTreeSet<TopicPartition>> = BTreeMap::new();
         for partition in &work.partitions {
             let topic = image.topic_by_name(&partition.topic).filter(|t| t.partition(partition.partition).is_some());
             match topic {
                 None => results.push((partition.clone(), ErrorCode::None)),
                 Some(topic) => {
                     let id = TopicIdPartition { topic_id: topic.id, partition: partition.partition };
-                    asked.push((partition.clone(), id));
+                    match self.remote_leader(&id) {
+                        Some(leader) => drop(remote.entry(leader).or_default().insert(partition.clone())),
+                        None => asked.push((partition.clone(), id)),
+                    }
                 }
             }
         }
@@ -95,7 +110,9 @@ impl Shard {
             marker: work.marker,
             raised: bumps_epochs(work.version),
         };
+        let sent = self.send_markers(work, remote);
         results.extend(self.end_transaction_in(end, asked).await);
+        results.extend(sent.await);
         results
     }
 
@@ -106,7 +123,7 @@ impl Shard {
         end: TxnEnd,
         partitions: Vec<(T, TopicIdPartition)>,
     ) -> impl Future<Output = Vec<(T, ErrorCode)>> + use<T> {
-        let mut shares: HashMap<ShardIndex, Vec<(T, TopicIdPartition)>> = HashMap::new();
+        let mut shares: BTreeMap<ShardIndex, Vec<(T, TopicIdPartition)>> = BTreeMap::new();
         for (slot, id) in partitions {
             shares.entry(self.owner_of(&id)).or_default().push((slot, id));
         }
@@ -115,8 +132,14 @@ impl Shard {
                 let begun: Vec<_> =
                     share.into_iter().map(|(slot, id)| (slot, shard.end_transaction_at(end, id))).collect();
                 let mut results = Vec::with_capacity(begun.len());
+                // Followers can hold up a commit indefinitely. A marker that times out is written again, which is harmless.
+                let deadline = shard.is_member().then(|| shard.now().mono.plus(shard.coordination_timeout()));
                 for (slot, ending) in begun {
-                    results.push((slot, ending.await));
+                    let error = match deadline {
+                        Some(deadline) => within(deadline.since(shard.now().mono), ending).await,
+                        None => Some(ending.await),
+                    };
+                    results.push((slot, error.unwrap_or(ErrorCode::RequestTimedOut)));
                 }
                 results
             })
@@ -138,7 +161,6 @@ impl Shard {
         let appending = (!of_groups).then(|| {
             let batch = BatchBuilder::marker(end.producer, end.epoch, end.marker, self.now().wall);
             let origin = if end.raised { AppendOrigin::RaisedMarker } else { AppendOrigin::Coordinator };
-            // Without a deadline: what may still be committed must not be given up.
             self.append_internal(&id, batch.build(), (origin, Verification::Off), Instant(u64::MAX))
         });
         async move {

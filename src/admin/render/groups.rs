@@ -10,7 +10,7 @@ pub const GROUPS_MAX: usize = 1000;
 /// Committed offsets with lines of their own, in all groups.
 pub const OFFSETS_MAX: usize = 5000;
 
-/// A committed offset and how far behind it is; no lag where the partition is not here.
+/// A committed offset and how far behind it is; no lag where the end offset is unknown.
 struct Committed<'a> {
     group: &'a str,
     topic: &'a str,
@@ -44,8 +44,11 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
 
 fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
     let partitions = cores.iter().flat_map(|core| &core.partitions);
-    let ends: HashMap<(&str, i32), i64> =
-        partitions.map(|p| ((&*p.name.topic, p.name.partition), p.high_watermark.0)).collect();
+    let mut ends: HashMap<(&str, i32), Option<i64>> =
+        partitions.map(|p| ((&*p.name.topic, p.name.partition), Some(p.high_watermark.0))).collect();
+    // A follower's own high watermark can be far behind its leader's.
+    let remote = cores.iter().flat_map(|core| &core.coordinators.remote_ends);
+    ends.extend(remote.map(|(name, end)| ((&*name.topic, name.partition), *end)));
     let mut committed = Vec::new();
     let mut lag_sums = Vec::new();
     for group in groups {
@@ -55,10 +58,13 @@ fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
             topic,
             partition: *partition,
             offset: *offset,
-            lag: ends.get(&(&**topic, *partition)).map(|end| (end - offset).max(0)),
+            lag: ends.get(&(&**topic, *partition)).copied().flatten().map(|end| (end - offset).max(0)),
         }));
         let lag: i64 = committed[from..].iter().filter_map(|c| c.lag).sum();
-        lag_sums.push((&group.id, lag));
+        // A sum without some of the partitions would look like progress.
+        if !committed[from..].iter().any(|c| c.lag.is_none() && ends.contains_key(&(c.topic, c.partition))) {
+            lag_sums.push((&group.id, lag));
+        }
     }
     let mut family =
         out.family("kafka_consumergroup_lag_sum", Kind::Gauge, "Records the group is behind, in all its partitions.");

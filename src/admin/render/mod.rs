@@ -66,7 +66,7 @@ pub(super) struct Snapshot {
 /// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
 pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let shard = &admin.shard;
-    let cores = survey::ask_all(shard).await;
+    let cores = super::groups::with_remote_ends(shard, survey::ask_all(shard).await).await;
     let shared = shard.shared.clone();
     let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
     let uptime_ms = shard.now().ms_since(admin.started);

@@ -2,7 +2,7 @@
 //! (KIP-890; `ReplicaManager.handleProduceAppend`). Later batches find the transaction open and come by without.
 
 use crate::api::RequestContext;
-use crate::api::transactions::common::{add, write_error};
+use crate::api::transactions::common::{add_as_leader, write_error};
 use crate::base::{ErrorCode, TopicIdPartition, TopicPartition};
 use crate::coordinator::transaction::AddKind;
 use crate::log::{Guard, Verification};
@@ -96,7 +96,7 @@ pub async fn ask(
     unsure: Vec<Unsure>,
 ) -> (HashMap<usize, Guard>, Vec<(usize, AppendOutcome)>) {
     let names = unsure.iter().map(|one| one.name.clone()).collect();
-    let results = add(ctx, transactional_id, producer, names, kind(ctx)).await.unwrap_or_default();
+    let results = add_as_leader(ctx, transactional_id, producer, names, kind(ctx)).await.unwrap_or_default();
     let results: HashMap<TopicPartition, ErrorCode> = results.into_iter().collect();
     let mut sure = HashMap::new();
     let mut refused = Vec::new();

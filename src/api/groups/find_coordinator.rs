@@ -85,7 +85,8 @@ fn find_keeper<M: Hosted>(ctx: &RequestContext, key: &str) -> Found {
     if let Some((node, host, port)) = own {
         return Ok((node, (&*host).into(), port));
     }
-    let endpoint = image.broker(leader).and_then(|b| b.endpoint(&ctx.connection.listener).cloned());
+    let endpoint =
+        image.broker(leader).filter(|b| !b.fenced).and_then(|b| b.endpoint(&ctx.connection.listener).cloned());
     let endpoint = endpoint.ok_or(NOT_AVAILABLE)?;
     Ok((leader, (&*endpoint.host).into(), endpoint.port))
 }

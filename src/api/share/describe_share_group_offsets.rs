@@ -4,7 +4,8 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
 use crate::api::reply::Close;
-use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition, Uuid};
+use crate::base::local::join_all;
+use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition, TopicPartition, Uuid};
 use crate::coordinator::group::Request as GroupRequest;
 use crate::coordinator::group::share::Partitioned;
 use crate::coordinator::share::{Answer, Key, Request, Summary};
@@ -19,8 +20,13 @@ use crate::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareG
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 const LATEST: i64 = -1;
+/// The lag is unknown if the leader takes longer than this to tell its end offset.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Partitions that are described concurrently.
+const PARTITIONS_AT_ONCE: usize = 500;
 
 type Partition = DescribeShareGroupOffsetsResponsePartition;
 
@@ -47,13 +53,10 @@ async fn describe(
         Some(named) => {
             for topic in named {
                 let found = image.topic_by_name(&topic.topic_name).cloned();
-                let mut partitions = Vec::with_capacity(topic.partitions.len());
-                for index in &topic.partitions {
-                    partitions.push(match &found {
-                        Some(found) => partition(ctx, &group, found, *index).await,
-                        None => unread(*index),
-                    });
-                }
+                let partitions = match &found {
+                    Some(found) => partitions(ctx, &group, found, &topic.partitions).await,
+                    None => topic.partitions.iter().copied().map(unread).collect(),
+                };
                 let topic_id = found.map_or(Uuid::ZERO, |found| found.id);
                 topics.push(DescribeShareGroupOffsetsResponseTopic {
                     topic_name: topic.topic_name,
@@ -80,10 +83,7 @@ async fn describe(
             known.into_iter().for_each(|(topic, index)| by_topic.entry(topic).or_default().push(index));
             for (topic_id, indexes) in by_topic {
                 let Some(found) = image.topic_by_id(&topic_id).cloned() else { continue };
-                let mut partitions = Vec::with_capacity(indexes.len());
-                for index in indexes {
-                    partitions.push(partition(ctx, &group, &found, index).await);
-                }
+                let partitions = partitions(ctx, &group, &found, &indexes).await;
                 let topic_name = (&*found.name).into();
                 topics.push(DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions });
             }
@@ -97,31 +97,50 @@ fn unread(partition_index: i32) -> Partition {
     Partition { partition_index, start_offset: -1, ..Partition::default() }
 }
 
-async fn partition(ctx: &RequestContext, group: &str, topic: &TopicImage, index: i32) -> Partition {
-    let failed = |error: ErrorCode| Partition { error_code: error.code(), ..unread(index) };
-    if topic.partition(index).is_none() {
-        return failed(ErrorCode::UnknownTopicOrPartition);
+async fn partitions(ctx: &RequestContext, group: &str, topic: &TopicImage, indexes: &[i32]) -> Vec<Partition> {
+    let name = |index: &i32| TopicPartition::new(topic.name.clone(), *index);
+    let mut described = Vec::with_capacity(indexes.len());
+    for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
+        let summaries =
+            join_all(indexes.iter().map(|index| Box::pin(summary(ctx, group, topic, *index))).collect()).await;
+        let remote_ends = ctx.shard.remote_end_offsets(indexes.iter().map(name), LEADER_TIMEOUT).await;
+        for (&index, summary) in indexes.iter().zip(summaries) {
+            let end = match remote_ends.get(&name(&index)) {
+                Some(end) => *end,
+                None if summary.is_err() => None,
+                None => local_end(ctx, TopicIdPartition { topic_id: topic.id, partition: index }).await,
+            };
+            described.push(match summary {
+                Ok(summary) => Partition {
+                    start_offset: summary.start_offset,
+                    leader_epoch: summary.leader_epoch,
+                    lag: lag(summary, end),
+                    ..unread(index)
+                },
+                Err(error) => Partition { error_code: error.code(), ..unread(index) },
+            });
+        }
     }
-    let id = TopicIdPartition { topic_id: topic.id, partition: index };
-    let key = Key::new(group, id);
-    match ctx.shard.ask_share_state(&key.clone(), Request::Summarize(key)).await {
-        Answer::Summary(summary) => Partition {
-            partition_index: index,
-            start_offset: summary.start_offset,
-            leader_epoch: summary.leader_epoch,
-            lag: lag(ctx, id, summary).await,
-            ..Partition::default()
-        },
-        Answer::Refused(refusal) => failed(refusal.error),
-        Answer::Done | Answer::State(..) => failed(ErrorCode::UnknownServerError),
+    described
+}
+
+async fn summary(ctx: &RequestContext, group: &str, topic: &TopicImage, index: i32) -> Result<Summary, ErrorCode> {
+    topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let key = Key::new(group, TopicIdPartition { topic_id: topic.id, partition: index });
+    match ctx.shard.ask_share_coordinator(Request::Summarize(key), || true).await {
+        Answer::Summary(summary) => Ok(summary),
+        Answer::Refused(refusal) => Err(refusal.error),
+        Answer::Done | Answer::State(..) => Err(ErrorCode::UnknownServerError),
     }
 }
 
 /// Records the group has not done with; -1 where that is not known.
-async fn lag(ctx: &RequestContext, id: TopicIdPartition, summary: Summary) -> i64 {
-    if summary.start_offset < 0 || summary.delivery_complete_count < 0 {
-        return -1;
-    }
+fn lag(summary: Summary, end: Option<i64>) -> i64 {
+    let end = end.filter(|_| summary.start_offset >= 0 && summary.delivery_complete_count >= 0);
+    end.map_or(-1, |end| (end - summary.start_offset).saturating_sub(i64::from(summary.delivery_complete_count)).max(0))
+}
+
+async fn local_end(ctx: &RequestContext, id: TopicIdPartition) -> Option<i64> {
     ctx.shard.until_gate_is_open().await;
     let end = ctx.shard.call(ctx.shard.owner_of(&id), move |owner| async move {
         let partition: Rc<_> = owner.partition(&id)?;
@@ -129,8 +148,5 @@ async fn lag(ctx: &RequestContext, id: TopicIdPartition, summary: Summary) -> i6
         let answer = partition.list_offset(ask).await;
         (answer.error == ErrorCode::None).then_some(answer.offset)
     });
-    match end.await {
-        Ok(Some(end)) => (end - summary.start_offset - i64::from(summary.delivery_complete_count)).max(0),
-        _ => -1,
-    }
+    end.await.ok().flatten()
 }

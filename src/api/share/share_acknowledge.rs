@@ -2,9 +2,12 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::api::share::leader_hints::LeaderHints;
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error, told};
 use crate::base::ErrorCode;
-use crate::protocol::messages::share_acknowledge_response::{PartitionData, ShareAcknowledgeTopicResponse};
+use crate::protocol::messages::share_acknowledge_response::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
+};
 use crate::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use crate::shard::share::session::{FINAL_EPOCH, INITIAL_EPOCH, SessionError, SessionId};
 
@@ -34,11 +37,26 @@ pub async fn handle(ctx: &RequestContext, request: ShareAcknowledgeRequest) -> R
             })
             .collect(),
     });
-    Ok(ShareAcknowledgeResponse {
+    let mut response = ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms: ctx.shard.share_settings(&who.group).record_lock_duration_ms,
         responses: topics.collect(),
         ..Default::default()
-    })
+    };
+    name_leaders(ctx, &mut response);
+    Ok(response)
+}
+
+fn name_leaders(ctx: &RequestContext, response: &mut ShareAcknowledgeResponse) {
+    let mut hints = LeaderHints::default();
+    for topic in &mut response.responses {
+        for data in &mut topic.partitions {
+            let leader = hints.leader(ctx, topic.topic_id, data.partition_index, data.error_code);
+            if let Some((leader_id, leader_epoch)) = leader {
+                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    response.node_endpoints = hints.endpoints(|node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }
 
 /// Steps the session on; it comes back where this request is its last.

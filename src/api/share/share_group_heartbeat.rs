@@ -1,5 +1,5 @@
 //! ShareGroupHeartbeat (key 76, v1): a member of a share group joins, stays or leaves (KIP-932). Partitions the group
-//! wants and that have not begun are begun before the answer.
+//! wants and that have not begun are begun, on a standalone node before the answer.
 
 use crate::api::RequestContext;
 use crate::api::coordinate::{ask, caller};
@@ -31,7 +31,12 @@ pub async fn handle(
     let group = request.group_id.clone();
     let (response, initialize): Answered = ask(ctx, &group, Request::ShareHeartbeat(caller(ctx), request)).await?;
     let Some(initialize) = initialize else { return Ok(response) };
-    Ok(match share_progress::initialize(ctx, initialize).await {
+    let initialized = share_progress::initialize(ctx, initialize);
+    if ctx.shard.is_member() {
+        // An unreachable share coordinator must not cost the member its session. A later heartbeat retries.
+        return Ok(response);
+    }
+    Ok(match initialized.await {
         Ok(()) => response,
         Err(error) => ShareGroupHeartbeatResponse { error_code: error.code(), ..Default::default() },
     })

@@ -13,21 +13,18 @@ use crate::shard::Shard;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// How often the share coordinator is asked while it is on its way, and the first pause; each is twice the last.
-const ATTEMPTS: u32 = 6;
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-
-/// Has partitions begun, and tells the group which were.
-pub async fn initialize(ctx: &Rc<RequestContext>, initialize: Initialize) -> Result<(), ErrorCode> {
+/// Has partitions begun, and tells the group which were. The work goes on if the future is dropped.
+pub fn initialize(
+    ctx: &Rc<RequestContext>,
+    initialize: Initialize,
+) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
     let (sender, receiver) = local::oneshot();
     let ctx = ctx.clone();
     runtime::spawn(async move {
         let Initialize { group, epoch, partitions } = initialize;
         let asks = partitions.iter().map(|(topic_id, partition, offset)| {
-            let key = key(&group, *topic_id, *partition);
-            (key.clone(), Request::Initialize(key, epoch, *offset))
+            Request::Initialize(key(&group, *topic_id, *partition), epoch, *offset)
         });
         let outcomes = ask_each(&ctx.shard, asks.collect()).await;
         let error = outcomes.iter().find_map(|outcome| outcome.as_ref().err()).copied();
@@ -47,7 +44,7 @@ pub async fn initialize(ctx: &Rc<RequestContext>, initialize: Initialize) -> Res
         sender.send(error.map_or(told, Err));
     })
     .detach();
-    receiver.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    async move { receiver.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) }
 }
 
 /// Has progress deleted, and tells the group which topics are done with. By topic, what went wrong.
@@ -59,10 +56,7 @@ pub async fn delete(
     let (sender, receiver) = local::oneshot();
     let (ctx, group) = (ctx.clone(), group.clone());
     runtime::spawn(async move {
-        let asks = partitions.iter().map(|(topic_id, partition)| {
-            let key = key(&group, *topic_id, *partition);
-            (key.clone(), Request::Delete(key))
-        });
+        let asks = partitions.iter().map(|(topic_id, partition)| Request::Delete(key(&group, *topic_id, *partition)));
         let outcomes = ask_each(&ctx.shard, asks.collect()).await;
         let topics: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
         let mut results = Vec::with_capacity(topics.len());
@@ -93,33 +87,11 @@ fn key(group: &str, topic_id: Uuid, partition: i32) -> Key {
 }
 
 /// Asks for each share partition; asks again while its coordinator is loading or its topic is being created.
-async fn ask_each(shard: &Rc<Shard>, asks: Vec<(Key, Request)>) -> Vec<Result<(), ErrorCode>> {
-    let mut outcomes: Vec<Result<(), ErrorCode>> = vec![Err(ErrorCode::CoordinatorNotAvailable); asks.len()];
-    let mut pause = FIRST_PAUSE;
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
-            runtime::sleep(pause).await;
-            pause *= 2;
-        }
-        let open: Vec<usize> = (0..asks.len()).filter(|at| is_passing(outcomes.get(*at))).collect();
-        if open.is_empty() {
-            break;
-        }
-        let asked = open.iter().filter_map(|at| asks.get(*at));
-        let asked = asked.map(|(key, request)| Box::pin(shard.ask_share_state(key, request.clone()))).collect();
-        for (at, answer) in open.iter().zip(join_all(asked).await) {
-            if let Some(outcome) = outcomes.get_mut(*at) {
-                *outcome = match answer {
-                    Answer::Refused(refusal) => Err(refusal.error),
-                    Answer::Done | Answer::State(..) | Answer::Summary(_) => Ok(()),
-                };
-            }
-        }
-    }
-    outcomes
-}
-
-fn is_passing(outcome: Option<&Result<(), ErrorCode>>) -> bool {
-    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
-    matches!(outcome, Some(Err(CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)))
+async fn ask_each(shard: &Rc<Shard>, requests: Vec<Request>) -> Vec<Result<(), ErrorCode>> {
+    let asked = requests.into_iter().map(|request| Box::pin(shard.ask_share_coordinator(request, || true)));
+    let outcome = |answer| match answer {
+        Answer::Refused(refusal) => Err(refusal.error),
+        Answer::Done | Answer::State(..) | Answer::Summary(_) => Ok(()),
+    };
+    join_all(asked.collect()).await.into_iter().map(outcome).collect()
 }

@@ -34,6 +34,23 @@ pub fn add(
     }
 }
 
+/// As [`add`], for the leader of the partitions: the coordinator may be another broker.
+pub async fn add_as_leader(
+    ctx: &RequestContext,
+    transactional_id: &str,
+    (producer, epoch): (i64, i16),
+    partitions: BTreeSet<TopicPartition>,
+    kind: AddKind,
+) -> Result<Vec<(TopicPartition, ErrorCode)>, Close> {
+    if !ctx.shard.is_member() {
+        return add(ctx, transactional_id, (producer, epoch), partitions, kind).await;
+    }
+    let (producer, epoch) = (ProducerId(producer), ProducerEpoch(epoch));
+    let add = Add { transactional_id: Arc::from(transactional_id), producer, epoch, partitions, kind };
+    // Boxed, so that the future of every produce request stays small.
+    Ok(Box::pin(ctx.shard.add_partitions_in_cluster(&add)).await)
+}
+
 /// Asks for what is answered with a producer's id and epoch.
 pub fn ask_producer(
     ctx: &RequestContext,
@@ -60,9 +77,10 @@ pub fn write_error(error: ErrorCode, kind: AddKind, knows_abortable: bool) -> Er
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::TransactionAbortable if !knows_abortable => ErrorCode::InvalidTxnState,
         // Older clients do not come again after these; after this one they do.
-        ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
-            ErrorCode::NotEnoughReplicas
-        }
+        ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator
+        | ErrorCode::NetworkException => ErrorCode::NotEnoughReplicas,
         ErrorCode::ConcurrentTransactions if kind != AddKind::Implicit => ErrorCode::NotEnoughReplicas,
         error => error,
     }

@@ -4,7 +4,7 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::{ask, caller, partition_of};
 use crate::api::reply::Close;
-use crate::api::transactions::common::{add, write_error};
+use crate::api::transactions::common::{add_as_leader, write_error};
 use crate::base::topic::GROUP_METADATA_TOPIC;
 use crate::base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
 use crate::coordinator::group::{Groups, Request, txn_commit_error};
@@ -100,15 +100,20 @@ async fn make_sure(
     let guard = match begun.await.map_err(|_| Close::Stopping)? {
         Ok(None) => return Ok(Ok(Verification::Given(None))),
         Ok(Some(guard)) => guard,
-        Err(ErrorCode::NotLeaderOrFollower) => return Ok(Err(ErrorCode::NotCoordinator)),
+        Err(ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError) => {
+            return Ok(Err(ErrorCode::NotCoordinator));
+        }
         Err(error) => return Ok(Err(error)),
     };
     let partitions = [TopicPartition::new(GROUP_METADATA_TOPIC, id.partition)].into();
     let results =
-        add(ctx, &request.transactional_id, (request.producer_id, request.producer_epoch), partitions, kind).await?;
+        add_as_leader(ctx, &request.transactional_id, (request.producer_id, request.producer_epoch), partitions, kind)
+            .await?;
     let error = results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
     Ok(match write_error(error, kind, ctx.api_version >= ABORTABLE_FROM) {
         ErrorCode::None => Ok(Verification::Given(Some(guard))),
+        // Clients retry this one without looking up the group coordinator again.
+        _ if error == ErrorCode::NetworkException => Err(ErrorCode::CoordinatorLoadInProgress),
         // The words of a group's coordinator for "come again".
         ErrorCode::NotEnoughReplicas => Err(ErrorCode::CoordinatorNotAvailable),
         error => Err(error),

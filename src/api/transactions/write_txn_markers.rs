@@ -14,6 +14,7 @@ use crate::protocol::messages::write_txn_markers_response::{
 };
 use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::record::control::EndTxnMarker;
+use std::collections::HashMap;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Result<WriteTxnMarkersResponse, Close> {
@@ -35,7 +36,22 @@ pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Re
         }
         markers.push(result);
     }
-    Ok(WriteTxnMarkersResponse { markers })
+    Ok(WriteTxnMarkersResponse { markers: merge_by_producer(markers) })
+}
+
+/// A Java coordinator may send several markers of one producer and reads only one result per producer id. It would
+/// wait forever for the partitions of the others.
+fn merge_by_producer(results: Vec<WritableTxnMarkerResult>) -> Vec<WritableTxnMarkerResult> {
+    let mut merged: Vec<WritableTxnMarkerResult> = Vec::with_capacity(results.len());
+    let mut positions = HashMap::new();
+    for result in results {
+        let position = *positions.entry(result.producer_id).or_insert(merged.len());
+        match merged.get_mut(position) {
+            Some(first) => first.topics.extend(result.topics),
+            None => merged.push(result),
+        }
+    }
+    merged
 }
 
 fn end_of(marker: &WritableTxnMarker) -> TxnEnd {

@@ -16,6 +16,8 @@ pub struct TransactionNumbers {
     pub two_phase_commit: bool,
     /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a write waits for the end of the transaction before.
     pub parked_ms_max: i64,
+    /// The longest pause between two attempts to write markers or the record that completes a transaction.
+    pub retry_ms_max: i64,
     /// The finalized `transaction.version`.
     pub version: i16,
     /// Transactional ids one partition makes for clients; Kafka knows no such bound.
@@ -30,6 +32,7 @@ impl Default for TransactionNumbers {
             expiry_interval_ms: 3_600_000,
             abort_retry_ms: 10_000,
             two_phase_commit: false,
+            retry_ms_max: 10_000,
             parked_ms_max: 100,
             version: 2,
             ids_max: 1_000_000,

@@ -142,7 +142,10 @@ impl Transactions {
         let Some(transaction) = self.by_id.get_mut(&id) else { return };
         if matches!(after, After::Completed) {
             // It is decided and all markers stand: only the last word is missing, and has to be written.
-            let again = step.now.mono.plus_ms(super::markers::retry_after_ms(transaction.marker_tries));
+            let again = step
+                .now
+                .mono
+                .plus_ms(super::markers::retry_after_ms(transaction.marker_tries, self.numbers.retry_ms_max));
             transaction.marker_tries = transaction.marker_tries.saturating_add(1);
             return self.timers.schedule(Timer::Completion(id), again);
         }

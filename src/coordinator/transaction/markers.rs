@@ -11,11 +11,10 @@ use crate::record::control::EndTxnMarker;
 use std::sync::Arc;
 
 const RETRY_MS_MIN: i64 = 50;
-const RETRY_MS_MAX: i64 = 10_000;
 
 /// How long to wait after `tries` in vain.
-pub(super) fn retry_after_ms(tries: u32) -> i64 {
-    (RETRY_MS_MIN << tries.min(16)).min(RETRY_MS_MAX)
+pub(super) fn retry_after_ms(tries: u32, ms_max: i64) -> i64 {
+    (RETRY_MS_MIN << tries.min(16)).min(ms_max)
 }
 
 /// What becomes of a partition whose marker was tried.
@@ -76,7 +75,7 @@ impl Transactions {
                 Outcome::Done => drop(metadata.partitions.remove(&partition)),
                 Outcome::Again => {}
                 Outcome::Fenced => {
-                    tracing::error!(transactional_id = %id, %partition, "a newer coordinator ended this transaction");
+                    tracing::info!(transactional_id = %id, %partition, "a newer coordinator ended this transaction");
                     return;
                 }
             }
@@ -85,7 +84,7 @@ impl Transactions {
             transaction.marker_tries = 0;
             return self.complete(id, step);
         }
-        let again = step.now.mono.plus_ms(retry_after_ms(transaction.marker_tries));
+        let again = step.now.mono.plus_ms(retry_after_ms(transaction.marker_tries, self.numbers.retry_ms_max));
         transaction.marker_tries = transaction.marker_tries.saturating_add(1);
         self.timers.schedule(Timer::Markers(id.clone()), again);
     }

@@ -31,7 +31,9 @@ impl Transactions {
     /// The log has been read to its end: what is decided is completed, what is open has its time.
     pub(super) fn begin(&mut self, epoch: LeaderEpoch, step: &mut Step) {
         self.epoch = epoch;
-        let ids: Vec<Arc<str>> = self.by_id.keys().cloned().collect();
+        let mut ids: Vec<Arc<str>> = self.by_id.keys().cloned().collect();
+        // A fixed order, so that a simulation replays.
+        ids.sort_unstable();
         for id in &ids {
             self.write_markers(id, step);
             self.settled(id, step);

@@ -150,6 +150,8 @@ impl Shard {
                 ErrorCode::None => self.share_acquire(ask, &queue, &partition, from, budget, fetched).await?,
                 // The log was shortened meanwhile: the next round looks at its new start.
                 ErrorCode::OffsetOutOfRange => ShareFetched::default(),
+                // A new leader's high watermark has not reached the start offset yet.
+                ErrorCode::OffsetNotAvailable => ShareFetched::default(),
                 error => return Err(error.into()),
             };
             if empty || acquired.is_something() {

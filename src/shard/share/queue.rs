@@ -1,5 +1,6 @@
 //! One queue: a share partition, and who waits for it.
 
+use super::persist::PendingWrites;
 use super::session::SessionId;
 use crate::base::local::Event;
 use crate::base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
@@ -34,6 +35,8 @@ pub struct Queue {
     pub timer: Event,
     /// From the persister: with each beginning of the group's progress it is raised.
     pub state_epoch: Cell<i32>,
+    /// Writes that wait for their turn.
+    pub writes: RefCell<PendingWrites>,
     phase: RefCell<Phase>,
     reading: Cell<bool>,
     users: RefCell<HashMap<Arc<str>, SessionId>>,
@@ -49,6 +52,7 @@ impl Queue {
             turned_away: Watches::default(),
             timer: Event::default(),
             state_epoch: Cell::new(0),
+            writes: RefCell::default(),
             phase: RefCell::new(Phase::Starting),
             reading: Cell::new(false),
             users: RefCell::default(),

@@ -11,14 +11,9 @@ use crate::partition::{OffsetAsk, Partition, Reader};
 use crate::ring::runtime;
 use crate::share::SharePartition;
 use std::rc::Rc;
-use std::time::Duration;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-
-/// How often a state is asked for while its coordinator is on its way, and the first pause; each is twice the last.
-const ATTEMPTS: u32 = 6;
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
 impl Shard {
     pub(super) fn start_queue(self: &Rc<Self>, queue: Rc<Queue>, partition: &Rc<Partition>) {
@@ -47,19 +42,11 @@ impl Shard {
 
     /// The state, asked for again while the coordinator is loading or its topic is being created.
     async fn read_state(self: &Rc<Self>, queue: &Queue) -> Result<Answer, ErrorCode> {
-        let mut pause = FIRST_PAUSE;
-        for attempt in 1.. {
-            let answer = self.ask_share_state(&queue.key, Request::Read(queue.key.clone(), queue.epoch.0)).await;
-            match answer {
-                Answer::Refused(refusal) if is_passing(refusal.error) && attempt < ATTEMPTS => {
-                    runtime::sleep(pause).await;
-                    pause *= 2;
-                }
-                Answer::Refused(refusal) => return Err(mapped(refusal.error)),
-                answer => return Ok(answer),
-            }
+        let request = Request::Read(queue.key.clone(), queue.epoch.0);
+        match self.ask_share_coordinator(request, || queue.ended().is_none()).await {
+            Answer::Refused(refusal) => Err(mapped(refusal.error)),
+            answer => Ok(answer),
         }
-        Err(ErrorCode::CoordinatorNotAvailable)
     }
 
     async fn begin_at(&self, queue: &Queue, partition: &Partition, state: Answer) -> Result<SharePartition, ErrorCode> {
@@ -111,12 +98,10 @@ async fn lookup(partition: &Partition, timestamp: i64) -> Result<i64, ErrorCode>
     let ask =
         OffsetAsk { timestamp, current_leader_epoch: crate::base::LeaderEpoch::UNKNOWN, reader: Reader::Consumer };
     let answer = partition.list_offset(ask).await;
-    if answer.error == ErrorCode::None { Ok(answer.offset) } else { Err(answer.error) }
-}
-
-fn is_passing(error: ErrorCode) -> bool {
-    matches!(
-        error,
-        ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable
-    )
+    match answer.error {
+        ErrorCode::None => Ok(answer.offset),
+        // A new leader's high watermark is catching up. Share consumers retry only the second code.
+        ErrorCode::OffsetNotAvailable => Err(ErrorCode::NotLeaderOrFollower),
+        error => Err(error),
+    }
 }

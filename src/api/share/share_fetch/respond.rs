@@ -2,11 +2,14 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
+use crate::api::share::leader_hints::LeaderHints;
 use crate::api::share::share_member::told;
 use crate::base::{ErrorCode, TopicIdPartition};
 use crate::protocol::Records;
 use crate::protocol::messages::ShareFetchResponse;
-use crate::protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
+use crate::protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
 use crate::shard::share::{ShareError, ShareFetched};
 use bytes::Bytes;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -47,6 +50,7 @@ pub fn answer(
         tell_outcome(&mut data, Some(outcome));
         push(&mut response.responses, id, data);
     }
+    name_leaders(ctx, &mut response);
     ctx.throttle(&mut response);
     match Response::with_files(&response, ctx.api_version, files) {
         Ok(response) => Reply::Send(response),
@@ -88,4 +92,19 @@ fn push(responses: &mut Vec<ShareFetchableTopicResponse>, id: TopicIdPartition, 
         Some(last) if last.topic_id == id.topic_id => last.partitions.push(data),
         _ => responses.push(ShareFetchableTopicResponse { topic_id: id.topic_id, partitions: vec![data] }),
     }
+}
+
+fn name_leaders(ctx: &RequestContext, response: &mut ShareFetchResponse) {
+    let mut hints = LeaderHints::default();
+    for topic in &mut response.responses {
+        for data in &mut topic.partitions {
+            let leader = [data.error_code, data.acknowledge_error_code]
+                .into_iter()
+                .find_map(|code| hints.leader(ctx, topic.topic_id, data.partition_index, code));
+            if let Some((leader_id, leader_epoch)) = leader {
+                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    response.node_endpoints = hints.endpoints(|node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }
