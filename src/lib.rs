@@ -19,6 +19,7 @@
 //! audit        the audit log: refused requests and administrative changes
 //! transport    the bytes of a connection: frames, TLS
 //! peer         connections to controllers and other brokers
+//! raft         following the metadata quorum as an observer
 //! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
@@ -54,6 +55,7 @@ pub mod partition;
 pub mod peer;
 pub mod protocol;
 pub mod quota;
+pub mod raft;
 pub mod record;
 pub mod ring;
 pub mod router;

@@ -29,6 +29,7 @@ const LOGGERS: &[&str] = &[
     "corelog.metadata",
     "corelog.network",
     "corelog.partition",
+    "corelog.raft",
     "corelog.ring",
     "corelog.shard",
     "corelog.storage",

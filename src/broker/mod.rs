@@ -2,16 +2,19 @@
 //!
 //! Start: log dirs locked and read, addresses bound, cores up, metadata replayed, partitions
 //! opened, registered, then served. Stop: connections closed, coordinators resigned, logs flushed
-//! and closed, checkpoints, the metadata log, and only then the clean-shutdown file.
+//! and closed, checkpoints, the metadata log, and only then the clean-shutdown file. `standalone` and `member`
+//! differ in where the metadata comes from; `startup` and `stop` hold the steps that they share.
 
 mod banner;
 mod bind;
 mod cores;
-mod metadata_log;
+mod member;
 mod run;
+mod standalone;
+mod startup;
 mod stop;
 
-pub use run::run;
+pub use run::{Handle, Running, Session, Stopped, run, start};
 
 /// Why the broker could not start or had to end.
 #[derive(Debug)]

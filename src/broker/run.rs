@@ -1,19 +1,17 @@
 //! From a configuration to a serving broker, and back.
 
-use super::Failure;
 use super::bind::{self, Held};
 use super::cores::Cores;
-use super::stop;
-use crate::admin::Admin;
+use super::startup::Startup;
+use super::{Failure, member, standalone};
 use crate::audit::{self, AuditLog};
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
 use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
+use crate::metadata::MetadataImage;
 use crate::metadata::store::Peeked;
-use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::network::{self, BoundListener};
-use crate::ring::mailbox::Receiver;
+use crate::ring::mailbox::{Receiver, Sender};
 use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
@@ -22,20 +20,73 @@ use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
 use crate::shard::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{
-    Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots, open_files_budget,
-    quota_registry,
+    CONTROLLER, Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots,
+    open_files_budget, quota_registry,
 };
-use crate::storage::{self, KnownDirs, MissingPartitions, Opened};
-use futures_lite::future::or;
+use crate::storage::{self, Opened};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
 
-/// A stop during recovery takes effect within a second.
-const CLOSE_RECOVERED_WITHIN: Duration = Duration::from_millis(500);
+/// A member's registration, handed to the next process by a restart in place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Session {
+    pub(super) incarnation_id: Uuid,
+    pub(super) broker_epoch: i64,
+}
+
+/// What follows a stop without failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stopped {
+    /// The process exits.
+    Exit,
+    /// The node starts again, a member with this session.
+    Restart(Option<Session>),
+}
+
+/// Reaches a running node from any thread.
+#[derive(Clone)]
+pub struct Handle {
+    /// What its cores share.
+    pub shared: Arc<SharedServices>,
+    /// The mailbox of its first core.
+    pub first_core: Sender<Job>,
+    /// Set once it serves clients.
+    pub ready: Arc<AtomicBool>,
+}
+
+/// A node whose cores run.
+pub struct Running {
+    cores: runtime::Cores<Result<Stopped, Failure>>,
+    held: Held,
+    /// Reaches it.
+    pub handle: Handle,
+}
+
+impl Running {
+    /// Blocks until all cores have ended.
+    pub fn wait(self) -> Result<Stopped, Failure> {
+        let endings = self.cores.join();
+        drop(self.held);
+        if let Some(audit) = &self.handle.shared.audit {
+            audit.flush();
+        }
+        let mut first = None;
+        for ending in endings {
+            first.get_or_insert(ending.map_err(|e| Failure(format!("a core ended: {e}")))??);
+        }
+        Ok(first.unwrap_or(Stopped::Exit))
+    }
+}
 
 /// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
 pub fn run(config: Config) -> Result<(), Failure> {
+    start(config, None)?.wait().map(drop)
+}
+
+/// Locks the log directories, binds the listeners and starts the cores. A member continues `session` if all its directories
+/// were closed cleanly in that broker epoch.
+pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
     probe::check().map_err(Failure)?;
     let nofile =
         limits::raise_open_files().map_err(|e| Failure(format!("the limit of open files cannot be read: {e}")))?;
@@ -50,14 +101,18 @@ pub fn run(config: Config) -> Result<(), Failure> {
     let (security, held, cores) =
         prepared.inspect_err(|_| opened.dirs.iter().for_each(LogDir::restore_clean_shutdown))?;
     let (peeked, known_dirs) = (opened.metadata.take(), std::mem::take(&mut opened.known));
-    let shared = shared(config, security, opened, &held, open_files_budget(nofile))?;
+    let mut shared = shared(config, security, opened, &held, open_files_budget(nofile))?;
     super::banner::print(&shared, &held.listeners, &cores);
-    let audit = shared.audit.clone();
-    let served = serve(shared, held, &cores, FirstSeat { signals, peeked, known_dirs });
-    if let Some(audit) = audit {
-        audit.flush();
+    let image = peeked.as_ref().map(Peeked::image).filter(|_| shared.config.is_member());
+    let previous_epoch = storage::member::previous_broker_epoch(shared.identity.node_id, image, &shared.log_dirs);
+    let session = session.filter(|session| session.broker_epoch == previous_epoch);
+    if let Some(session) = session {
+        tracing::info!("restarted in place: continuing broker epoch {previous_epoch}");
+        shared.identity.incarnation_id = session.incarnation_id;
     }
-    served
+    let (listeners, resumes_session) = (held.listeners.clone().into(), session.is_some());
+    let startup = Startup { peeked, known_dirs, listeners, previous_epoch, resumes_session, ready: Arc::default() };
+    start_cores(Arc::new(shared), held, &cores, (signals, startup))
 }
 
 /// What the cores share of security.
@@ -84,7 +139,7 @@ fn shared(
     opened: Opened,
     held: &Held,
     open_files_max: usize,
-) -> Result<Arc<SharedServices>, Failure> {
+) -> Result<SharedServices, Failure> {
     let mut incarnation = [0; 16];
     process::random_bytes(&mut incarnation);
     let identity = Identity {
@@ -97,7 +152,7 @@ fn shared(
     let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
     let log_dirs =
         LogDirs::new(opened.dirs, opened.offline).map_err(|e| Failure(format!("the log dirs cannot be read: {e}")))?;
-    Ok(Arc::new(SharedServices {
+    Ok(SharedServices {
         endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
         identity,
         log_dirs: Arc::new(log_dirs),
@@ -113,71 +168,60 @@ fn shared(
         audit,
         metadata_dir: opened.metadata_dir,
         config: Arc::new(config),
-    }))
+    })
 }
 
 /// One core's part of the start, handed to its thread.
 struct Seat {
     mailbox: Receiver<Job>,
-    first: Option<FirstSeat>,
+    first: Option<(Signals, Startup)>,
 }
 
-/// What the first core leads with.
-struct FirstSeat {
-    signals: Signals,
-    peeked: Option<Peeked>,
-    known_dirs: KnownDirs,
-}
-
-fn serve(shared: Arc<SharedServices>, held: Held, cores: &Cores, first: FirstSeat) -> Result<(), Failure> {
+fn start_cores(
+    shared: Arc<SharedServices>,
+    held: Held,
+    cores: &Cores,
+    first: (Signals, Startup),
+) -> Result<Running, Failure> {
     let (senders, receivers): (Vec<_>, Vec<_>) =
         cores.numbers().iter().map(|_| crate::ring::mailbox::channel()).unzip();
     let ring = runtime::RingConfig {
         pack_light_load: shared.config.pack_light_load,
         ..runtime::RingConfig::for_memory(limits::memory_bytes(), cores.numbers().len())
     };
+    let handle =
+        Handle { shared: shared.clone(), first_core: senders[CONTROLLER.0].clone(), ready: first.1.ready.clone() };
     let mut first = Some(first);
     let seats: Vec<_> = receivers
         .into_iter()
         .map(|mailbox| std::sync::Mutex::new(Some(Seat { mailbox, first: first.take() })))
         .collect();
-    let listeners: Arc<[BoundListener]> = held.listeners.clone().into();
     let make = move |index: usize| {
         let seat = seats[index].lock().ok().and_then(|mut seat| seat.take());
-        let (shared, senders, listeners) = (shared.clone(), senders.clone(), listeners.clone());
+        let (shared, senders) = (shared.clone(), senders.clone());
         async move {
-            let Some(Seat { mailbox, first }) = seat else { return Ending::Asked };
+            let Some(Seat { mailbox, first }) = seat else { return Ok(Stopped::Exit) };
             let shard = Shard::new(ShardIndex(index), shared, senders, Arc::new(MetadataImage::default()));
             runtime::spawn(shard.clone().serve_mailbox(mailbox)).detach();
             runtime::spawn(shard.clone().flush_dirty()).detach();
             runtime::spawn_background(shard.clone().expire_producers()).detach();
             runtime::spawn_background(shard.clone().enforce_retention()).detach();
             match first {
-                Some(first) => first_core(shard, first, listeners).await,
+                Some((signals, startup)) => first_core(shard, signals, startup).await,
                 None => {
                     shard.until_left().await;
-                    Ending::Asked
+                    Ok(Stopped::Exit)
                 }
             }
         }
     };
-    let running = runtime::run_cores(cores.numbers(), ring, make)
+    let cores = runtime::run_cores(cores.numbers(), ring, make)
         .map_err(|e| Failure(format!("a core cannot be started: {e}")))?;
-    let endings = running.join();
-    drop(held);
-    for ending in endings {
-        match ending {
-            Ok(Ending::Asked) => {}
-            Ok(Ending::Failed(why)) => return Err(Failure(why)),
-            Err(e) => return Err(Failure(format!("a core ended: {e}"))),
-        }
-    }
-    Ok(())
+    Ok(Running { cores, held, handle })
 }
 
 /// The first core leads: metadata, the others' partitions, listening, the wait, the stop.
-async fn first_core(shard: Rc<Shard>, first: FirstSeat, listeners: Arc<[BoundListener]>) -> Ending {
-    let FirstSeat { signals, peeked, known_dirs } = first;
+async fn first_core(shard: Rc<Shard>, signals: Signals, startup: Startup) -> Result<Stopped, Failure> {
     let asking = shard.clone();
     runtime::spawn(async move {
         signals.recv().await;
@@ -185,96 +229,14 @@ async fn first_core(shard: Rc<Shard>, first: FirstSeat, listeners: Arc<[BoundLis
         asking.end(Ending::Asked);
     })
     .detach();
-    let ending = match start(&shard, peeked, known_dirs, listeners).await {
-        Ok(()) => shard.until_end().await,
-        Err(Failure(why)) => Ending::Failed(why),
+    let (ending, epoch) = match shard.shared.config.member.clone() {
+        Some(config) => member::run(&shard, config, startup).await,
+        None => (standalone::run(&shard, startup).await, None),
     };
-    stop::stop(&shard, &ending).await;
-    ending
-}
-
-/// Partitions whose log directory is not here are not begun anew: they are offline.
-async fn keep_missing_partitions(shard: &Rc<Shard>, image: &Arc<MetadataImage>, known: KnownDirs) {
-    let (shared, image) = (shard.shared.clone(), image.clone());
-    let find = move || {
-        let found = MissingPartitions::find(&image, shared.identity.node_id, &shared.log_dirs, &known);
-        found.tell(&shared.config, &shared.identity.cluster_id, &shared.log_dirs, &known);
-        shared.log_dirs.set_missing(found.missing);
-    };
-    runtime::blocking(find).await;
-}
-
-/// Opens all logs that are there, before anybody asks for one: so many threads per directory, no shard among them.
-async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage) {
-    let (dirs, wanted) = (shard.shared.log_dirs.clone(), shard.wanted_logs(image));
-    let threads = shard.shared.config.log.recovery_threads_per_dir;
-    runtime::blocking(move || dirs.open_ahead(wanted, threads, clock::now(), clock::mono)).await;
-}
-
-/// The broker was asked to stop while it opened its logs. What was recovered by then is kept, where the disk is quick.
-async fn close_recovered(shard: &Rc<Shard>) {
-    let (dirs, threads) = (shard.shared.log_dirs.clone(), shard.shared.config.log.recovery_threads_per_dir);
-    dirs.leave_unrecovered();
-    or(runtime::blocking(move || dirs.close_recovered(threads)), runtime::sleep(CLOSE_RECOVERED_WITHIN)).await;
-}
-
-/// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
-async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
-    shard.load_certificates().await?;
-    let asked_to_stop = async {
-        shard.until_end().await;
-        Ok(())
-    };
-    or(shard.load_signing_keys(), asked_to_stop).await
-}
-
-/// Opens everything and serves. Returns early when the broker is asked to stop meanwhile.
-async fn start(
-    shard: &Rc<Shard>,
-    peeked: Option<Peeked>,
-    known_dirs: KnownDirs,
-    listeners: Arc<[BoundListener]>,
-) -> Result<(), Failure> {
-    let admin = Admin::start(shard);
-    if let Err(why) = load_keys(shard).await {
-        let dirs = shard.shared.log_dirs.clone();
-        runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
-        return Err(Failure(why));
+    let incarnation_id = shard.shared.identity.incarnation_id;
+    match ending {
+        Ending::Asked => Ok(Stopped::Exit),
+        Ending::Restart => Ok(Stopped::Restart(epoch.map(|broker_epoch| Session { incarnation_id, broker_epoch }))),
+        Ending::Failed(why) => Err(Failure(why)),
     }
-    shard.release_reserves().await;
-    let log = super::metadata_log::open(shard, peeked).await?;
-    let image = Arc::new(log.image().clone());
-    shard.take_metadata_log(log);
-    keep_missing_partitions(shard, &image, known_dirs).await;
-    open_logs(shard, &image).await;
-    if shard.shared.log_dirs.is_interrupted() {
-        close_recovered(shard).await;
-        return Ok(());
-    }
-    let delta = Arc::new(MetadataDelta::all_of(&image));
-    shard.publish(image, delta).await;
-    super::metadata_log::register(shard).await?;
-    shard.cordon_at_start();
-    for (core, ways) in network::Ways::among(shard.shard_count()).into_iter().enumerate() {
-        let listeners = listeners.clone();
-        let serving = shard.call(ShardIndex(core), move |shard| async move {
-            network::serve(&shard, &listeners, ways)
-                .map(|connections| shard.keep_closing(move || connections.close_all()))
-        });
-        match serving.await {
-            Ok(Ok(())) => {}
-            Ok(Err(e)) => return Err(Failure(format!("cannot listen: {e}"))),
-            Err(_) => return Err(Failure("a core went away during the start".into())),
-        }
-    }
-    runtime::spawn_background(shard.clone().hold_reserves()).detach();
-    for core in (0..shard.shard_count()).map(ShardIndex) {
-        shard.post(core, |shard| shard.resume_moves());
-    }
-    shard.hire_cleaners();
-    // Not in the background: it takes the turn of the metadata writer, which requests wait for.
-    runtime::spawn(shard.clone().sweep_delegation_tokens()).detach();
-    admin.set_serving();
-    tracing::info!("ready");
-    Ok(())
 }

@@ -1,41 +1,43 @@
 //! Stopping: nothing is acknowledged that is not written, and the next start (or Java's) finds
 //! everything clean.
 
-use super::metadata_log;
 use crate::base::local::join_all;
 use crate::log::dirs::LogDirs;
-use crate::metadata::store::{MetadataLog, StoreError};
 use crate::ring::runtime;
-use crate::shard::{Ending, Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex};
 use std::rc::Rc;
 
-/// Stops all cores; returns when their threads may end.
-pub async fn stop(shard: &Rc<Shard>, ending: &Ending) {
+fn cores(shard: &Shard) -> impl Iterator<Item = ShardIndex> {
+    (0..shard.shard_count()).map(ShardIndex)
+}
+
+/// Closes the connections of all cores.
+pub async fn stop_serving(shard: &Rc<Shard>) {
     tracing::info!("stopping");
-    let cores = || (0..shard.shard_count()).map(ShardIndex);
-    for core in cores() {
+    for core in cores(shard) {
         let _ = shard.call(core, |shard| async move { shard.stop_serving() }).await;
     }
     shard.until_all_have_a_place().await;
     tell_served(shard).await;
+}
+
+/// Flushes and closes the logs of all cores. False if a core did not hand its logs over.
+pub async fn close_logs(shard: &Rc<Shard>) -> bool {
     shard.release_reserves().await;
-    let releasing = cores().map(|core| shard.call(core, |shard| async move { shard.release_logs().await }));
+    let releasing = cores(shard).map(|core| shard.call(core, |shard| async move { shard.release_logs().await }));
     let released: Vec<_> = join_all(releasing.collect()).await;
     let whole = released.iter().all(Result::is_ok);
     let logs = released.into_iter().flatten().flatten().collect();
     let dirs = shard.shared.log_dirs.clone();
     let threads = shard.live().settings.number("num.recovery.threads.per.data.dir");
     runtime::blocking(move || dirs.close_all(logs, threads)).await;
-    finish(shard, ending, whole).await;
-    for core in cores() {
-        let _ = shard.call(core, |shard| async move { shard.leave() }).await;
-    }
+    whole
 }
 
 /// What the cores did, in one line: the ratio of hops to requests shows how well clients and cores fit.
 async fn tell_served(shard: &Rc<Shard>) {
     let mut sum = [0u64; 4];
-    for core in (0..shard.shard_count()).map(ShardIndex) {
+    for core in cores(shard) {
         let counts = shard.call(core, |shard| async move {
             let s = &shard.stats;
             [s.requests.get(), s.hops.get(), s.batches_appended.get(), s.writes.get()]
@@ -48,29 +50,17 @@ async fn tell_served(shard: &Rc<Shard>) {
     tracing::info!("served {requests} requests with {hops} hops between cores; {batches} batches in {writes} writes");
 }
 
-async fn finish(shard: &Rc<Shard>, ending: &Ending, whole: bool) {
+/// Marks the log directories clean if there is a `clean_epoch`, and lets the threads of all cores end.
+pub async fn finish(shard: &Rc<Shard>, clean_epoch: Option<i64>) {
     let dirs = shard.shared.log_dirs.clone();
-    let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);
-    let metadata = match shard.release_metadata_log().await {
-        Some(log) => close_metadata(shard, log, whole && *ending == Ending::Asked)
-            .await
-            .map_err(|e| tracing::error!("closing the metadata log failed: {e}"))
-            .is_ok(),
-        None => false,
-    };
-    let clean = whole && metadata && *ending == Ending::Asked;
-    let unclean = runtime::blocking(move || finish_dirs(&dirs, clean.then_some(broker_epoch))).await;
+    let unclean = runtime::blocking(move || finish_dirs(&dirs, clean_epoch)).await;
     match unclean.as_slice() {
         [] => tracing::info!("stopped"),
         some => tracing::warn!("stopped; the next start recovers the logs in {}", some.join(", ")),
     }
-}
-
-async fn close_metadata(shard: &Shard, mut log: MetadataLog, clean: bool) -> Result<(), StoreError> {
-    if clean {
-        metadata_log::hand_over(shard, &mut log).await?;
+    for core in cores(shard) {
+        let _ = shard.call(core, |shard| async move { shard.leave() }).await;
     }
-    runtime::blocking(move || log.close()).await.map(drop)
 }
 
 /// Writes the checkpoints and, last, when all the rest is on the device, the clean-shutdown files. Gives the directories

@@ -100,6 +100,15 @@ impl LogDirs {
         self.places().insert(name.clone(), at);
     }
 
+    /// The partition's directory was renamed. A second one of its name, from an interrupted move, takes its place.
+    pub fn remove_place(&self, name: &TopicPartition) {
+        let double = locked(&self.doubles).remove(name);
+        match double {
+            Some(at) => self.set_place(name, at),
+            None => _ = self.places().remove(name),
+        }
+    }
+
     /// Renames the log that was replaced, to be deleted; gives the new path. Its checkpoints are forgotten.
     pub fn retire(&self, old: Log) -> io::Result<PathBuf> {
         let (name, path) = (old.partition().clone(), old.dir().to_owned());

@@ -15,6 +15,10 @@ pub struct SupportedFeature {
 pub const METADATA_VERSION_LATEST: i16 = 30;
 /// The lowest `metadata.version` whose log can be read: 3.3-IV3, as in Apache Kafka 4.
 pub const METADATA_VERSION_MIN: i16 = 7;
+/// From this `metadata.version` on (3.7-IV2) the metadata has the log directory of each replica.
+pub const METADATA_VERSION_DIRECTORIES: i16 = 17;
+/// From this `metadata.version` on (4.3-IV0) log directories can be cordoned.
+pub const METADATA_VERSION_CORDONING: i16 = 30;
 
 /// The feature under which consumer groups (KIP-848) are served.
 pub const GROUP_VERSION: &str = "group.version";

@@ -14,6 +14,8 @@ use std::rc::Rc;
 pub enum Ending {
     /// It was asked to (SIGINT, SIGTERM).
     Asked,
+    /// It was asked to restart in place (`corelog restart`).
+    Restart,
     /// It cannot go on, for this reason.
     Failed(String),
 }
@@ -74,6 +76,9 @@ impl Shard {
 
     /// On the first core: new partitions go to the directories that are left.
     fn tell_online_dirs(self: &Rc<Self>) {
+        if self.shared.config.is_member() {
+            return self.membership.heartbeat_wanted.notify();
+        }
         let (node, online) = (self.shared.identity.node_id, self.shared.log_dirs.online_ids());
         let telling = self.change_metadata(move |image, _| change_log_dirs(image, node, online));
         runtime::spawn(async move { _ = telling.await }).detach();

@@ -17,6 +17,7 @@ mod failure;
 pub mod fetch_session;
 mod image;
 mod maintenance;
+pub mod membership;
 mod opening;
 mod partitions;
 pub mod placement;
@@ -99,6 +100,8 @@ pub struct Shard {
     pub fetch_sessions: RefCell<SessionCache>,
     /// The client instances this core remembers.
     pub telemetry: RefCell<Telemetry>,
+    /// A member's standing in its cluster.
+    pub membership: membership::Membership,
     writer: changes::Writer,
     auto_create: auto_create::AutoCreate,
     streams_topics: streams_topics::StreamsTopics,
@@ -143,6 +146,7 @@ impl Shard {
             share_queues: share::ShareQueues::new(index, share_sessions),
             fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions)),
             telemetry: RefCell::new(Telemetry::new(telemetry)),
+            membership: membership::Membership::default(),
             writer: changes::Writer::default(),
             auto_create: auto_create::AutoCreate::default(),
             streams_topics: streams_topics::StreamsTopics::default(),

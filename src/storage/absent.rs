@@ -7,12 +7,10 @@ use crate::base::{BrokerId, TopicIdPartition, TopicPartition, Uuid};
 use crate::config::Config;
 use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
+use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
 use crate::ring::fs;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
-
-/// From this metadata.version on (3.7-IV2) the metadata says in which directory a partition is.
-const DIRECTORY_ASSIGNMENT: i16 = 17;
 
 /// The log directories as a start finds them.
 #[derive(Clone, Copy, Debug)]
@@ -142,7 +140,7 @@ pub fn is_in_use(image: &MetadataImage, node: BrokerId, id: Uuid) -> bool {
 }
 
 /// Each replica of `node`: its partition, and the id of the directory in which the metadata has it.
-fn replicas_of(
+pub(super) fn replicas_of(
     image: &MetadataImage,
     node: BrokerId,
 ) -> impl Iterator<Item = (TopicIdPartition, TopicPartition, Uuid)> + '_ {
@@ -172,7 +170,7 @@ impl MissingPartitions {
     pub fn find(image: &MetadataImage, node: BrokerId, dirs: &LogDirs, known: &KnownDirs) -> Self {
         let found: BTreeSet<Uuid> = dirs.dirs().iter().filter_map(|dir| dir.meta().directory_id).collect();
         let all_online = dirs.are_all_online();
-        let is_assigned = image.metadata_version() >= DIRECTORY_ASSIGNMENT;
+        let is_assigned = image.metadata_version() >= METADATA_VERSION_DIRECTORIES;
         let awaited: Vec<Uuid> = known.awaited().map(|(id, _)| *id).filter(|id| !found.contains(id)).collect();
         let mut result = Self::default();
         for (id, name, directory) in replicas_of(image, node) {
@@ -229,7 +227,8 @@ impl MissingPartitions {
 
 /// What declares an empty log directory a new one.
 pub(super) fn format_command(config: &Config, cluster_id: &str) -> String {
-    let quorum = if config.settings.list("controller.quorum.voters").is_empty() { " --standalone" } else { "" };
+    let is_own_quorum = !config.is_member() && config.settings.list("controller.quorum.voters").is_empty();
+    let quorum = if is_own_quorum { " --standalone" } else { "" };
     let file = match &config.properties_file {
         Some(file) => quoted(&file.to_string_lossy()),
         None => "FILE (a properties file with this node's node.id and log.dirs)".to_owned(),

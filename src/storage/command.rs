@@ -74,6 +74,14 @@ fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) ->
 
 /// Where the voters are written, by the flags and the properties file, in Kafka's words where they contradict.
 fn quorum(arguments: &FormatArguments, config: &Config) -> Result<Quorum, String> {
+    if config.is_member() {
+        if arguments.standalone || arguments.initial_controllers.is_some() {
+            return Err(
+                "--standalone and --initial-controllers are for controllers: this node has process.roles=broker".into(),
+            );
+        }
+        return Ok(Quorum::NotInLog);
+    }
     let voters_in_file = !config.settings.list("controller.quorum.voters").is_empty();
     if voters_in_file && (arguments.standalone || arguments.initial_controllers.is_some()) {
         return Err("You cannot specify controller.quorum.voters and format the node with --initial-controllers or \

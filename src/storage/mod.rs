@@ -8,6 +8,7 @@ pub mod features;
 mod format;
 mod info;
 mod known_dirs;
+pub mod member;
 mod open;
 mod pasted;
 mod scram;

@@ -188,7 +188,7 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
     if let Some((path, _)) = look.unformatted.iter().find(|(_, state)| *state == DirState::HoldsTopics) {
         return Err(holds_topics(path));
     }
-    if let Some(other) = look.formatted.first().or(look.offline.first()) {
+    if let Some(other) = look.formatted.first().or(look.offline.first()).filter(|_| !config.is_member()) {
         return Err(format!(
             "Log directory {}, which should hold the metadata log, is not formatted, but {} is in use: a disk is not mounted, \
              or log.dirs names the directories in another order than before (the first of them holds the metadata log, unless \
@@ -200,7 +200,7 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
     for (path, state) in &look.unformatted {
         refuse_content(config, path, *state)?;
     }
-    if config.properties_file.is_some() {
+    if config.properties_file.is_some() || config.is_member() {
         return Err(not_formatted(config, first, "exists, but"));
     }
     let _locks = lock_all(&look.unformatted)?;
@@ -312,6 +312,8 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
     }
     match partitions_in(dirs).len() {
         0 => Ok(()),
+        // It fetches the metadata from its controllers.
+        _ if config.is_member() => Ok(()),
         count => Err(format!(
             "The metadata log in {} is missing or empty, but the log directories hold {count} partitions, which nobody would \
              know. Put {METADATA_PARTITION_DIR} back, or move the partitions' directories away to begin with an empty node. \
@@ -373,6 +375,13 @@ fn holds_topics(path: &Path) -> String {
 fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
     let what = if fs::exists(path) { what } else { "does not exist and" };
     let told = format!("Log directory {} {what} is not formatted (no readable {META_PROPERTIES})", path.display());
+    if config.is_member() {
+        let command = format_command(config, "ID");
+        return format!(
+            "{told}. If a disk is not mounted there, mount it. Otherwise format it, with the cluster.id in a controller's \
+             {META_PROPERTIES} as ID: {command}"
+        );
+    }
     let Some(file) = &config.properties_file else {
         return format!("{told}. Empty it, or name another one");
     };

@@ -169,6 +169,8 @@ impl MetadataImage {
                     let partition = Arc::make_mut(partition);
                     partition.elr.clear();
                     partition.last_known_elr.clear();
+                    // The controller counts it as a change, and refuses an AlterPartition with the old epoch.
+                    partition.partition_epoch.0 = partition.partition_epoch.0.saturating_add(1);
                 }
             }
         }

@@ -89,6 +89,18 @@ impl MetadataImage {
         self
     }
 
+    /// True if only records without effect lie between the two images. Compares pointers, not contents.
+    pub fn shares_content_with(&self, other: &Self) -> bool {
+        let Self { provenance: _, features, brokers, topics, configs, next_producer_id, acls, retained } = self;
+        Arc::ptr_eq(features, &other.features)
+            && Arc::ptr_eq(brokers, &other.brokers)
+            && Arc::ptr_eq(topics, &other.topics)
+            && Arc::ptr_eq(configs, &other.configs)
+            && Arc::ptr_eq(acls, &other.acls)
+            && Arc::ptr_eq(retained, &other.retained)
+            && *next_producer_id == other.next_producer_id
+    }
+
     /// The finalized level of a feature; 0 where it was never set.
     pub fn feature(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)

@@ -93,7 +93,7 @@ impl PartitionRegistration {
         }
         match &change.directories {
             Some(given) => next.directories = directories(given, next.replicas.len()),
-            None if change.replicas.is_some() => next.directories = directories(&[], next.replicas.len()),
+            None if change.replicas.is_some() => next.directories = directories(&self.directories, next.replicas.len()),
             None => {}
         }
         let put = |slot: &mut Vec<BrokerId>, new: &Option<Vec<i32>>| {

@@ -2,12 +2,13 @@
 //! Kafka opens what corelog wrote, and the other way round.
 //!
 //! [`MetadataLog::replay`] reads what is there, [`ReplayedLog::lead`] begins a new epoch, [`MetadataLog::append`] makes
-//! changes. Whoever holds the [`MetadataLog`] is the one writer of metadata.
+//! changes. Whoever holds the [`MetadataLog`] is the one writer of metadata. A member has an [`ObservedLog`] instead.
 
 mod batch;
 mod bootstrap;
 mod checkpoint;
 mod error;
+mod observed;
 mod peek;
 mod quorum_state;
 mod replay;
@@ -24,11 +25,12 @@ pub use bootstrap::{
 };
 pub use checkpoint::SnapshotId;
 pub use error::StoreError;
+pub use observed::{LogEnd, ObservedLog};
 pub use peek::{Peeked, check_quorum_state, check_snapshot, peek};
 pub use quorum_state::QUORUM_STATE;
 pub use replay::ReplayedLog;
 pub use retention::Shortening;
-pub use snapshots::SnapshotJob;
+pub use snapshots::{SnapshotFile, SnapshotJob};
 pub use writer::MetadataLog;
 
 use crate::base::BrokerId;
@@ -45,6 +47,8 @@ pub struct StoreConfig {
     pub dir: PathBuf,
     /// `node.id`.
     pub node_id: BrokerId,
+    /// The log is a copy of one that other nodes write.
+    pub is_observer: bool,
     /// The ids in `controller.quorum.voters`; empty where it is not set.
     pub static_voters: Vec<BrokerId>,
     /// `controller.quorum.bootstrap.servers` is set: without voters this node waits to be added to a quorum.
@@ -75,6 +79,7 @@ impl StoreConfig {
         Self {
             dir: config.metadata_log_dir.clone(),
             node_id: BrokerId(config.node.node_id),
+            is_observer: config.is_member(),
             static_voters: ids.map(BrokerId).collect(),
             joins_quorum: !settings.list("controller.quorum.bootstrap.servers").is_empty(),
             min_insync_replicas: number("min.insync.replicas", 1).clamp(1, i64::from(i32::MAX)) as i32,

@@ -25,6 +25,8 @@ pub struct Peeked {
     pub(super) end: Offset,
     /// Bytes of the log behind the snapshot.
     pub(super) bytes: u64,
+    /// The first offset that is missing between two batches: a power cut took the end of an unflushed segment.
+    pub(super) gap: Option<Offset>,
     /// Why reading ended before the end of the files: a torn write, after an unclean stop.
     pub torn: Option<String>,
 }
@@ -35,7 +37,7 @@ impl Peeked {
         let mut kraft = KRaftState::default();
         let (loader, snapshot) = newest_snapshot(dir, &mut kraft)?;
         let end = snapshot.map_or(Offset::ZERO, |id| id.end_offset);
-        Ok(Self { loader, kraft, snapshot, end, bytes: 0, torn: None })
+        Ok(Self { loader, kraft, snapshot, end, bytes: 0, gap: None, torn: None })
     }
 
     /// Whether the directory holds what was read, now that its log was checked and ends at `end`: nobody wrote, or
@@ -91,6 +93,7 @@ fn read(dir: &Path, peeked: &mut Peeked) -> Result<(), StoreError> {
                 Err(other) => return Err(other.into()),
             };
             if batch.end.offset >= from {
+                peeked.gap = peeked.gap.or((batch.base > peeked.end).then_some(peeked.end));
                 peeked.kraft.note(batch.control, true);
                 peeked.loader.apply(&batch.records, batch.end)?;
                 (peeked.end, peeked.bytes) = (batch.end.offset.plus(1), peeked.bytes + batch.size);

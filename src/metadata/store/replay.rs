@@ -62,7 +62,9 @@ impl MetadataLog {
         if end < log.end_offset() {
             bytes += read_segments(&dir, end, log.end_offset(), &mut loader, &mut kraft)?;
         }
-        kraft.check(&config)?;
+        if !config.is_observer {
+            kraft.check(&config)?;
+        }
         match loader.image().metadata_version() {
             0 | METADATA_VERSION_MIN..=METADATA_VERSION_LATEST => {}
             other => return Err(StoreError::MetadataVersion(other)),

@@ -13,6 +13,7 @@ const NOW: Now = Now { mono: Instant(0), wall: TimestampMs(1_795_300_000_000) };
 
 fn config(dir: &Path, node: i32) -> StoreConfig {
     StoreConfig {
+        is_observer: false,
         dir: dir.into(),
         node_id: BrokerId(node),
         static_voters: Vec::new(),

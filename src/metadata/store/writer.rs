@@ -45,20 +45,8 @@ impl ReplayedLog {
     /// formatting left to be written first. All of it is durable when this returns.
     pub async fn lead(self, now: Now) -> Result<MetadataLog, StoreError> {
         let epoch = next_epoch(self.quorum.as_ref(), &self.log);
-        let Self { config, dir, log, loader, kraft, snapshots, bytes_since_snapshot, .. } = self;
-        write_quorum_state(&dir, &config, &kraft, epoch)?;
-        let mut metadata = MetadataLog {
-            config,
-            dir,
-            log,
-            loader,
-            kraft,
-            epoch,
-            snapshots,
-            bytes_since_snapshot,
-            snapshot_begun: now.mono,
-            snapshot_under_way: false,
-        };
+        write_quorum_state(&self.dir, &self.config, &self.kraft, epoch)?;
+        let mut metadata = self.into_log(epoch, now);
         metadata.log.note_epoch(epoch, metadata.log.end_offset());
         metadata.begin_epoch(now).await?;
         if metadata.loader.in_transaction() {
@@ -71,6 +59,22 @@ impl ReplayedLog {
         }
         metadata.loader.publish();
         Ok(metadata)
+    }
+
+    pub(super) fn into_log(self, epoch: LeaderEpoch, now: Now) -> MetadataLog {
+        let Self { config, dir, log, loader, kraft, snapshots, bytes_since_snapshot, .. } = self;
+        MetadataLog {
+            config,
+            dir,
+            log,
+            loader,
+            kraft,
+            epoch,
+            snapshots,
+            bytes_since_snapshot,
+            snapshot_begun: now.mono,
+            snapshot_under_way: false,
+        }
     }
 }
 
@@ -184,7 +188,7 @@ impl MetadataLog {
     }
 
     /// [`WriteError::DiskFull`] is told only where nothing of the change was written.
-    async fn write_and_flush(&mut self) -> Result<(), StoreError> {
+    pub(super) async fn write_and_flush(&mut self) -> Result<(), StoreError> {
         let before = self.log.written_offset();
         while let Some(mut job) = self.log.take_write() {
             let result = job.run().await;

@@ -25,6 +25,9 @@ impl Shard {
             dir.set_cordoned(self.is_cordoned(dir.path()));
             cordoned.extend(dir.meta().directory_id.filter(|_| dir.is_cordoned()));
         }
+        if self.shared.config.is_member() {
+            return self.membership.heartbeat_wanted.notify();
+        }
         let node = self.shared.identity.node_id;
         let telling = self.change_metadata(move |image, _| change_cordoned_dirs(image, node, cordoned));
         runtime::spawn(async move { _ = telling.await }).detach();

@@ -369,7 +369,9 @@ impl Shard {
         })
         .detach();
         let directory = self.shared.log_dirs.dirs().get(one.target).and_then(|dir| dir.meta().directory_id);
-        if let Some(directory) = directory {
+        if self.shared.config.is_member() {
+            self.post(crate::shard::CONTROLLER, move |first| first.membership.check_directories([id]));
+        } else if let Some(directory) = directory {
             let node = self.shared.identity.node_id;
             let told = self.change_metadata(move |image, _| assign_directory(image, id, node, directory));
             told.await.map_err(|e| Ended::Failed(format!("its new directory could not be noted: {e:?}")))?;

@@ -4,6 +4,7 @@
 use crate::config::{Config, STANDARD_AUTHORIZER};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::store::{self, Peeked};
+use crate::storage::member;
 
 /// Lets a node be looked into by this machine alone; the listeners are checked with the configuration.
 const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
@@ -26,14 +27,24 @@ pub fn unenforced_acls(image: &MetadataImage) -> Option<String> {
 /// # Errors
 /// Why it must not start.
 pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), String> {
-    let peeked = store::peek(&config.metadata_log_dir).map_err(|error| error.to_string())?;
-    let image = peeked.as_ref().map(Peeked::image).filter(|_| config.authorizer.is_none());
-    match image.and_then(unenforced_acls) {
-        None => Ok((Vec::new(), peeked)),
+    let peeked = store::peek(&config.metadata_log_dir);
+    if config.is_member() {
+        // Its copy may be old: ACLs are checked when it has caught up.
+        return Ok((Vec::new(), peeked.map_err(|error| member::unusable_metadata(config, &error))?));
+    }
+    let peeked = peeked.map_err(|error| error.to_string())?;
+    let warnings = peeked.as_ref().map(|peeked| check_acls(config, peeked.image())).transpose()?;
+    Ok((warnings.unwrap_or_default(), peeked))
+}
+
+/// Gives warnings, or why `image` must not be served with this configuration.
+pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>, String> {
+    match unenforced_acls(image).filter(|_| config.authorizer.is_none()) {
+        None => Ok(Vec::new()),
         Some(_) if config.settings.flag(UNGUARDED) => {
             let warning =
                 format!("the ACLs in the metadata are not enforced. {UNGUARDED} allows it on loopback listeners");
-            Ok((vec![warning], peeked))
+            Ok(vec![warning])
         }
         Some(reason) => Err(format!(
             "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be looked into from this machine alone"

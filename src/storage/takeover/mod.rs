@@ -13,5 +13,5 @@ mod topic_configs;
 mod zookeeper;
 
 pub use command::{Takeover, run};
-pub use guards::check_start;
+pub use guards::{check_acls, check_start};
 pub use security::settings_at_start;

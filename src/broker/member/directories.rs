@@ -1,0 +1,109 @@
+//! Tells the controller in which log directory each replica is (KIP-858), so that a failed disk moves the right leaders.
+//!
+//! The metadata is compared with the disk whenever either changes. A report that was overtaken therefore corrects itself.
+
+use super::Member;
+use crate::base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use crate::metadata::MetadataImage;
+use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
+use crate::peer::Backoff;
+use crate::protocol::messages::AssignReplicasToDirsRequest;
+use crate::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use crate::ring::runtime;
+use crate::shard::{ControllerChannel, Shard};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// `AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`.
+const ASSIGNMENTS_MAX: usize = 2250;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// A directory id and a replica in it.
+type Assignment = (Uuid, TopicIdPartition);
+
+/// Runs until it is cancelled.
+pub async fn run(member: Rc<Member>) {
+    loop {
+        let changed = member.shard.membership.directories_changed.listen();
+        report(&member.shard).await;
+        changed.await;
+    }
+}
+
+/// Returns when the controller has accepted every difference.
+pub async fn report(shard: &Rc<Shard>) {
+    let unchecked = &shard.membership.unchecked_directories;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+    loop {
+        let image = shard.image();
+        let replicas = std::iter::from_fn(|| unchecked.borrow_mut().pop_first());
+        let assignments = next_batch(replicas.filter_map(|id| Some((unreported_directory(shard, &image, id)?, id))));
+        if assignments.is_empty() {
+            return;
+        }
+        let request = AssignReplicasToDirsRequest {
+            broker_id: shard.shared.identity.node_id.0,
+            broker_epoch: shard.broker_epoch(),
+            directories: grouped(&assignments),
+        };
+        // A partition's own error means that it is no longer assigned to this broker.
+        let why =
+            match shard.send_to_controller(ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT).await {
+                Ok(response) if response.error_code == 0 => continue,
+                Ok(response) => {
+                    ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError).to_string()
+                }
+                Err(error) => error.to_string(),
+            };
+        tracing::warn!("reporting the log directories of {} replicas failed: {why}", assignments.len());
+        unchecked.borrow_mut().extend(assignments.into_iter().map(|(_, id)| id));
+        runtime::sleep(backoff.next(shard.random_u64())).await;
+    }
+}
+
+/// The directory of a replica, if `image` has another one.
+fn unreported_directory(shard: &Shard, image: &MetadataImage, id: TopicIdPartition) -> Option<Uuid> {
+    let (node, dirs) = (shard.shared.identity.node_id, &shard.shared.log_dirs);
+    let topic = image.topic_by_id(&id.topic_id).filter(|_| image.metadata_version() >= METADATA_VERSION_DIRECTORIES)?;
+    let recorded = topic.partition(id.partition).filter(|p| p.replicas.contains(&node))?.directory_of(node);
+    let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
+    // The controller takes an unassigned replica for online.
+    let lost = (recorded.is_reserved() && dirs.is_missing(&id)).then_some(Uuid::LOST);
+    actual.or(lost).filter(|actual| *actual != recorded)
+}
+
+fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> {
+    let mut batch: Vec<_> = assignments.take(ASSIGNMENTS_MAX).collect();
+    batch.sort();
+    batch
+}
+
+fn grouped(sorted: &[Assignment]) -> Vec<DirectoryData> {
+    let topic = |group: &[Assignment]| TopicData {
+        topic_id: group[0].1.topic_id,
+        partitions: group.iter().map(|(_, id)| PartitionData { partition_index: id.partition }).collect(),
+    };
+    let directory = |group: &[Assignment]| DirectoryData {
+        id: group[0].0,
+        topics: group.chunk_by(|a, b| a.1.topic_id == b.1.topic_id).map(topic).collect(),
+    };
+    sorted.chunk_by(|a, b| a.0 == b.0).map(directory).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_bounded_and_names_each_directory_and_topic_once() {
+        let id = |n: i32| Uuid([n as u8; 16]);
+        let mut all = (0..3000).map(|n| (id(n % 2), TopicIdPartition { topic_id: id(n % 3), partition: n }));
+        let directories = grouped(&next_batch(&mut all));
+        let sizes: Vec<_> =
+            directories.iter().flat_map(|dir| &dir.topics).map(|topic| topic.partitions.len()).collect();
+        assert_eq!((directories.len(), sizes), (2, vec![ASSIGNMENTS_MAX / 6; 6]));
+        assert_eq!(all.count(), 3000 - ASSIGNMENTS_MAX);
+    }
+}

@@ -1,0 +1,162 @@
+//! Start and stop of a member: a broker under KRaft controllers. All of it runs on the first core.
+//!
+//! Start: follow the quorum and register, catch up with the own registration, open the logs against that metadata, report
+//! their directories, replicate and listen, and only then ask to be unfenced. Stop: leaderships are handed over first.
+
+mod directories;
+mod heartbeat;
+mod lifecycle;
+mod publisher;
+mod reachability;
+mod registration;
+mod shutdown;
+
+use super::Failure;
+use super::startup::{self, Startup, unless_ending};
+use crate::base::local::Event;
+use crate::config::MemberConfig;
+use crate::metadata::MetadataImage;
+use crate::metadata::store::{ObservedLog, Peeked, StoreConfig};
+use crate::raft::{Driver, ObserverConfig};
+use crate::ring::clock;
+use crate::ring::runtime::{self, Task};
+use crate::shard::membership::{BrokerState, MembershipFacts};
+use crate::shard::{Ending, Shard};
+use crate::storage;
+use lifecycle::Lifecycle;
+use std::cell::{Cell, RefCell, RefMut};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// What the tasks of a member share.
+struct Member {
+    shard: Rc<Shard>,
+    config: MemberConfig,
+    lifecycle: RefCell<Lifecycle>,
+    /// The newest committed metadata, which the cores may not have yet.
+    committed: RefCell<Option<Arc<MetadataImage>>>,
+    /// Why no active controller is known.
+    no_leader: RefCell<Option<String>>,
+    /// The observer has to stop.
+    closing: Cell<bool>,
+    /// Any of the above, or the facts, changed.
+    changed: Event,
+}
+
+/// The tasks that the start has begun.
+#[derive(Default)]
+struct Tasks {
+    observer: Option<Task<()>>,
+    heartbeat: Option<Task<()>>,
+    /// Present once the cores have opened their logs.
+    publisher: Option<Task<()>>,
+    /// These can be cancelled at any point.
+    reporters: Vec<Task<()>>,
+}
+
+/// Starts, serves and stops. Also returns the broker epoch if the next process may continue this one's session.
+pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (Ending, Option<i64>) {
+    let lifecycle = if startup.resumes_session {
+        shard.set_broker_epoch(startup.previous_epoch);
+        Lifecycle::resume(config.heartbeat_interval, startup.previous_epoch)
+    } else {
+        Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)
+    };
+    let member = Rc::new(Member {
+        shard: shard.clone(),
+        config,
+        lifecycle: RefCell::new(lifecycle),
+        committed: RefCell::default(),
+        no_leader: RefCell::default(),
+        closing: Cell::new(false),
+        changed: Event::default(),
+    });
+    let mut tasks = Tasks::default();
+    let ending = match member.start(startup, &mut tasks).await {
+        Ok(()) => shard.until_end().await,
+        Err(Failure(why)) => Ending::Failed(why),
+    };
+    let session = member.stop(&ending, tasks).await;
+    (ending, session)
+}
+
+impl Member {
+    fn facts(&self) -> RefMut<'_, MembershipFacts> {
+        self.shard.membership.facts.borrow_mut()
+    }
+
+    /// Waits until `check` gives something.
+    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.listen();
+            if let Some(found) = check() {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// Returns early when the broker has to end meanwhile.
+    async fn start(self: &Rc<Self>, mut startup: Startup, tasks: &mut Tasks) -> Result<(), Failure> {
+        let shard = &self.shard;
+        let admin = startup::begin(shard).await?;
+        tasks.observer = Some(self.observe(startup.peeked.take()).await?);
+        tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
+        let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
+        self.facts().state = BrokerState::Recovery;
+        let (shared, known) = (shard.shared.clone(), image.clone());
+        let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
+        runtime::blocking(reconcile).await.map_err(Failure)?;
+        if !startup::open_logs(shard, &image).await {
+            return Ok(());
+        }
+        shard.cordon_at_start();
+        self.publish(image).await;
+        tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
+        // Unfencing elects leaders, but only among replicas that the controller knows to be in an online directory.
+        let Some(()) = unless_ending(shard, directories::report(shard)).await else { return Ok(()) };
+        tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
+        startup.listen(shard).await?;
+        self.lifecycle.borrow_mut().serve();
+        shard.membership.heartbeat_wanted.notify();
+        let unfenced = || (!self.facts().fenced && self.is_unfenced_in_all_cores()).then_some(());
+        let Some(()) = unless_ending(shard, self.until(unfenced)).await else { return Ok(()) };
+        self.facts().state = BrokerState::Running;
+        tasks.reporters.push(runtime::spawn(reachability::check(shard.clone())));
+        startup.announce_ready(&admin);
+        Ok(())
+    }
+
+    fn is_unfenced_in_all_cores(&self) -> bool {
+        let image = self.shard.image();
+        self.is_unfenced_in(&image) && self.facts().applied_offset >= image.offset()
+    }
+
+    /// Older metadata could name this broker the leader of partitions whose records it lost in a crash.
+    fn image_with_own_epoch(&self) -> Option<Arc<MetadataImage>> {
+        let (epoch, node) = (self.lifecycle.borrow().accepted_epoch()?, self.shard.shared.identity.node_id);
+        self.committed.borrow().clone().filter(|image| image.broker(node).is_some_and(|own| own.epoch == epoch))
+    }
+
+    async fn observe(self: &Rc<Self>, peeked: Option<Peeked>) -> Result<Task<()>, Failure> {
+        let shared = &self.shard.shared;
+        let (store, now) = (StoreConfig::of(&shared.config), clock::now());
+        let dir = shared.metadata_dir.iter().chain(shared.log_dirs.dirs()).find(|dir| dir.path() == store.dir);
+        let config = ObserverConfig {
+            node_id: shared.identity.node_id,
+            cluster_id: shared.identity.cluster_id.clone(),
+            directory_id: dir.and_then(|dir| dir.meta().directory_id).unwrap_or_default(),
+            member: self.config.clone(),
+        };
+        let log = runtime::blocking(move || ObservedLog::open(store, now, peeked)).await;
+        let log = log.map_err(|error| Failure(storage::member::unusable_metadata(&shared.config, &error)))?;
+        let member = self.clone();
+        Ok(runtime::spawn(async move {
+            match Driver::run(member.clone(), config, log).await {
+                Ok(()) => {}
+                Err(why) if member.closing.get() => tracing::warn!("closing the metadata log failed: {why}"),
+                Err(why) => member.shard.end(Ending::Failed(why)),
+            }
+        }))
+    }
+}

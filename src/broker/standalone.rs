@@ -1,0 +1,132 @@
+//! Start and stop of a standalone node, which leads its own metadata log and registers itself there.
+
+use super::startup::{self, Startup};
+use super::{Failure, stop};
+use crate::base::ErrorCode;
+use crate::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
+use crate::metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
+use crate::metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
+use crate::ring::{clock, runtime};
+use crate::shard::{Ending, Shard, SharedServices};
+use crate::storage::{KnownDirs, MissingPartitions};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Starts, serves and stops.
+pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
+    let ending = match start(shard, startup).await {
+        Ok(()) => shard.until_end().await,
+        Err(Failure(why)) => Ending::Failed(why),
+    };
+    stop::stop_serving(shard).await;
+    let clean = stop::close_logs(shard).await && !matches!(ending, Ending::Failed(_));
+    let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);
+    let metadata_closed = match shard.release_metadata_log().await {
+        Some(log) => {
+            close(shard, log, clean).await.map_err(|e| tracing::error!("closing the metadata log failed: {e}")).is_ok()
+        }
+        None => false,
+    };
+    stop::finish(shard, (clean && metadata_closed).then_some(broker_epoch)).await;
+    ending
+}
+
+/// Opens everything and serves. Returns early when the broker is asked to stop meanwhile.
+async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
+    let admin = startup::begin(shard).await?;
+    let log = open(shard, startup.peeked.take()).await?;
+    let image = Arc::new(log.image().clone());
+    shard.take_metadata_log(log);
+    keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
+    if !startup::open_logs(shard, &image).await {
+        return Ok(());
+    }
+    let delta = Arc::new(MetadataDelta::all_of(&image));
+    shard.publish(image, delta).await;
+    register(shard).await?;
+    shard.cordon_at_start();
+    startup.listen(shard).await?;
+    // Not in the background: it takes the turn of the metadata writer, which requests wait for.
+    runtime::spawn(shard.clone().sweep_delegation_tokens()).detach();
+    startup.announce_ready(&admin);
+    Ok(())
+}
+
+/// Partitions whose log directory is not here are not begun anew: they are offline.
+async fn keep_missing_partitions(shard: &Rc<Shard>, image: &Arc<MetadataImage>, known: KnownDirs) {
+    let (shared, image) = (shard.shared.clone(), image.clone());
+    let find = move || {
+        let found = MissingPartitions::find(&image, shared.identity.node_id, &shared.log_dirs, &known);
+        found.tell(&shared.config, &shared.identity.cluster_id, &shared.log_dirs, &known);
+        shared.log_dirs.set_missing(found.missing);
+    };
+    runtime::blocking(find).await;
+}
+
+/// Reads what there is and begins a new epoch with this node as leader.
+/// `peeked` is what the checks before the start read.
+async fn open(shard: &Shard, peeked: Option<Peeked>) -> Result<MetadataLog, Failure> {
+    let config = StoreConfig::of(&shard.shared.config);
+    let failed = |e: StoreError| Failure(e.to_string());
+    let now = clock::now();
+    let replayed = runtime::blocking(move || MetadataLog::replay(config, now, peeked)).await.map_err(failed)?;
+    replayed.lead(clock::now()).await.map_err(failed)
+}
+
+/// Registers this start of the broker, fenced, then unfences it and has it lead its partitions: its epoch is the
+/// offset of its own registration (KIP-631).
+async fn register(shard: &Rc<Shard>) -> Result<(), Failure> {
+    let start = broker_start(&shard.shared);
+    let node = start.id;
+    // Before the directories are registered: where each log lies decides later which directory is missed.
+    let dirs = shard.shared.log_dirs.clone();
+    let recorded =
+        shard.change_metadata(move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await;
+    recorded.map_err(refused)?;
+    let registered = shard.change_metadata(move |image, now| register_broker(image, &start, now.next_offset)).await;
+    let unfenced = match registered {
+        Ok(_epoch) => shard.change_metadata(move |image, _| unfence_broker(image, node)).await,
+        Err(e) => Err(e),
+    };
+    unfenced.map_err(refused)
+}
+
+fn refused(error: ErrorCode) -> Failure {
+    Failure(format!("this broker cannot be registered in the metadata log: {error}"))
+}
+
+/// What this start of the broker registers.
+pub fn broker_start(shared: &SharedServices) -> BrokerStart {
+    let protocol = |listener: &str| {
+        shared.config.listeners.advertised.iter().find(|l| l.name == listener).map_or(0, |l| l.protocol.id())
+    };
+    let endpoint = |e: &crate::shard::Endpoint| BrokerEndpoint {
+        listener: e.listener.clone(),
+        host: e.host.clone(),
+        port: e.port,
+        security_protocol: protocol(&e.listener),
+    };
+    BrokerStart {
+        id: shared.identity.node_id,
+        incarnation_id: shared.identity.incarnation_id,
+        endpoints: shared.endpoints.iter().map(endpoint).collect(),
+        rack: shared.config.node.rack.clone(),
+        log_dirs: shared.identity.directory_ids.clone(),
+    }
+}
+
+/// The last words of a clean stop: this broker leads nothing and is fenced. Nobody is told, as nobody serves any more.
+async fn hand_over(shard: &Shard, log: &mut MetadataLog) -> Result<(), StoreError> {
+    let decision = shut_down_broker(log.image(), shard.shared.identity.node_id);
+    if !decision.records.is_empty() {
+        log.append(decision.records, clock::now()).await?;
+    }
+    Ok(())
+}
+
+async fn close(shard: &Shard, mut log: MetadataLog, clean: bool) -> Result<(), StoreError> {
+    if clean {
+        hand_over(shard, &mut log).await?;
+    }
+    runtime::blocking(move || log.close()).await.map(drop)
+}

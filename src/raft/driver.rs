@@ -1,0 +1,222 @@
+//! Runs the observer: one request in flight, the local log, its snapshots and retention.
+
+use super::observer::{Action, Observer, ObserverConfig};
+use crate::base::{Instant, Offset};
+use crate::config::meta_properties::META_PROPERTIES;
+use crate::log::deleted::remove_after;
+use crate::metadata::MetadataImage;
+use crate::metadata::store::{ObservedLog, SnapshotFile, StoreError};
+use crate::peer::{Backoff, Connection, Node, PeerError};
+use crate::protocol::ApiKey;
+use crate::ring::{clock, runtime};
+use futures_lite::future::{or, poll_once};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Short, because heartbeats wait for the next leader too.
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// A lasting problem is logged this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// How long deleted segments and snapshots stay under their new names, as in Kafka.
+const DELETE_DELAY: Duration = Duration::from_secs(60);
+
+/// The node on which the observer runs.
+pub trait QuorumHost {
+    /// A new connection to a controller.
+    fn connection(&self, controller: Node) -> Connection;
+    /// The leader was found, or the reason why there is none.
+    fn leader_changed(&self, leader: Result<&Node, &str>);
+    /// Committed metadata. The first image reaches the leader's high watermark; later ones never go back.
+    fn committed(&self, image: &MetadataImage);
+    /// Completes when the observer has to stop.
+    fn until_closing(&self) -> impl Future<Output = ()>;
+    /// For the jitter of back-offs.
+    fn random(&self) -> u64;
+}
+
+/// See the module.
+pub struct Driver<H> {
+    host: Rc<H>,
+    observer: Observer,
+    connection: Connection,
+    /// The leader that the host was told.
+    leader: Option<Node>,
+    backoff: Backoff,
+    /// The wait before the next request.
+    pause: Option<Duration>,
+    caught_up: bool,
+    snapshot: Option<runtime::Task<Result<SnapshotFile, StoreError>>>,
+    warned_at: Option<Instant>,
+}
+
+impl<H: QuorumHost> Driver<H> {
+    /// Follows the quorum until the host closes, then closes the log. The error says why the node cannot go on.
+    pub async fn run(host: Rc<H>, config: ObserverConfig, mut log: ObservedLog) -> Result<(), String> {
+        let backoff_min = config.member.quorum_retry_backoff.max(Duration::from_millis(1));
+        let observer = Observer::new(config, log.end().epoch);
+        let mut driver = Self {
+            connection: host.connection(observer.target().clone()),
+            host: host.clone(),
+            observer,
+            leader: None,
+            backoff: Backoff::new(backoff_min, backoff_min.max(BACKOFF_MAX)),
+            pause: None,
+            caught_up: false,
+            snapshot: None,
+            warned_at: None,
+        };
+        let closing = async || {
+            host.until_closing().await;
+            None
+        };
+        // Only the exchange is cancelled, never a write.
+        while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
+            log = driver.perform(action.unwrap_or_else(|error| Action::Retry(error.to_string())), log).await?;
+        }
+        driver.finish_snapshot(&mut log).await;
+        let epoch = driver.observer.epoch();
+        runtime::blocking(move || log.close(epoch)).await.map_err(|error| error.to_string())
+    }
+
+    async fn exchange(&mut self, log: &ObservedLog) -> Result<Action, PeerError> {
+        if let Some(pause) = self.pause.take() {
+            runtime::sleep(pause).await;
+        }
+        let (target, connected) = (self.observer.target(), self.connection.node());
+        if (&target.host, target.port) != (&connected.host, connected.port) {
+            self.connection = self.host.connection(target.clone());
+        }
+        let timeout = self.observer.config().member.quorum_request_timeout;
+        if let Some(request) = self.observer.fetch_snapshot() {
+            return Ok(self.observer.snapshot_fetched(&self.connection.send(&request, timeout).await?));
+        }
+        let version = self.connection.version(ApiKey::Fetch, timeout).await?;
+        let request = self.observer.fetch(version, log.end(), !self.caught_up || log.awaits_commit());
+        Ok(self.observer.fetched(&self.connection.send(&request, timeout).await?))
+    }
+
+    async fn perform(&mut self, action: Action, mut log: ObservedLog) -> Result<ObservedLog, String> {
+        let (now, dir) = (clock::now(), log.dir().to_owned());
+        let done = match action {
+            Action::Continue => Ok(log),
+            Action::Append { records, high_watermark } => {
+                self.backoff.reset();
+                self.append(&mut log, &records, high_watermark).await.map(|()| log)
+            }
+            Action::Truncate(diverging) => {
+                self.pause = Some(self.backoff.next(self.host.random()));
+                runtime::blocking(move || log.truncate(diverging, now)).await
+            }
+            Action::Install(id, bytes) => {
+                tracing::info!("loading the controller's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
+                self.finish_snapshot(&mut log).await;
+                runtime::blocking(move || log.install(id, &bytes, now)).await
+            }
+            Action::Retry(why) => {
+                self.retry(&log, &why);
+                Ok(log)
+            }
+            // One reused address must not stop a broker that has already found its cluster.
+            Action::WrongCluster if self.caught_up => {
+                self.retry(&log, &self.wrong_cluster(&log));
+                Ok(log)
+            }
+            Action::WrongCluster => return Err(self.wrong_cluster(&log)),
+        };
+        if let Some(leader) = self.observer.leader().filter(|leader| self.leader.as_ref() != Some(*leader)) {
+            tracing::info!(
+                "the active controller is node {} at {}:{}",
+                leader.id,
+                leader.host.escape_debug(),
+                leader.port
+            );
+            self.host.leader_changed(Ok(leader));
+            self.leader = Some(leader.clone());
+        }
+        done.map_err(|error| match error {
+            StoreError::Content(_) => format!("{error}. The cluster's metadata.version may be newer than this corelog"),
+            StoreError::Io(..) | StoreError::Damaged(..) => error.to_string(),
+            _ => format!("{}: {error}", dir.display()),
+        })
+    }
+
+    async fn append(
+        &mut self,
+        log: &mut ObservedLog,
+        records: &[u8],
+        high_watermark: Offset,
+    ) -> Result<(), StoreError> {
+        log.append(records, high_watermark)?;
+        if let Some(image) = log.committed_image() {
+            self.caught_up |= high_watermark > Offset::ZERO && log.end().offset >= high_watermark;
+            if self.caught_up {
+                self.host.committed(image);
+            }
+        }
+        match log.write(clock::now()).await {
+            Err(error) if error.is_disk_full() => {
+                self.warn(&format!(
+                    "{}: {error}; metadata is kept in memory until there is space",
+                    log.dir().display()
+                ));
+            }
+            written => written?,
+        }
+        if let Some(task) = &mut self.snapshot
+            && let Some(outcome) = poll_once(task).await
+        {
+            self.snapshot = None;
+            snapshot_ended(log, outcome).await;
+        }
+        if let Some(job) = log.due_snapshot(clock::now()) {
+            self.snapshot = Some(runtime::spawn(runtime::blocking(move || job.run())));
+        }
+        Ok(())
+    }
+
+    async fn finish_snapshot(&mut self, log: &mut ObservedLog) {
+        if let Some(task) = self.snapshot.take() {
+            snapshot_ended(log, task.await).await;
+        }
+    }
+
+    fn retry(&mut self, log: &ObservedLog, why: &str) {
+        let member = &self.observer.config().member;
+        let voters = log.voters(&member.controller_listener);
+        let voters: Vec<_> = voters.map(|(id, host, port)| Node { id, host: host.into(), port }).collect();
+        self.warn(&format!("looking for the active controller ({}): {why}", member.controllers_property));
+        self.observer.try_next(voters);
+        self.leader = None;
+        self.host.leader_changed(Err(why));
+        self.pause = Some(self.backoff.next(self.host.random()));
+    }
+
+    fn wrong_cluster(&self, log: &ObservedLog) -> String {
+        let (config, target) = (self.observer.config(), self.observer.target());
+        format!(
+            "the controller at {}:{} belongs to another cluster than cluster.id={} in {}: check {}, or format empty log \
+             directories with that cluster's id",
+            target.host.escape_debug(),
+            target.port,
+            config.cluster_id.escape_debug(),
+            log.dir().with_file_name(META_PROPERTIES).display(),
+            config.member.controllers_property
+        )
+    }
+
+    fn warn(&mut self, text: &str) {
+        let now = clock::mono();
+        if self.warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
+            self.warned_at = Some(now);
+            tracing::warn!("{text}");
+        }
+    }
+}
+
+async fn snapshot_ended(log: &mut ObservedLog, outcome: Result<SnapshotFile, StoreError>) {
+    let Some(shortening) = log.snapshot_ended(outcome, clock::now()) else { return };
+    match runtime::blocking(move || shortening.run()).await {
+        Ok(renamed) => remove_after(renamed, DELETE_DELAY),
+        Err(error) => tracing::warn!("old files of the metadata log remain until the next start: {error}"),
+    }
+}

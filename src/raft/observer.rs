@@ -1,0 +1,275 @@
+//! The observer's decisions: finding the leader, and what its responses mean. Pure.
+
+use crate::base::topic::CLUSTER_METADATA_TOPIC;
+use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
+use crate::config::MemberConfig;
+use crate::metadata::store::{LogEnd, SnapshotId};
+use crate::peer::Node;
+use crate::protocol::Records;
+use crate::protocol::messages::{
+    FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_request, fetch_snapshot_request,
+};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the leader may hold a fetch (`KafkaRaftClient.MAX_FETCH_WAIT_MS`).
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// The wait while the high watermark is needed. Before Fetch v18 a leader does not answer just because it moved.
+const COMMIT_WAIT: Duration = Duration::from_millis(10);
+/// The first Fetch version with ReplicaState instead of ReplicaId.
+const REPLICA_STATE_VERSION: i16 = 15;
+/// A snapshot is collected in memory. This is room for some ten million partitions.
+const SNAPSHOT_BYTES_MAX: i64 = 2 << 30;
+
+/// Who observes, and with which settings.
+#[derive(Clone, Debug)]
+pub struct ObserverConfig {
+    /// This broker.
+    pub node_id: BrokerId,
+    /// From `meta.properties`.
+    pub cluster_id: Arc<str>,
+    /// The directory that holds the metadata log.
+    pub directory_id: Uuid,
+    /// Addresses, timeouts and sizes.
+    pub member: MemberConfig,
+}
+
+/// What a response asks of the local log.
+#[derive(Debug, PartialEq)]
+pub enum Action {
+    /// Nothing: send the next request.
+    Continue,
+    /// Append these batches and commit up to the high watermark.
+    Append { records: Bytes, high_watermark: Offset },
+    /// The logs diverge; the leader's ends here in the last common epoch.
+    Truncate(LogEnd),
+    /// A snapshot is complete.
+    Install(SnapshotId, Vec<u8>),
+    /// Back off and try the next controller, for this reason.
+    Retry(String),
+    /// The controller belongs to another cluster.
+    WrongCluster,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Observer {
+    config: ObserverConfig,
+    /// Whom the next request goes to.
+    target: Node,
+    /// The target has answered as the leader of `epoch`.
+    target_leads: bool,
+    /// The target was named by another controller and has not answered as leader yet.
+    redirected: bool,
+    /// Counts through the known controllers.
+    attempts: usize,
+    epoch: LeaderEpoch,
+    high_watermark: Offset,
+    download: Option<(SnapshotId, Vec<u8>)>,
+}
+
+impl Observer {
+    /// Begins with the first configured controller; `epoch` is the last one of the local log.
+    pub fn new(config: ObserverConfig, epoch: LeaderEpoch) -> Self {
+        let mut observer = Self {
+            config,
+            target: Node { id: BrokerId::NONE, host: "".into(), port: 0 },
+            target_leads: false,
+            redirected: false,
+            attempts: 0,
+            epoch,
+            high_watermark: Offset(-1),
+            download: None,
+        };
+        observer.try_next([]);
+        observer
+    }
+
+    pub fn config(&self) -> &ObserverConfig {
+        &self.config
+    }
+
+    pub fn target(&self) -> &Node {
+        &self.target
+    }
+
+    pub fn leader(&self) -> Option<&Node> {
+        self.target_leads.then_some(&self.target)
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    fn configured(&self) -> impl Iterator<Item = Node> {
+        self.config.member.controllers.iter().map(|address| Node {
+            id: address.id.map_or(BrokerId::NONE, BrokerId),
+            host: address.host.as_str().into(),
+            port: address.port,
+        })
+    }
+
+    /// Turns to the next of the configured controllers and the log's `voters`, which outlive a stale properties file.
+    pub fn try_next(&mut self, voters: impl IntoIterator<Item = Node>) {
+        let mut known: Vec<Node> = self.configured().chain(voters).collect();
+        if !known.is_empty() {
+            self.target = known.swap_remove(self.attempts % known.len());
+        }
+        self.attempts = self.attempts.wrapping_add(1);
+        (self.target_leads, self.redirected, self.download) = (false, false, None);
+    }
+
+    /// The fetch that continues a log at `end`.
+    pub fn fetch(&self, version: i16, end: LogEnd, awaits_commit: bool) -> FetchRequest {
+        let ObserverConfig { node_id, cluster_id, directory_id, member } = &self.config;
+        let wait = if awaits_commit || !self.target_leads { COMMIT_WAIT } else { FETCH_WAIT };
+        let partition = fetch_request::FetchPartition {
+            current_leader_epoch: self.epoch.0,
+            fetch_offset: end.offset.0,
+            last_fetched_epoch: end.epoch.0,
+            partition_max_bytes: member.quorum_fetch_bytes_max,
+            replica_directory_id: *directory_id,
+            high_watermark: self.high_watermark.0,
+            ..Default::default()
+        };
+        let topic = fetch_request::FetchTopic {
+            topic: CLUSTER_METADATA_TOPIC.into(),
+            topic_id: Uuid::ONE,
+            partitions: vec![partition].into(),
+        };
+        let mut request = FetchRequest {
+            cluster_id: Some((&**cluster_id).into()),
+            max_wait_ms: wait.min(member.quorum_request_timeout / 2).as_millis() as i32,
+            max_bytes: member.quorum_fetch_bytes_max,
+            topics: vec![topic].into(),
+            ..Default::default()
+        };
+        if version >= REPLICA_STATE_VERSION {
+            request.replica_state.replica_id = node_id.0;
+        } else {
+            request.replica_id = node_id.0;
+        }
+        request
+    }
+
+    /// Handles the target's response to [`Self::fetch`].
+    pub fn fetched(&mut self, response: &FetchResponse) -> Action {
+        let partition = response.responses.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
+            return self.refused(response.error_code);
+        };
+        let leader = BrokerId(partition.current_leader.leader_id);
+        let epoch = LeaderEpoch(partition.current_leader.leader_epoch);
+        let is_news = epoch > self.epoch;
+        self.epoch = self.epoch.max(epoch);
+        if partition.error_code != 0 {
+            // Controllers that name each other in one epoch are not followed in a circle.
+            let follow = epoch == self.epoch && (is_news || !self.redirected);
+            let Some(node) = self.address_of(leader, response).filter(|_| follow) else {
+                return self.refused(partition.error_code);
+            };
+            (self.target, self.target_leads, self.redirected) = (node, false, true);
+            return Action::Continue;
+        }
+        (self.target_leads, self.redirected) = (true, false);
+        if leader.0 >= 0 {
+            self.target.id = leader;
+        }
+        let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
+        if diverging.epoch >= 0 && diverging.end_offset >= 0 {
+            return Action::Truncate(LogEnd {
+                offset: Offset(diverging.end_offset),
+                epoch: LeaderEpoch(diverging.epoch),
+            });
+        }
+        if snapshot.epoch >= 0 && snapshot.end_offset >= 0 {
+            let id = SnapshotId { end_offset: Offset(snapshot.end_offset), epoch: LeaderEpoch(snapshot.epoch) };
+            self.download = Some((id, Vec::new()));
+            return Action::Continue;
+        }
+        let high_watermark = Offset(partition.high_watermark);
+        self.high_watermark = self.high_watermark.max(high_watermark);
+        Action::Append { records: partition.records.as_ref().map(bytes_of).unwrap_or_default(), high_watermark }
+    }
+
+    fn address_of(&self, leader: BrokerId, response: &FetchResponse) -> Option<Node> {
+        let advertised = || {
+            let endpoint = response.node_endpoints.iter().find(|endpoint| endpoint.node_id == leader.0)?;
+            Some(Node { id: leader, host: endpoint.host.as_str().into(), port: u16::try_from(endpoint.port).ok()? })
+        };
+        self.configured().find(|node| leader.0 >= 0 && node.id == leader).or_else(advertised)
+    }
+
+    /// The request for the next piece of a snapshot, while one is being fetched.
+    pub fn fetch_snapshot(&self) -> Option<FetchSnapshotRequest> {
+        let (id, received) = self.download.as_ref()?;
+        let partition = fetch_snapshot_request::PartitionSnapshot {
+            partition: 0,
+            current_leader_epoch: self.epoch.0,
+            snapshot_id: fetch_snapshot_request::SnapshotId { end_offset: id.end_offset.0, epoch: id.epoch.0 },
+            position: received.len() as i64,
+            replica_directory_id: self.config.directory_id,
+        };
+        let name = CLUSTER_METADATA_TOPIC.into();
+        Some(FetchSnapshotRequest {
+            cluster_id: Some((&*self.config.cluster_id).into()),
+            replica_id: self.config.node_id.0,
+            max_bytes: self.config.member.quorum_snapshot_bytes_max,
+            topics: vec![fetch_snapshot_request::TopicSnapshot { name, partitions: vec![partition] }],
+        })
+    }
+
+    /// Handles the response to [`Self::fetch_snapshot`]. After any error a Fetch finds out how to go on.
+    pub fn snapshot_fetched(&mut self, response: &FetchSnapshotResponse) -> Action {
+        let Some((id, mut received)) = self.download.take() else { return Action::Continue };
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
+            return self.refused(response.error_code);
+        };
+        if partition.error_code != 0 {
+            return self.refused(partition.error_code);
+        }
+        let (piece, size) = (bytes_of(&partition.unaligned_records), partition.size);
+        if size > SNAPSHOT_BYTES_MAX {
+            return self.retry(&format!("has a snapshot of {size} bytes, over the limit of {SNAPSHOT_BYTES_MAX}"));
+        }
+        let end = (received.len() + piece.len()) as i64;
+        if piece.is_empty() || partition.position != received.len() as i64 || end > size {
+            return self.retry("sent a piece of a snapshot that was not requested");
+        }
+        received.extend_from_slice(&piece);
+        if end == size {
+            return Action::Install(id, received);
+        }
+        self.download = Some((id, received));
+        Action::Continue
+    }
+
+    fn refused(&self, code: i16) -> Action {
+        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::InconsistentClusterId => Action::WrongCluster,
+            ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch => self.retry("knows no active controller"),
+            ErrorCode::UnknownLeaderEpoch => self.retry(&format!(
+                "is behind quorum epoch {}, which this broker has seen: it is cut off or was formatted again",
+                self.epoch
+            )),
+            ErrorCode::ClusterAuthorizationFailed => {
+                self.retry("denies this broker's principal ClusterAction on the cluster: see its super.users and ACLs")
+            }
+            ErrorCode::UnknownTopicId => self.retry("has no metadata log: this is a broker's listener"),
+            other => self.retry(&format!("answered {}", other.name())),
+        }
+    }
+
+    fn retry(&self, what: &str) -> Action {
+        Action::Retry(format!("the node at {}:{} {what}", self.target.host.escape_debug(), self.target.port))
+    }
+}
+
+fn bytes_of(records: &Records) -> Bytes {
+    match records {
+        Records::Bytes(bytes) => bytes.clone(),
+        Records::Gap(_) => Bytes::new(),
+    }
+}

@@ -1,0 +1,112 @@
+//! A member's log directories against its cluster's metadata. Other brokers have copies, so what is missing starts empty.
+
+use super::absent::replicas_of;
+use super::takeover;
+use crate::base::{BrokerId, Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::config::Config;
+use crate::log::dir::LogDir;
+use crate::log::dirs::LogDirs;
+use crate::log::files::read_partition_metadata;
+use crate::log::names;
+use crate::metadata::MetadataImage;
+use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
+use crate::metadata::store::{METADATA_PARTITION_DIR, StoreError};
+use crate::ring::fs;
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+
+/// The broker epoch of the last shutdown if it was clean and nothing has gone missing since; else -1, by which the controller
+/// stops trusting this broker's replicas (KIP-966). `image` is the local copy of the metadata.
+pub fn previous_broker_epoch(node: BrokerId, image: Option<&MetadataImage>, dirs: &LogDirs) -> i64 {
+    let epoch = dirs.dirs().first().and_then(LogDir::clean_broker_epoch);
+    let agreed = dirs.are_all_online() && dirs.dirs().iter().all(|dir| dir.clean_broker_epoch() == epoch);
+    let online = dirs.online_ids();
+    let is_lost = |(_, name, directory): (TopicIdPartition, TopicPartition, Uuid)| {
+        let disk_is_gone = !directory.is_reserved() && !online.contains(&directory);
+        dirs.of_partition(&name).is_none() && (disk_is_gone || had_records(dirs, &name))
+    };
+    epoch.filter(|_| agreed && !image.is_some_and(|image| replicas_of(image, node).any(is_lost))).unwrap_or(-1)
+}
+
+fn had_records(dirs: &LogDirs, name: &TopicPartition) -> bool {
+    dirs.dirs().iter().any(|dir| dir.checkpoint(name).high_watermark > Offset::ZERO)
+}
+
+/// Prepares the directories for opening the replicas of `image`, which is up to date. Blocking.
+///
+/// # Errors
+/// Why this broker must not serve.
+pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Result<(), String> {
+    takeover::check_acls(config, image)?.iter().for_each(|warning| tracing::warn!("{warning}"));
+    check_several_dirs(config.log_dirs.len(), image)?;
+    let node = BrokerId(config.node.node_id);
+    let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
+    let mut on_disk = dirs.on_disk();
+    on_disk.sort();
+    for name in &on_disk {
+        set_aside_if_stray(dirs, name, assigned.get(name).copied())
+            .map_err(|error| format!("the stray log of {name} in log.dirs cannot be renamed: {error}"))?;
+    }
+    let online = dirs.online_ids();
+    let (mut offline, mut empty) = (HashSet::new(), 0);
+    for (id, name, directory) in replicas_of(image, node).filter(|(_, name, _)| dirs.of_partition(name).is_none()) {
+        if dirs.are_all_online() || online.contains(&directory) {
+            dirs.dirs().iter().for_each(|dir| dir.forget(&name));
+            empty += 1;
+        } else {
+            offline.insert(id);
+        }
+    }
+    if empty > 0 {
+        tracing::warn!("{empty} replicas have no log in log.dirs: they start empty and are copied from their leaders");
+        // A new log must not meet the offsets of an old one after a crash.
+        for dir in dirs.dirs() {
+            dir.write_checkpoints().map_err(|error| format!("log dir {}: {error}", dir.path().display()))?;
+        }
+    }
+    if !offline.is_empty() {
+        tracing::error!("{} replicas are offline until the broker starts with all of log.dirs usable", offline.len());
+    }
+    dirs.set_missing(offline);
+    Ok(())
+}
+
+/// Renames the log of a topic that was deleted, or of a replica that was reassigned, while the broker was away.
+fn set_aside_if_stray(dirs: &LogDirs, name: &TopicPartition, assigned: Option<Uuid>) -> io::Result<()> {
+    let Some(dir) = dirs.of_partition(name) else { return Ok(()) };
+    let path = dir.path().join(name.to_string());
+    // A file that cannot be read is reported when the log is opened.
+    if assigned.is_some() && read_partition_metadata(&path).map_or(true, |found| found == assigned) {
+        return Ok(());
+    }
+    let stray = dir.path().join(names::suffixed(name, super::random_uuid(), names::STRAY));
+    fs::rename(&path, &stray)?;
+    tracing::warn!("the log of {name} is not a replica of this broker: kept as {}", stray.display());
+    dir.forget(name);
+    dirs.remove_place(name);
+    // An interrupted move may have left a second log of that name.
+    set_aside_if_stray(dirs, name, assigned)
+}
+
+/// Without directories in the metadata, a failed disk would leave its partitions without a working leader.
+pub(super) fn check_several_dirs(count: usize, image: &MetadataImage) -> Result<(), String> {
+    match image.metadata_version() {
+        version @ 1..METADATA_VERSION_DIRECTORIES if count > 1 => Err(format!(
+            "log.dirs names {count} directories, which needs metadata.version {METADATA_VERSION_DIRECTORIES} (3.7-IV2), but \
+             the cluster has {version}: raise it with kafka-features.sh upgrade"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// What to do about a local metadata log that cannot be opened.
+pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
+    if matches!(error, StoreError::MetadataVersion(_) | StoreError::Io(..)) {
+        return error.to_string();
+    }
+    let dir = config.metadata_log_dir.join(METADATA_PARTITION_DIR);
+    format!(
+        "{error}. A broker's metadata log is a copy: remove {} to fetch it from the controllers again",
+        dir.display()
+    )
+}
