@@ -7,11 +7,11 @@
 
 use super::fs::FsKind;
 use super::process::{KernelVersion, kernel_version};
-use super::residency::KnownResidency;
+use super::residency::{KnownResidency, Residency};
 use crate::base::Instant;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The ways an append can take.
@@ -80,6 +80,17 @@ impl Device {
 
     fn new(kind: &FsKind) -> Self {
         Self { reserves_blocks: *kind == FsKind::Ext4, ..Self::with_path(AppendPath::for_fs(kind)) }
+    }
+
+    /// The device of a simulated file. It has no page cache to ask about or to bypass.
+    pub(super) fn simulated() -> Arc<Self> {
+        static DEVICE: LazyLock<Arc<Device>> = LazyLock::new(|| {
+            let device = Device::with_path(AppendPath::Plain);
+            device.no_uncached_reads();
+            device.residency.set(Residency::Untold);
+            Arc::new(device)
+        });
+        DEVICE.clone()
     }
 
     pub(crate) fn with_path(path: AppendPath) -> Self {

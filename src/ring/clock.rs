@@ -1,21 +1,28 @@
 //! The two clocks. Everything above `ring` is handed a [`Now`] instead of reading them.
 
+use super::sim;
 use crate::base::{Instant, Now, TimestampMs};
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Both clocks, read now: the monotonic one for timers, the wall clock for what goes into records.
 pub fn now() -> Now {
+    if let Some(world) = sim::current() {
+        return Now { mono: world.now.get(), wall: world.wall() };
+    }
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
     Now { mono: mono(), wall: TimestampMs(wall) }
 }
 
 /// What the monotonic clock shows when the process begins: a century, so that it can also tell moments long before.
-const AT_START: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
+pub(super) const AT_START: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
 /// The monotonic clock alone, which costs half of [`now`].
 pub fn mono() -> Instant {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
+    if let Some(world) = sim::current() {
+        return world.now.get();
+    }
     let start = *START.get_or_init(std::time::Instant::now);
     Instant(AT_START + start.elapsed().as_nanos() as u64)
 }

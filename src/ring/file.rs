@@ -2,19 +2,18 @@
 
 use super::append::{AppendPath, Device};
 use super::buffer::Buffer;
+use super::descriptor::Descriptor;
 use super::errno;
 use super::fs::FsKind;
-use super::patience::while_scarce;
 use super::process::limits;
 use super::uring::{Core, Keep, Owner, SendParts};
 use bytes::Bytes;
 use io_uring::squeue::{self, Flags};
 use io_uring::{opcode, types};
 use nix::sys::statfs;
-use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -77,7 +76,7 @@ impl Drop for Counted {
 }
 
 struct Inner {
-    file: fs::File,
+    file: Descriptor,
     _counted: Counted,
     device: Arc<Device>,
     /// Where the blocks reserved for appends end.
@@ -92,7 +91,7 @@ struct Inner {
 }
 
 impl Inner {
-    fn new(file: fs::File, device: Arc<Device>, #[cfg(test)] path: &Path) -> Self {
+    fn new(file: Descriptor, device: Arc<Device>, #[cfg(test)] path: &Path) -> Self {
         Self {
             file,
             _counted: Counted::new(),
@@ -112,24 +111,20 @@ pub struct File(Arc<Inner>);
 
 impl std::fmt::Debug for File {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "File({})", self.0.file.as_raw_fd())
+        write!(f, "File({})", self.fd())
     }
 }
 
 impl File {
     /// Opens a file. Blocking.
     pub fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
-        let mut options = fs::OpenOptions::new();
-        match mode {
-            OpenMode::Read => options.read(true),
-            OpenMode::ReadWrite => options.read(true).write(true),
-            OpenMode::CreateNew => options.read(true).write(true).create_new(true),
-            OpenMode::Create => options.read(true).write(true).create(true).truncate(false),
+        let file = Descriptor::open(path, mode)?;
+        let device = match &file {
+            Descriptor::Real(file) => Device::of(file.metadata()?.dev(), || {
+                statfs::fstatfs(file).map_or(FsKind::Other("unknown".into()), |stat| FsKind::from_statfs(&stat))
+            }),
+            Descriptor::Simulated(_) => Device::simulated(),
         };
-        let file = while_scarce(|| options.open(path))?;
-        let dev = file.metadata()?.dev();
-        let kind = || statfs::fstatfs(&file).map_or(FsKind::Other("unknown".into()), |stat| FsKind::from_statfs(&stat));
-        let device = Device::of(dev, kind);
         Ok(Self(Arc::new(Inner::new(
             file,
             device,
@@ -138,8 +133,12 @@ impl File {
         ))))
     }
 
+    /// For a simulated file -1, which every system call refuses.
     pub(crate) fn fd(&self) -> RawFd {
-        self.0.file.as_raw_fd()
+        match &self.0.file {
+            Descriptor::Real(file) => file.as_raw_fd(),
+            Descriptor::Simulated(_) => -1,
+        }
     }
 
     pub(super) fn device(&self) -> &Device {
@@ -152,7 +151,7 @@ impl File {
 
     /// Bytes. Blocking, but never for long.
     pub fn len(&self) -> io::Result<u64> {
-        Ok(self.0.file.metadata()?.len())
+        self.0.file.size()
     }
 
     /// Whether it has no bytes.
@@ -226,7 +225,8 @@ impl File {
         let Ok((pos, len)) = i64::try_from(pos).and_then(|pos| Ok((pos, i64::try_from(len)?))) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
-        match fallocate(&self.0.file, FallocateFlags::FALLOC_FL_KEEP_SIZE, pos, len) {
+        let Descriptor::Real(file) = &self.0.file else { return Ok(true) };
+        match fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, pos, len) {
             Err(nix::errno::Errno::EOPNOTSUPP | nix::errno::Errno::ENOSYS) => Ok(false),
             other => Ok(other.map(|()| true)?),
         }
@@ -240,6 +240,10 @@ impl File {
     pub async fn write_vectored(&self, parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
         #[cfg(test)]
         super::fault::check(&self.0.path, super::fault::Op::Write)?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            file.wait_if_busy().await;
+            return file.write_at(&parts.concat(), pos);
+        }
         let mut parts = parts;
         parts.retain(|part| !part.is_empty());
         while !parts.is_empty() {
@@ -331,6 +335,10 @@ impl File {
         len: usize,
         cold: ColdBytes,
     ) -> io::Result<Buffer> {
+        if let Descriptor::Simulated(file) = &self.0.file {
+            file.wait_if_busy().await;
+            return self.read_blocking(buffer, pos, len);
+        }
         let mut done = 0;
         if len > 0 {
             match self.read_resident(&mut buffer, pos, len, cold) {
@@ -426,6 +434,9 @@ impl File {
     pub async fn fdatasync(&self) -> io::Result<()> {
         #[cfg(test)]
         errno::of_sync(super::fault::check(&self.0.path, super::fault::Op::Sync))?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            return file.sync_slowly().await;
+        }
         let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
         loop {
             let entry = opcode::Fsync::new(types::Fd(self.fd())).flags(types::FsyncFlags::DATASYNC).build();

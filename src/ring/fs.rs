@@ -1,11 +1,14 @@
 //! Directories, small files, locks: blocking calls, for the blocking pool, recovery threads, start and stop.
 
+use super::descriptor::Descriptor;
 use super::errno;
-use super::patience::{while_held, while_scarce};
+use super::file::OpenMode;
+use super::retry::{while_in_use, while_out_of_descriptors};
+use super::sim;
 use nix::fcntl::{FcntlArg, Flock, FlockArg, fcntl};
 use nix::sys::statfs;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -49,11 +52,17 @@ impl FsKind {
 
 /// The kind of the file system on which `path` (which exists) lies.
 pub fn fs_kind(path: &Path) -> io::Result<FsKind> {
+    if sim::is_active() {
+        return Ok(FsKind::Tmpfs);
+    }
     Ok(FsKind::from_statfs(&statfs::statfs(path)?))
 }
 
 /// Bytes free for this process and bytes in all, of the file system on which `path` lies.
 pub fn free_and_total_bytes(path: &Path) -> io::Result<(u64, u64)> {
+    if sim::is_active() {
+        return Ok((sim::Disk::BYTES, sim::Disk::BYTES));
+    }
     let stat = statfs::statfs(path)?;
     let block = stat.block_size() as u64;
     Ok((stat.blocks_available() * block, stat.blocks() * block))
@@ -61,11 +70,17 @@ pub fn free_and_total_bytes(path: &Path) -> io::Result<(u64, u64)> {
 
 /// A whole file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    while_scarce(|| fs::read(path))
+    if let Some(disk) = sim::disk() {
+        return disk.read(path);
+    }
+    while_out_of_descriptors(|| fs::read(path))
 }
 
 /// Reads a file that a setting names. A pipe or a device, which might never end, is refused, as is a larger file.
 pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    if let Some(disk) = sim::disk() {
+        return disk.read(path);
+    }
     match fs::metadata(path)? {
         found if !found.is_file() => Err(io::Error::other("it is not a regular file")),
         found if found.len() > bytes_max => Err(io::Error::other(format!("it is larger than {bytes_max} bytes"))),
@@ -78,11 +93,11 @@ pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = PathBuf::from(name);
-    let mut file = while_scarce(|| fs::File::create(&temporary))?;
-    file.write_all(content)?;
+    let file = Descriptor::create(&temporary)?;
+    file.write_all_at(content, 0)?;
     errno::of_sync(file.sync_all())?;
     drop(file);
-    fs::rename(&temporary, path)?;
+    rename_unsynced(&temporary, path)?;
     sync_dir(parent(path))
 }
 
@@ -92,15 +107,15 @@ pub fn write_replacing(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = PathBuf::from(name);
-    while_scarce(|| fs::File::create(&temporary))?.write_all(content)?;
-    fs::rename(&temporary, path)
+    Descriptor::create(&temporary)?.write_all_at(content, 0)?;
+    rename_unsynced(&temporary, path)
 }
 
 /// Makes a file's content durable.
 pub fn sync_file(path: &Path) -> io::Result<()> {
     #[cfg(test)]
     errno::of_sync(super::fault::check(path, super::fault::Op::Sync))?;
-    errno::of_sync(while_scarce(|| fs::File::open(path))?.sync_data())
+    errno::of_sync(Descriptor::open(path, OpenMode::Read)?.sync_data())
 }
 
 fn parent(path: &Path) -> &Path {
@@ -112,27 +127,27 @@ fn parent(path: &Path) -> &Path {
 
 /// Creates a directory and its missing parents, and makes the new entries durable.
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
+    if is_dir(path) {
         return Ok(());
     }
     let above = parent(path);
     if above != path {
         create_dir_all(above)?;
     }
-    match fs::create_dir(path) {
-        Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
-        Err(e) => Err(e),
-        Ok(()) => sync_dir(above),
-    }
+    if create_dir(path)? { sync_dir(above) } else { Ok(()) }
 }
 
 /// Creates one directory, whose parent exists. Not made durable: sync the parent for that. True when it was not there.
 pub fn create_dir(path: &Path) -> io::Result<bool> {
-    match fs::create_dir(path) {
+    match sim::disk().map_or_else(|| fs::create_dir(path), |disk| disk.create_dir(path)) {
         Ok(()) => Ok(true),
-        Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(false),
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists && is_dir(path) => Ok(false),
         Err(e) => Err(e),
     }
+}
+
+fn is_dir(path: &Path) -> bool {
+    sim::disk().map_or_else(|| path.is_dir(), |disk| disk.stat(path).is_ok_and(|entry| entry.is_dir))
 }
 
 /// One entry of a directory.
@@ -150,8 +165,11 @@ pub struct DirEntry {
 
 /// The entries of a directory, by name. One that vanishes while we look is left out.
 pub fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
+    if let Some(disk) = sim::disk() {
+        return disk.read_dir(path);
+    }
     let mut entries = Vec::new();
-    for entry in while_scarce(|| fs::read_dir(path))? {
+    for entry in while_out_of_descriptors(|| fs::read_dir(path))? {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else { continue };
         let meta = match fs::metadata(entry.path()) {
@@ -171,29 +189,41 @@ fn mtime_of(meta: &fs::Metadata) -> i64 {
 
 /// Last modification, milliseconds since 1970.
 pub fn mtime_ms(path: &Path) -> io::Result<i64> {
+    if let Some(disk) = sim::disk() {
+        return disk.stat(path).map(|entry| entry.mtime_ms);
+    }
     Ok(mtime_of(&fs::metadata(path)?))
 }
 
 /// Sets when a file was last modified, in milliseconds since 1970.
 pub fn set_mtime_ms(path: &Path, mtime_ms: i64) -> io::Result<()> {
+    if let Some(disk) = sim::disk() {
+        return disk.set_mtime_ms(path, mtime_ms);
+    }
     let at = UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(mtime_ms).unwrap_or(0));
-    while_scarce(|| fs::File::options().write(true).open(path))?.set_modified(at)
+    while_out_of_descriptors(|| fs::File::options().write(true).open(path))?.set_modified(at)
 }
 
 /// Renames, and makes the change durable in both directories.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
+    rename_unsynced(from, to)?;
     sync_dir(parent(to))?;
     if parent(from) != parent(to) { sync_dir(parent(from)) } else { Ok(()) }
 }
 
 /// Renames; a power cut may undo it.
 pub fn rename_unsynced(from: &Path, to: &Path) -> io::Result<()> {
+    if let Some(disk) = sim::disk() {
+        return disk.rename(from, to);
+    }
     fs::rename(from, to)
 }
 
 /// Removes a file. That it is not there is no error.
 pub fn remove_file(path: &Path) -> io::Result<()> {
+    if let Some(disk) = sim::disk() {
+        return disk.remove(path);
+    }
     match fs::remove_file(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -202,6 +232,9 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 
 /// Removes a directory with all in it. That it is not there is no error.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
+    if let Some(disk) = sim::disk() {
+        return disk.remove(path);
+    }
     match fs::remove_dir_all(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -210,13 +243,19 @@ pub fn remove_dir_all(path: &Path) -> io::Result<()> {
 
 /// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
+    if let Some(disk) = sim::disk() {
+        return disk.sync_dir(path);
+    }
     #[cfg(test)]
     errno::of_sync(super::fault::check(path, super::fault::Op::Sync))?;
-    errno::of_sync(while_scarce(|| fs::File::open(path))?.sync_all())
+    errno::of_sync(while_out_of_descriptors(|| fs::File::open(path))?.sync_all())
 }
 
 /// Whether something is there.
 pub fn exists(path: &Path) -> bool {
+    if let Some(disk) = sim::disk() {
+        return disk.stat(path).is_ok();
+    }
     path.exists()
 }
 
@@ -227,12 +266,15 @@ pub fn absolute(path: &Path) -> PathBuf {
 
 /// The path without links and dots.
 pub fn canonical(path: &Path) -> io::Result<PathBuf> {
+    if let Some(disk) = sim::disk() {
+        return disk.stat(path).map(|_| path.to_owned());
+    }
     fs::canonicalize(path)
 }
 
 /// A locked file; unlocked on drop, and by the kernel when the process ends.
 #[derive(Debug)]
-pub struct Lock(Flock<fs::File>);
+pub struct Lock(Option<Flock<fs::File>>);
 
 impl Lock {
     /// Makes everything on the locked file's file system durable with one call: cheaper than syncing thousands of
@@ -241,7 +283,9 @@ impl Lock {
     /// # Errors
     /// Also those of writing back any file there since the lock was taken.
     pub fn sync_file_system(&self) -> io::Result<()> {
-        errno::of_sync(nix::unistd::syncfs(&*self.0).map_err(io::Error::from))
+        // A simulated machine runs one process, which needs no lock.
+        let Some(file) = &self.0 else { return sim::disk().map_or(Ok(()), sim::Disk::sync_all) };
+        errno::of_sync(nix::unistd::syncfs(&**file).map_err(io::Error::from))
     }
 }
 
@@ -252,7 +296,10 @@ impl Lock {
 /// # Errors
 /// `WouldBlock` when another process holds it.
 pub fn lock(path: &Path) -> io::Result<Lock> {
-    while_held(io::ErrorKind::WouldBlock, || lock_now(path))
+    if sim::is_active() {
+        return Ok(Lock(None));
+    }
+    while_in_use(io::ErrorKind::WouldBlock, || lock_now(path))
 }
 
 fn lock_now(path: &Path) -> io::Result<Lock> {
@@ -264,11 +311,14 @@ fn lock_now(path: &Path) -> io::Result<Lock> {
         nix::errno::Errno::EACCES => io::ErrorKind::WouldBlock.into(),
         other => io::Error::from(other),
     })?;
-    Flock::lock(file, FlockArg::LockExclusiveNonblock).map(Lock).map_err(|(_, errno)| errno.into())
+    Flock::lock(file, FlockArg::LockExclusiveNonblock).map(Some).map(Lock).map_err(|(_, errno)| errno.into())
 }
 
 /// Whether some process holds the lock of a file, as [`lock`] or Java takes it. Nothing is created or taken.
 pub fn is_locked(path: &Path) -> io::Result<bool> {
+    if sim::is_active() {
+        return Ok(false);
+    }
     let file = match fs::File::open(path) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),

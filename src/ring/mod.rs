@@ -3,11 +3,9 @@
 //! Everything above awaits futures of this module and names none of what is behind them. The body behind is
 //! io_uring (`uring/`): one data ring per core, turned by a pump task on a pinned glommio executor.
 //!
-//! **Where the simulated body plugs in.** The public types ([`file::File`], `net`'s listener and stream,
-//! [`clock::now`], [`runtime`]'s spawn and sleep, [`fs`]'s functions) are structs without type parameters that
-//! hide their fields. A second body becomes a second variant inside each of them, chosen by the thread's core
-//! (`Core` is what the thread-local holds): files and directories in memory with torn writes and EIO, sockets as
-//! queues, a clock that the scheduler advances, one seed for all of it. Nothing above changes.
+//! A second body, [`sim`], serves tests: virtual time, sockets and disks. A thread uses it while it is inside
+//! [`sim::run`]. Tasks, files, sockets and listeners have a variant for each body, and free functions ask `sim` first.
+//! A new function that a running broker calls must do the same.
 
 mod activity;
 mod ahead;
@@ -15,6 +13,7 @@ pub mod append;
 pub mod buffer;
 pub mod clock;
 mod cold;
+mod descriptor;
 mod doorbell;
 pub mod errno;
 #[cfg(test)]
@@ -27,15 +26,16 @@ pub mod net;
 mod packing;
 pub mod parallel;
 mod passing;
-mod patience;
 pub mod plain;
 mod pool;
 pub mod probe;
 pub mod process;
 mod residency;
+mod retry;
 pub mod rotating_file;
 pub mod runtime;
 pub mod selftest;
+pub mod sim;
 pub mod stats;
 mod timer;
 mod turns;

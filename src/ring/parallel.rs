@@ -1,6 +1,7 @@
 //! Blocking work of a start or a stop, side by side on threads of its own.
 
 use super::process::cores;
+use super::sim;
 use std::sync::{Mutex, PoisonError};
 
 /// Does `work` for each of `items` on up to `threads` threads, in the items' order, and gives the answers in that
@@ -10,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 /// # Panics
 /// When `work` does.
 pub fn for_each<T: Send, R: Send>(threads: usize, items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    for_each_on(threads, usize::MAX, items, work)
+    for_each_on(threads, if sim::is_active() { 0 } else { usize::MAX }, items, work)
 }
 
 /// [`for_each`] where the system gives no more than `threads_given`.

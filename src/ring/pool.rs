@@ -4,6 +4,7 @@
 //! pinning of the shard that started them: they run on the cores given by [`set_cores`], else wherever the process may.
 
 use super::doorbell::RemoteWaker;
+use super::sim;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -49,6 +50,9 @@ impl Pool {
     }
 
     fn submit(&'static self, job: Job) {
+        if sim::is_active() {
+            return sim::spawn_blocking(job);
+        }
         let mut state = self.lock();
         state.jobs.push_back(job);
         if state.idle < state.jobs.len() && state.threads < THREADS_MAX {

@@ -1,6 +1,7 @@
 //! Whether this machine lets corelog run: one clear sentence with cause and remedy when not.
 
 use super::process::{KernelVersion, kernel_version, limits};
+use super::sim;
 use io_uring::{IoUring, Probe, opcode};
 use std::io;
 
@@ -43,6 +44,9 @@ struct Facts {
 /// # Errors
 /// One sentence that names the cause and the remedy.
 pub fn check() -> Result<(), String> {
+    if sim::is_active() {
+        return Ok(());
+    }
     // Failing to raise it shows as a limit too low below.
     let open_files = limits::raise_open_files().or_else(|_| limits::open_files()).unwrap_or(0);
     let (ring, missing_operation) = match try_ring() {

@@ -39,7 +39,7 @@ impl KnownResidency {
             .unwrap_or(Residency::Unknown)
     }
 
-    fn set(&self, found: Residency) {
+    pub(super) fn set(&self, found: Residency) {
         self.0.store(found as u8, Ordering::Relaxed);
     }
 }

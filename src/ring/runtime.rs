@@ -3,9 +3,10 @@
 use super::packing::{Packing, Place};
 use super::probe;
 use super::process::limits;
+use super::sim;
 use super::timer::Sleep;
 use super::uring::{self, Core};
-use crate::base::Instant;
+use crate::base::{Instant, local};
 use glommio::{Latency, LocalExecutorBuilder, Placement, PoolPlacement, Shares};
 use std::future::Future;
 use std::io;
@@ -82,17 +83,28 @@ impl RingConfig {
 }
 
 /// A task of the calling core. Awaiting it gives its result; dropping it cancels it.
-pub struct Task<T>(glommio::Task<T>);
+pub struct Task<T>(TaskBody<T>);
+
+enum TaskBody<T> {
+    Real(glommio::Task<T>),
+    Simulated(sim::Task<T>),
+}
 
 impl<T: 'static> Task<T> {
     /// Lets the task run on by itself.
     pub fn detach(self) {
-        self.0.detach();
+        match self.0 {
+            TaskBody::Real(task) => drop(task.detach()),
+            TaskBody::Simulated(task) => task.detach(),
+        }
     }
 
     /// Stops the task and waits until it is gone. Its result, if it had finished.
     pub async fn cancel(self) -> Option<T> {
-        self.0.cancel().await
+        match self.0 {
+            TaskBody::Real(task) => task.cancel().await,
+            TaskBody::Simulated(task) => task.cancel().await,
+        }
     }
 }
 
@@ -100,15 +112,21 @@ impl<T> Future for Task<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        Pin::new(&mut self.0).poll(cx)
+        match &mut self.0 {
+            TaskBody::Real(task) => Pin::new(task).poll(cx),
+            TaskBody::Simulated(task) => task.poll(cx),
+        }
     }
 }
 
 /// Starts a task on the calling core.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    if sim::is_active() {
+        return Task(TaskBody::Simulated(sim::spawn(Box::pin(future))));
+    }
     let (foreground, future) = (glommio::TaskQueueHandle::default(), Core::with(|core| core.activity.counted(future)));
     if glommio::executor().current_task_queue() == foreground {
-        return Task(glommio::spawn_local(future));
+        return Task(TaskBody::Real(glommio::spawn_local(future)));
     }
     // In the caller's background queue the pump would not see that it is runnable, and the core would sleep.
     spawn_into(foreground, future)
@@ -116,13 +134,16 @@ pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
 
 /// Starts a task on the calling core that gets only a small share of its time while others want it.
 pub fn spawn_background<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    if sim::is_active() {
+        return Task(TaskBody::Simulated(sim::spawn_background(Box::pin(future))));
+    }
     let (queue, future) = Core::with(|core| (core.background.get(), core.activity.background(future)));
     spawn_into(queue.unwrap_or_default(), future)
 }
 
 fn spawn_into<T: 'static>(queue: glommio::TaskQueueHandle, future: impl Future<Output = T> + 'static) -> Task<T> {
     match glommio::spawn_local_into(future, queue) {
-        Ok(task) => Task(task),
+        Ok(task) => Task(TaskBody::Real(task)),
         Err(_) => unreachable!("a core's queues live as long as its executor"),
     }
 }
@@ -139,28 +160,42 @@ pub fn sleep_until(at: Instant) -> Sleep {
 
 /// Lets the other tasks of this core run, those of the other queue too, and the ring turn.
 pub async fn yield_now() {
+    if sim::is_active() {
+        return futures_lite::future::yield_now().await;
+    }
     glommio::executor().yield_task_queue_now().await;
 }
 
 /// Lets the tasks of this queue run that are runnable now, and the ring turn at most once.
 pub async fn let_others_run() {
+    if sim::is_active() {
+        return futures_lite::future::yield_now().await;
+    }
     glommio::executor().yield_now().await;
 }
 
 /// The part of a CPU that core `index` of [`run_cores`] used in the last fifth of a second, as it told last. `None` where
 /// there is only one core, or no such one.
 pub fn load_of(index: usize) -> Option<f64> {
-    Core::with(|core| core.load_of(index))
+    Core::try_with(|core| core.load_of(index)).flatten()
 }
 
 /// The threads of [`run_cores`].
-pub struct Cores<T>(Vec<JoinHandle<io::Result<T>>>);
+pub struct Cores<T>(Vec<CoreThread<T>>);
+
+enum CoreThread<T> {
+    Real(JoinHandle<io::Result<T>>),
+    Simulated(local::Receiver<T>),
+}
 
 impl<T> Cores<T> {
     /// Waits for all cores. In the order of the cores given.
     pub fn join(self) -> Vec<io::Result<T>> {
-        let join = |thread: JoinHandle<_>| {
-            thread.join().unwrap_or_else(|_| Err(io::Error::other("the core's thread panicked")))
+        let join = |thread| match thread {
+            CoreThread::Real(thread) => {
+                thread.join().unwrap_or_else(|_| Err(io::Error::other("the core's thread panicked")))
+            }
+            CoreThread::Simulated(result) => result.try_take().ok_or_else(|| io::Error::other("it still runs")),
         };
         self.0.into_iter().map(join).collect()
     }
@@ -179,6 +214,13 @@ where
     Make: Fn(usize) -> F + Send + Sync + 'static,
 {
     let make = Arc::new(make);
+    if sim::is_active() {
+        let start = |index| {
+            let make = make.clone();
+            CoreThread::Simulated(sim::spawn_core(async move { make(index).await }))
+        };
+        return Ok(Cores((0..cores.len()).map(start).collect()));
+    }
     let packing = (cores.len() > 1).then(|| Arc::new(Packing::new(cores, config.pack_light_load)));
     let (ready, readiness) = mpsc::channel();
     let mut threads = Vec::with_capacity(cores.len());
@@ -194,7 +236,7 @@ where
             outcome
         };
         let thread = std::thread::Builder::new().name(format!("core-{cpu}")).spawn(body);
-        threads.push(thread.map_err(|e| without_thread(&e, limits::thread_limits()))?);
+        threads.push(thread.map(CoreThread::Real).map_err(|e| without_thread(&e, limits::thread_limits()))?);
     }
     for _ in cores {
         readiness.recv().map_err(|_| io::Error::other("a core's thread ended before it was up"))??;

@@ -2,6 +2,7 @@
 //! earliest. (glommio's own timers fire late on a busy core: its scheduler looks
 //! at them only when all tasks are done or the preemption timer is up.)
 
+use super::sim;
 use super::uring::Core;
 use crate::base::Instant;
 use std::collections::BTreeMap;
@@ -35,6 +36,14 @@ impl Timers {
     }
 }
 
+/// Runs `access` with the calling thread's timers, if it has any.
+fn with_timers<R>(access: impl FnOnce(&mut Timers) -> R) -> Option<R> {
+    match sim::current() {
+        Some(world) => Some(access(&mut world.timers.borrow_mut())),
+        None => Core::try_with(|core| access(&mut core.timers.borrow_mut())),
+    }
+}
+
 /// Completes at a deadline. Dropping it takes the timer out.
 pub struct Sleep {
     until: Instant,
@@ -56,17 +65,14 @@ impl Future for Sleep {
         }
         let until = self.until;
         let old = self.key;
-        let key = Core::with(|core| {
-            let mut timers = core.timers.borrow_mut();
-            match old.and_then(|key| timers.entries.get_mut(&key)) {
-                Some(waker) => {
-                    waker.clone_from(cx.waker());
-                    old
-                }
-                None => Some(timers.insert(until, cx.waker().clone())),
+        let key = with_timers(|timers| match old.and_then(|key| timers.entries.get_mut(&key)) {
+            Some(waker) => {
+                waker.clone_from(cx.waker());
+                old
             }
+            None => Some(timers.insert(until, cx.waker().clone())),
         });
-        self.key = key;
+        self.key = key.expect("timers run on a core only");
         Poll::Pending
     }
 }
@@ -75,7 +81,7 @@ impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(key) = self.key {
             // The waker is dropped after the borrow ends: dropping a waker may drop a task, and that a timer.
-            let waker = Core::try_with(|core| core.timers.borrow_mut().entries.remove(&key));
+            let waker = with_timers(|timers| timers.entries.remove(&key));
             drop(waker);
         }
     }

@@ -2,6 +2,7 @@
 
 use super::stream::{Socket, Stream};
 use crate::ring::runtime::{blocking, sleep};
+use crate::ring::sim;
 use futures_lite::future;
 use nix::errno::Errno;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
@@ -43,6 +44,9 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
 }
 
 async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
+    if sim::is_active() {
+        return Ok(Stream::new(Socket::Simulated(sim::Socket::connect(address).await?).into()));
+    }
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket::socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
     setsockopt(&fd, sockopt::TcpNoDelay, &true)?;

@@ -94,6 +94,9 @@ impl Stream {
     /// [`RingConfig::large_frame_stalls_after`](crate::ring::runtime::RingConfig), `OutOfMemory`, those of the
     /// connection. Close the connection after each.
     pub async fn recv_exact(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
+        if self.simulated().is_some() {
+            return self.recv_exact_by_copying(len, already).await;
+        }
         let core = Core::with(Clone::clone);
         let LargeFrame { mut buffer, ticket, .. } = LargeFrame::new(len);
         self.receive().disarm().await;
@@ -131,6 +134,18 @@ impl Stream {
             }
         }
         self.socket().readable_from(1);
+        Ok(buffer.freeze())
+    }
+
+    async fn recv_exact_by_copying(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
+        let mut buffer = Buffer::with_capacity(0);
+        already.into_iter().for_each(|chunk| self.take_from(&mut buffer, chunk, len));
+        while buffer.len() < len {
+            match self.recv().await? {
+                chunk if chunk.is_empty() => return Err(io::ErrorKind::UnexpectedEof.into()),
+                chunk => self.take_from(&mut buffer, chunk, len),
+            }
+        }
         Ok(buffer.freeze())
     }
 

@@ -2,7 +2,8 @@
 
 use super::stream::{Socket, Stream};
 use crate::ring::errno;
-use crate::ring::patience::while_held;
+use crate::ring::retry::while_in_use;
+use crate::ring::sim;
 use crate::ring::uring::{Completion, Core, Op};
 use io_uring::{opcode, types};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
@@ -62,7 +63,7 @@ fn preferred(addresses: &[SocketAddr]) -> Option<SocketAddr> {
 /// An address bound by nobody else, kept until all cores have bound it.
 pub struct Reservation {
     address: SocketAddr,
-    _socket: OwnedFd,
+    _socket: Option<OwnedFd>,
 }
 
 impl Reservation {
@@ -78,6 +79,9 @@ impl Reservation {
 /// # Errors
 /// A sentence with the address, the cause and what to do.
 pub fn reserve(address: SocketAddr) -> io::Result<Reservation> {
+    if sim::is_active() {
+        return Ok(Reservation { address, _socket: None });
+    }
     let explain = |e: io::Error| io::Error::new(e.kind(), refusal(address, &e, first_port_for_all()));
     let bind = || -> io::Result<Reservation> {
         let socket = new_socket(address)?;
@@ -86,9 +90,9 @@ pub fn reserve(address: SocketAddr) -> io::Result<Reservation> {
         // From here on our own listeners may share it.
         setsockopt(&socket, sockopt::ReusePort, &true)?;
         let listener = TcpListener::from(socket);
-        Ok(Reservation { address: listener.local_addr()?, _socket: listener.into() })
+        Ok(Reservation { address: listener.local_addr()?, _socket: Some(listener.into()) })
     };
-    while_held(io::ErrorKind::AddrInUse, bind).map_err(explain)
+    while_in_use(io::ErrorKind::AddrInUse, bind).map_err(explain)
 }
 
 fn new_socket(address: SocketAddr) -> nix::Result<OwnedFd> {
@@ -144,8 +148,11 @@ fn refusal(address: SocketAddr, error: &io::Error, first: u16) -> String {
 }
 
 /// One core's listening socket.
-pub struct Listener {
-    accepting: Rc<Accepting>,
+pub struct Listener(Body);
+
+enum Body {
+    Real(Rc<Accepting>),
+    Simulated(sim::Listener),
 }
 
 impl Listener {
@@ -154,6 +161,9 @@ impl Listener {
     /// # Errors
     /// Of the socket calls.
     pub fn bind(address: SocketAddr, options: ListenerOptions) -> io::Result<Self> {
+        if sim::is_active() {
+            return Ok(Self(Body::Simulated(sim::Listener::bind(address))));
+        }
         let socket = new_socket(address)?;
         setsockopt(&socket, sockopt::ReuseAddr, &true)?;
         setsockopt(&socket, sockopt::ReusePort, &true)?;
@@ -171,12 +181,15 @@ impl Listener {
         // SAFETY: takes plain numbers.
         errno::of_call(unsafe { libc::listen(socket.as_raw_fd(), options.backlog.max(1)) } as isize)?;
         let accepting = Accepting { socket: TcpListener::from(socket), inner: RefCell::default() };
-        Ok(Self { accepting: Rc::new(accepting) })
+        Ok(Self(Body::Real(Rc::new(accepting))))
     }
 
     /// Where it listens.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.accepting.socket.local_addr()
+        match &self.0 {
+            Body::Real(accepting) => accepting.socket.local_addr(),
+            Body::Simulated(listener) => Ok(listener.address),
+        }
     }
 
     /// The next connection and its peer. When descriptors are used up it waits until there are some again.
@@ -184,8 +197,16 @@ impl Listener {
     /// # Errors
     /// Only what makes the listener useless.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
+        let accepting = match &self.0 {
+            Body::Real(accepting) => accepting,
+            Body::Simulated(listener) => {
+                let socket = listener.accept().await;
+                let peer = socket.peer_addr();
+                return Ok((Stream::new(Rc::new(Socket::Simulated(socket))), peer));
+            }
+        };
         loop {
-            let next = poll_fn(|cx| self.accepting.poll_next(cx.waker())).await;
+            let next = poll_fn(|cx| accepting.poll_next(cx.waker())).await;
             match next {
                 Ok(socket) => {
                     let socket = Socket::new(socket);
@@ -214,7 +235,9 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 impl Listener {
     /// Leaves connections in the kernel's backlog until the next [`accept`](Self::accept).
     pub fn pause(&self) {
-        if let Some(id) = self.accepting.inner.borrow().armed {
+        if let Body::Real(accepting) = &self.0
+            && let Some(id) = accepting.inner.borrow().armed
+        {
             Core::try_with(|core| Op::cancel_multi(core, id));
         }
     }
@@ -282,6 +305,11 @@ mod tests {
     use crate::ring::runtime::block_on_test;
     use std::net::TcpStream;
 
+    fn accepting(listener: &Listener) -> &Rc<Accepting> {
+        let Body::Real(accepting) = &listener.0 else { panic!("a simulated listener") };
+        accepting
+    }
+
     #[test]
     fn of_a_name_with_addresses_of_both_families_the_one_of_ipv4_is_taken() {
         let of = |addresses: &[&str]| preferred(&addresses.iter().map(|a| a.parse().unwrap()).collect::<Vec<_>>());
@@ -312,7 +340,7 @@ mod tests {
         let somaxconn = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
         let options = ListenerOptions { backlog: 1_000_000, ..ListenerOptions::default() };
         let listener = Listener::bind(([127, 0, 0, 1], 0).into(), options).unwrap();
-        let socket = &listener.accepting.socket;
+        let socket = &accepting(&listener).socket;
         // Of a listening socket this is the backlog (tcp(7), TCP_INFO: tcpi_sacked).
         // SAFETY: all zeroes is a valid tcp_info, and the length is its own.
         let backlog = unsafe {
@@ -330,7 +358,7 @@ mod tests {
         let (accepted, _) = socket.accept().unwrap();
         assert!(socket::getsockopt(&accepted, sockopt::KeepAlive).unwrap());
         if let Ok(all) = Listener::bind("[::]:0".parse().unwrap(), ListenerOptions::default()) {
-            assert!(!socket::getsockopt(&all.accepting.socket, sockopt::Ipv6V6Only).unwrap());
+            assert!(!socket::getsockopt(&accepting(&all).socket, sockopt::Ipv6V6Only).unwrap());
             TcpStream::connect(("127.0.0.1", all.local_addr().unwrap().port())).unwrap();
         }
     }
@@ -340,7 +368,7 @@ mod tests {
         block_on_test(async {
             let listener = Listener::bind(([127, 0, 0, 1], 0).into(), ListenerOptions::default()).unwrap();
             let address = listener.local_addr().unwrap();
-            Core::with(|core| listener.accepting.clone().complete(core, -libc::EMFILE, 0));
+            Core::with(|core| accepting(&listener).clone().complete(core, -libc::EMFILE, 0));
             let _client = TcpStream::connect(address).unwrap();
             let begun = mono();
             listener.accept().await.unwrap();
@@ -353,7 +381,7 @@ mod tests {
         block_on_test(async {
             let listener = Listener::bind(([127, 0, 0, 1], 0).into(), ListenerOptions::default()).unwrap();
             let address = listener.local_addr().unwrap();
-            Core::with(|core| listener.accepting.clone().complete(core, -libc::ECONNABORTED, 0));
+            Core::with(|core| accepting(&listener).clone().complete(core, -libc::ECONNABORTED, 0));
             let client = TcpStream::connect(address).unwrap();
             assert_eq!(listener.accept().await.unwrap().1, client.local_addr().unwrap());
         });

@@ -103,6 +103,9 @@ impl Receive {
             Some(End::Error(code)) => return Poll::Ready(Err(io::Error::from_raw_os_error(code))),
             None => {}
         }
+        if let Socket::Simulated(socket) = &*self.socket {
+            return socket.poll_recv(waker);
+        }
         inner.waker = Some(waker.clone());
         if inner.armed.is_none() && !inner.starved {
             let entry = self.entry();

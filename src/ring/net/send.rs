@@ -65,6 +65,9 @@ impl Stream {
 
     /// What the socket takes of `bytes` at once.
     fn send_now(&self, bytes: &[u8], flags: i32) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.send_now(Bytes::copy_from_slice(bytes));
+        }
         let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
         // SAFETY: the kernel reads `bytes` during the call only; the socket is open as long as `self`.
         let sent = unsafe { libc::send(self.socket().fd(), bytes.as_ptr().cast(), bytes.len(), flags) };
@@ -73,6 +76,9 @@ impl Stream {
 
     /// Sends one buffer; `flags` are added to the send's.
     pub(super) async fn send_buffer(&self, mut part: Bytes, flags: i32) -> io::Result<()> {
+        if let Some(socket) = self.simulated() {
+            return socket.send(part).await;
+        }
         let core = Core::with(Clone::clone);
         loop {
             let fd = types::Fd(self.socket().fd());
@@ -90,6 +96,9 @@ impl Stream {
     }
 
     async fn send_vectored(&self, mut parts: Vec<Bytes>, flags: i32) -> io::Result<()> {
+        if let Some(socket) = self.simulated() {
+            return socket.send(parts.concat().into()).await;
+        }
         let core = Core::with(Clone::clone);
         while !parts.is_empty() {
             let vectors = SendParts::new(parts);

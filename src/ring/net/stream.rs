@@ -1,6 +1,7 @@
 //! A connection. Stays on the core that accepted it; its clones are the same connection.
 
 use super::receive::Receive;
+use crate::ring::sim;
 use crate::ring::uring::{Core, Op};
 use bytes::Bytes;
 use std::io;
@@ -10,19 +11,32 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// An open socket, closed when neither a stream nor an operation in flight refers to it.
-pub(crate) struct Socket(TcpStream);
+pub(crate) enum Socket {
+    Real(TcpStream),
+    Simulated(sim::Socket),
+}
 
 impl Socket {
     pub(super) fn new(fd: OwnedFd) -> Rc<Self> {
-        Rc::new(Self(fd.into()))
+        Rc::new(Self::Real(fd.into()))
     }
 
     pub(super) fn fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.tcp().as_raw_fd()
     }
 
     pub(super) fn tcp(&self) -> &TcpStream {
-        &self.0
+        match self {
+            Self::Real(tcp) => tcp,
+            Self::Simulated(_) => unreachable!("a system call on a simulated socket"),
+        }
+    }
+
+    fn try_clone(&self) -> io::Result<Self> {
+        match self {
+            Self::Real(tcp) => tcp.try_clone().map(Self::Real),
+            Self::Simulated(socket) => Ok(Self::Simulated(socket.clone())),
+        }
     }
 
     /// The socket counts as readable when `bytes` wait in it (the kernel may take less), or when it ends
@@ -37,7 +51,7 @@ impl Socket {
 
 /// A connection that is on no core.
 pub struct Detached {
-    socket: TcpStream,
+    socket: Socket,
     /// Received and not used yet.
     received: Vec<Bytes>,
 }
@@ -61,22 +75,38 @@ impl Stream {
         &self.0.socket
     }
 
+    pub(super) fn simulated(&self) -> Option<&sim::Socket> {
+        match &*self.0.socket {
+            Socket::Real(_) => None,
+            Socket::Simulated(socket) => Some(socket),
+        }
+    }
+
     pub(super) fn receive(&self) -> &Rc<Receive> {
         &self.0.receive
     }
 
     /// Who is at the other end.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        if let Some(socket) = self.simulated() {
+            return Ok(socket.peer_addr());
+        }
         self.0.socket.tcp().peer_addr()
     }
 
     /// Our end.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        if let Some(socket) = self.simulated() {
+            return Ok(socket.local_addr());
+        }
         self.0.socket.tcp().local_addr()
     }
 
     /// Ends both directions at once: a receive waiting gets the end of the stream, a send an error.
     pub fn shutdown(&self) {
+        if let Some(socket) = self.simulated() {
+            return socket.shutdown();
+        }
         // The only error is "not connected any more".
         let _ = self.0.socket.tcp().shutdown(Shutdown::Both);
     }
@@ -91,12 +121,12 @@ impl Stream {
         // Of its own memory: the ring's buffers stay here.
         let mut received: Vec<Bytes> = rest.iter().map(|chunk| Bytes::copy_from_slice(chunk)).collect();
         received.extend(self.receive().leave().iter().map(|chunk| Bytes::copy_from_slice(chunk)));
-        Ok(Detached { socket: self.0.socket.tcp().try_clone()?, received })
+        Ok(Detached { socket: self.0.socket.try_clone()?, received })
     }
 
     /// Goes on with a connection on the calling core.
     pub fn attach(detached: Detached) -> Self {
-        let stream = Self::new(Socket::new(detached.socket.into()));
+        let stream = Self::new(Rc::new(detached.socket));
         detached.received.into_iter().rev().for_each(|chunk| stream.receive().put_back(chunk));
         stream
     }

@@ -120,6 +120,7 @@ impl Stream {
     /// those of the connection and the file. A file that cannot be read is looked at from then on before it is promised
     /// ([`File::check_readable`]).
     pub async fn send_file(&self, file: &File, position: u64, len: u64, path: FetchPath) -> io::Result<()> {
+        let path = if self.simulated().is_some() { FetchPath::ReadSend } else { path };
         match path.resolve(len) {
             FetchPath::Sendfile => self.send_file_pages(file, position, len).await,
             FetchPath::Splice => self.splice(file, position, len).await,

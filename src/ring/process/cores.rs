@@ -1,5 +1,6 @@
 //! The cores the process may use.
 
+use crate::ring::sim;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use std::sync::OnceLock;
@@ -7,6 +8,9 @@ use std::sync::OnceLock;
 /// The CPU numbers the process may run on (as it was when this was first asked, before any thread was pinned).
 pub fn available() -> &'static [usize] {
     static CORES: OnceLock<Vec<usize>> = OnceLock::new();
+    if sim::is_active() {
+        return sim::CPUS;
+    }
     CORES.get_or_init(|| {
         let ids = core_affinity::get_core_ids().unwrap_or_default();
         let cores: Vec<usize> = ids.into_iter().map(|core| core.id).collect();

@@ -1,6 +1,7 @@
 //! Limits on the process: open files, memory, threads.
 
 use super::quotas::Quotas;
+use crate::ring::sim;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::io;
 use std::sync::OnceLock;
@@ -12,6 +13,9 @@ pub fn open_files() -> io::Result<u64> {
 
 /// Raises the soft limit on open files to the hard one. The soft limit afterwards.
 pub fn raise_open_files() -> io::Result<u64> {
+    if sim::is_active() {
+        return Ok(sim::OPEN_FILES_MAX);
+    }
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft < hard {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
@@ -34,6 +38,9 @@ pub fn page_bytes() -> u64 {
 /// The memory that the process may count on: the machine's, or what its control group leaves it.
 pub fn memory_bytes() -> u64 {
     static BYTES: OnceLock<u64> = OnceLock::new();
+    if sim::is_active() {
+        return sim::MEMORY_BYTES;
+    }
     *BYTES.get_or_init(|| {
         // SAFETY: takes a plain number.
         let pages = u64::try_from(unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) });

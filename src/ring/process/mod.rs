@@ -12,6 +12,9 @@ pub use signals::{Signal, Signals};
 
 /// Fills `bytes` from the kernel's random source.
 pub fn random_bytes(bytes: &mut [u8]) {
+    if super::sim::is_active() {
+        return bytes.fill_with(|| super::sim::random(256) as u8);
+    }
     let mut filled = 0;
     while filled < bytes.len() {
         let rest = &mut bytes[filled..];

@@ -1,6 +1,7 @@
 //! What a container or a service's unit lets the process have: the limits of its control group, version 1 or 2, and of
 //! the groups around it.
 
+use crate::ring::sim;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -19,6 +20,9 @@ impl Quotas {
     /// Those of this process, as they were when this was first asked.
     pub fn get() -> Self {
         static QUOTAS: OnceLock<Quotas> = OnceLock::new();
+        if sim::is_active() {
+            return Self::default();
+        }
         *QUOTAS.get_or_init(|| Self::of(&|path| std::fs::read_to_string(path).ok()))
     }
 

@@ -5,6 +5,7 @@
 use crate::base::Instant;
 use crate::ring::clock;
 use crate::ring::errno;
+use crate::ring::sim;
 use crate::ring::uring::{Core, Keep, Op, Owner};
 use io_uring::{opcode, types};
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -69,6 +70,9 @@ impl Signals {
     /// # Errors
     /// Of the system calls.
     pub fn install() -> io::Result<Self> {
+        if sim::is_active() {
+            return Ok(Self(()));
+        }
         // Blocking, so that a read through the ring waits.
         let event = EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC)?;
         // A second call keeps the first's.
@@ -105,6 +109,9 @@ impl Signals {
 
     /// Waits for the first signal.
     pub async fn recv(&self) -> Signal {
+        if sim::is_active() {
+            return sim::stop_signal().await;
+        }
         loop {
             match first() {
                 Some(signal) => return signal,

@@ -1,0 +1,80 @@
+//! An open file of either body, with the blocking calls that [`super::file`] and [`super::fs`] are built from.
+
+use super::file::OpenMode;
+use super::retry::while_out_of_descriptors;
+use super::sim;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::{fs, io};
+
+pub(super) enum Descriptor {
+    Real(fs::File),
+    Simulated(sim::File),
+}
+
+impl Descriptor {
+    pub(super) fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+        if let Some(disk) = sim::disk() {
+            return disk.open(path, mode).map(Self::Simulated);
+        }
+        let mut options = fs::OpenOptions::new();
+        match mode {
+            OpenMode::Read => options.read(true),
+            OpenMode::ReadWrite => options.read(true).write(true),
+            OpenMode::CreateNew => options.read(true).write(true).create_new(true),
+            OpenMode::Create => options.read(true).write(true).create(true).truncate(false),
+        };
+        while_out_of_descriptors(|| options.open(path)).map(Self::Real)
+    }
+
+    /// Creates or empties a file, for writing.
+    pub(super) fn create(path: &Path) -> io::Result<Self> {
+        if sim::is_active() {
+            let file = Self::open(path, OpenMode::Create)?;
+            return file.set_len(0).map(|()| file);
+        }
+        while_out_of_descriptors(|| fs::File::create(path)).map(Self::Real)
+    }
+
+    pub(super) fn size(&self) -> io::Result<u64> {
+        match self {
+            Self::Real(file) => Ok(file.metadata()?.len()),
+            Self::Simulated(file) => Ok(file.size()),
+        }
+    }
+
+    pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.set_len(len),
+            Self::Simulated(file) => file.set_len(len),
+        }
+    }
+
+    pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match self {
+            Self::Real(file) => file.read_at(buffer, position),
+            Self::Simulated(file) => Ok(file.read_at(buffer, position)),
+        }
+    }
+
+    pub(super) fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.write_all_at(bytes, position),
+            Self::Simulated(file) => file.write_at(bytes, position),
+        }
+    }
+
+    pub(super) fn sync_data(&self) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.sync_data(),
+            Self::Simulated(file) => file.sync(),
+        }
+    }
+
+    pub(super) fn sync_all(&self) -> io::Result<()> {
+        match self {
+            Self::Real(file) => file.sync_all(),
+            Self::Simulated(file) => file.sync(),
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! A machine's file system, in memory.
+//!
+//! A power cut keeps a random prefix of each file's writes since its last sync, the last of them torn, independently of
+//! other files. It also keeps a random prefix of the changes of names since any directory was synced, as a journal does.
+
+use super::machine::{Machine, Process};
+use super::{random, world};
+use crate::base::Instant;
+use crate::ring::file::OpenMode;
+use crate::ring::fs::DirEntry;
+use crate::ring::runtime::{sleep, sleep_until};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// Of a sync, or of a job of the blocking pool.
+const LATENCY: Duration = Duration::from_millis(3);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Entry {
+    Directory,
+    File(usize),
+}
+
+/// One atomic change of names: what each path refers to afterwards.
+type NameChange = Vec<(String, Option<Entry>)>;
+
+pub(super) struct FileSystem {
+    /// By absolute path without a trailing slash.
+    names: BTreeMap<String, Entry>,
+    /// What undoes each change of names that is not durable yet.
+    undo: Vec<NameChange>,
+    inodes: Vec<Inode>,
+    pub(super) stalled_until: Instant,
+}
+
+#[derive(Default)]
+struct Inode {
+    cached: Content,
+    durable: Content,
+    unsynced: Vec<Write>,
+    mtime_ms: i64,
+}
+
+/// `bytes`, then a hole up to `len`.
+#[derive(Clone, Default)]
+struct Content {
+    bytes: Vec<u8>,
+    len: usize,
+}
+
+enum Write {
+    At(usize, Vec<u8>),
+    SetLen(usize),
+}
+
+impl Content {
+    fn apply(&mut self, write: &Write) {
+        match write {
+            Write::At(position, bytes) => {
+                let end = position + bytes.len();
+                self.bytes.resize(self.bytes.len().max(end), 0);
+                self.bytes[*position..end].copy_from_slice(bytes);
+                self.len = self.len.max(end);
+            }
+            Write::SetLen(len) => {
+                self.bytes.truncate(*len);
+                self.len = *len;
+            }
+        }
+    }
+}
+
+impl Inode {
+    fn sync(&mut self) {
+        self.unsynced.drain(..).for_each(|write| self.durable.apply(&write));
+    }
+}
+
+/// How many of `count` unsynced things survive: none, all or some.
+fn survivors(count: usize) -> usize {
+    [0, count, random(count as u64) as usize][random(3) as usize]
+}
+
+impl FileSystem {
+    pub(super) fn new() -> Self {
+        let names = BTreeMap::from([(String::new(), Entry::Directory)]);
+        Self { names, undo: Vec::new(), inodes: Vec::new(), stalled_until: Instant::default() }
+    }
+
+    pub(super) fn cut_power(&mut self) {
+        for inode in self.inodes.iter_mut().filter(|inode| !inode.unsynced.is_empty()) {
+            inode.unsynced.truncate(survivors(inode.unsynced.len()));
+            if let Some(Write::At(_, torn)) = inode.unsynced.last_mut() {
+                torn.truncate(survivors(torn.len()));
+            }
+            inode.sync();
+            inode.cached = inode.durable.clone();
+        }
+        for change in self.undo.split_off(survivors(self.undo.len())).into_iter().rev() {
+            self.change_names(change);
+        }
+        self.undo.clear();
+    }
+
+    fn change_names(&mut self, mut change: NameChange) {
+        for (path, entry) in &mut change {
+            *entry = match entry {
+                Some(entry) => self.names.insert(path.clone(), *entry),
+                None => self.names.remove(path),
+            };
+        }
+        change.reverse();
+        self.undo.push(change);
+    }
+
+    fn entry(&self, path: &str) -> io::Result<Entry> {
+        self.names.get(path).copied().ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))
+    }
+
+    fn check_parent(&self, path: &str) -> io::Result<()> {
+        self.entry(path.rsplit_once('/').map_or("", |(parent, _)| parent)).map(drop)
+    }
+
+    fn create(&mut self, path: &str, entry: Entry) -> io::Result<()> {
+        if self.names.contains_key(path) {
+            return Err(io::Error::from_raw_os_error(libc::EEXIST));
+        }
+        self.check_parent(path)?;
+        self.change_names(vec![(path.to_owned(), Some(entry))]);
+        Ok(())
+    }
+
+    /// Everything below a directory, at any depth.
+    fn below(&self, path: &str) -> impl Iterator<Item = (&String, &Entry)> {
+        // '0' follows '/'.
+        self.names.range(format!("{path}/")..format!("{path}0"))
+    }
+
+    fn describe(&self, name: &str, entry: Entry) -> DirEntry {
+        let (len, mtime_ms) = match entry {
+            Entry::Directory => (0, 0),
+            Entry::File(inode) => (self.inodes[inode].cached.len as u64, self.inodes[inode].mtime_ms),
+        };
+        DirEntry { name: name.to_owned(), is_dir: entry == Entry::Directory, len, mtime_ms }
+    }
+}
+
+fn key(path: &Path) -> &str {
+    path.to_str().expect("simulated paths are UTF-8").trim_end_matches('/')
+}
+
+/// The disk of the calling task, if it is simulated.
+#[inline]
+pub fn disk() -> Option<Disk> {
+    super::current().map(|world| Disk(world.machines.borrow().mounted.unwrap_or_else(Machine::current)))
+}
+
+/// Waits as long as the calling task's disk takes for an operation.
+pub(super) async fn wait() {
+    let free_at = Disk(Machine::current()).look(|fs| fs.stalled_until).max(world().now.get());
+    sleep_until(free_at.plus(world().latency(LATENCY))).await;
+}
+
+/// A machine's disk. Its operations are those of [`crate::ring::fs`].
+#[derive(Clone, Copy)]
+pub struct Disk(Machine);
+
+impl Disk {
+    /// Its size. It never fills up.
+    pub const BYTES: u64 = 1 << 40;
+
+    fn look<R>(self, look: impl FnOnce(&FileSystem) -> R) -> R {
+        look(&world().disks.borrow()[self.0.0])
+    }
+
+    fn change<R>(self, change: impl FnOnce(&mut FileSystem) -> R) -> io::Result<R> {
+        if !Process::current().survives_disk_operation() {
+            return Err(io::Error::from_raw_os_error(libc::EIO));
+        }
+        Ok(change(&mut world().disks.borrow_mut()[self.0.0]))
+    }
+
+    pub fn stat(self, path: &Path) -> io::Result<DirEntry> {
+        self.look(|fs| Ok(fs.describe("", fs.entry(key(path))?)))
+    }
+
+    pub fn open(self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        let inode = match (self.look(|fs| fs.entry(key(path))), mode) {
+            (_, OpenMode::CreateNew) | (Err(_), OpenMode::Create) => self.change(|fs| {
+                let inode = fs.inodes.len();
+                fs.inodes.push(Inode { mtime_ms: world().wall().0, ..Inode::default() });
+                fs.create(key(path), Entry::File(inode)).map(|()| inode)
+            })??,
+            (Ok(Entry::File(inode)), _) => inode,
+            (Ok(Entry::Directory), _) => return Err(io::Error::from_raw_os_error(libc::EISDIR)),
+            (Err(error), _) => return Err(error),
+        };
+        Ok(File { disk: self, inode })
+    }
+
+    pub fn read(self, path: &Path) -> io::Result<Vec<u8>> {
+        let file = self.open(path, OpenMode::Read)?;
+        let mut bytes = vec![0; file.size() as usize];
+        file.read_at(&mut bytes, 0);
+        Ok(bytes)
+    }
+
+    pub fn create_dir(self, path: &Path) -> io::Result<()> {
+        self.change(|fs| fs.create(key(path), Entry::Directory))?
+    }
+
+    pub fn read_dir(self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        let path = key(path);
+        self.look(|fs| {
+            fs.entry(path)?;
+            let below = fs.below(path).map(|(name, entry)| (&name[path.len() + 1..], *entry));
+            Ok(below.filter(|(name, _)| !name.contains('/')).map(|(name, entry)| fs.describe(name, entry)).collect())
+        })
+    }
+
+    pub fn set_mtime_ms(self, path: &Path, mtime_ms: i64) -> io::Result<()> {
+        let file = self.open(path, OpenMode::ReadWrite)?;
+        self.change(|fs| fs.inodes[file.inode].mtime_ms = mtime_ms)
+    }
+
+    pub fn rename(self, from: &Path, to: &Path) -> io::Result<()> {
+        let (from, to) = (key(from), key(to));
+        self.change(|fs| {
+            fs.check_parent(to)?;
+            if fs.below(to).next().is_some() {
+                return Err(io::Error::from_raw_os_error(libc::ENOTEMPTY));
+            }
+            let mut change = vec![(from.to_owned(), None), (to.to_owned(), Some(fs.entry(from)?))];
+            for (path, entry) in fs.below(from) {
+                change.extend([(path.clone(), None), (path.replacen(from, to, 1), Some(*entry))]);
+            }
+            fs.change_names(change);
+            Ok(())
+        })?
+    }
+
+    /// Removes a file, or a directory with all in it, if it is there.
+    pub fn remove(self, path: &Path) -> io::Result<()> {
+        self.change(|fs| {
+            let paths = fs.below(key(path)).map(|(path, _)| path.clone()).chain([key(path).to_owned()]);
+            let change = paths.map(|path| (path, None)).collect();
+            fs.change_names(change);
+        })
+    }
+
+    pub fn sync_dir(self, path: &Path) -> io::Result<()> {
+        self.stat(path)?;
+        self.change(|fs| fs.undo.clear())
+    }
+
+    pub fn sync_all(self) -> io::Result<()> {
+        self.change(|fs| {
+            fs.undo.clear();
+            fs.inodes.iter_mut().for_each(Inode::sync);
+        })
+    }
+}
+
+/// An open file.
+pub struct File {
+    disk: Disk,
+    inode: usize,
+}
+
+impl File {
+    pub fn size(&self) -> u64 {
+        self.disk.look(|fs| fs.inodes[self.inode].cached.len as u64)
+    }
+
+    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> usize {
+        self.disk.look(|fs| {
+            let content = &fs.inodes[self.inode].cached;
+            let len = buffer.len().min(content.len.saturating_sub(position as usize));
+            let stored = content.bytes.get(position as usize..).unwrap_or_default();
+            let (data, hole) = buffer[..len].split_at_mut(len.min(stored.len()));
+            data.copy_from_slice(&stored[..data.len()]);
+            hole.fill(0);
+            len
+        })
+    }
+
+    pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        world().record(crc32c::crc32c(bytes).into());
+        self.write(Write::At(position as usize, bytes.to_vec()))
+    }
+
+    pub fn set_len(&self, len: u64) -> io::Result<()> {
+        self.write(Write::SetLen(len as usize))
+    }
+
+    fn write(&self, write: Write) -> io::Result<()> {
+        self.disk.change(|fs| {
+            let inode = &mut fs.inodes[self.inode];
+            inode.cached.apply(&write);
+            inode.unsynced.push(write);
+            inode.mtime_ms = world().wall().0;
+        })
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        self.disk.change(|fs| fs.inodes[self.inode].sync())
+    }
+
+    /// A sync through the ring. It may not cover what is written meanwhile.
+    pub async fn sync_slowly(&self) -> io::Result<()> {
+        wait().await;
+        self.sync()?;
+        wait().await;
+        Ok(())
+    }
+
+    /// Before a read or an append. Most are served by the page cache at once.
+    pub async fn wait_if_busy(&self) {
+        if self.disk.look(|fs| fs.stalled_until) > world().now.get() {
+            wait().await;
+        } else if let Some(delay) = world().hiccup() {
+            sleep(delay).await;
+        }
+    }
+}
