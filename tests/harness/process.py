@@ -132,11 +132,11 @@ def _bindable(port):
         return True
 
 
-def free_port():
-    """A port that is free, with a free one after it (Apache Kafka's controller), below the ephemeral range."""
+def free_port(count=2):
+    """The first of `count` free ports (the second is for Apache Kafka's controller), below the ephemeral range."""
     for port in random.SystemRandom().sample(range(20000, 32000, 2), 500):
-        if port not in _HANDED_OUT and _bindable(port) and _bindable(port + 1):
-            _HANDED_OUT.append(port)
+        if all(one not in _HANDED_OUT and _bindable(one) for one in range(port, port + count)):
+            _HANDED_OUT.extend(range(port, port + count))
             return port
     raise AssertionError("no free port")
 
