@@ -24,7 +24,8 @@
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
 //! commands     the tools that ask a running broker: topics, configs, consumer-groups and so on
-//! partition    leader state over a log: high watermark, waiting fetches and acknowledgements
+//! replication  who is in sync, what a follower fetches next, pure
+//! partition    leader or follower over a log: high watermark, waiting fetches and acknowledgements
 //! share        a partition as a queue of a share group, pure
 //! controller   admin requests -> metadata records, pure
 //! coordinator  group state machines over __consumer_offsets
@@ -57,6 +58,7 @@ pub mod protocol;
 pub mod quota;
 pub mod raft;
 pub mod record;
+pub mod replication;
 pub mod ring;
 pub mod router;
 pub mod security;

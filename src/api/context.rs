@@ -10,6 +10,7 @@ use crate::protocol::{ApiKey, Message, Str};
 use crate::security::Principal;
 use crate::security::sasl::Session;
 use crate::shard::Shard;
+use crate::shard::replication::FollowerSession;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -53,6 +54,8 @@ pub struct ConnectionInfo {
     pub ending: Ending,
     /// Whose partitions it reads and writes.
     pub traffic: Traffic,
+    /// The fetch session of a follower.
+    pub follower_session: Cell<Option<Box<FollowerSession>>>,
     /// Where the transaction of its producer is open.
     pub transaction: KnownOpen,
     /// Set by a request that begins where those behind it have to wait for its answer.
@@ -101,6 +104,24 @@ impl RequestContext {
         let shared = &self.shard.shared;
         let endpoint = shared.endpoint(&self.connection.listener)?;
         Some((shared.identity.node_id, endpoint.host.clone(), endpoint.port))
+    }
+
+    /// Id, host, port and rack of each of `leaders` on this listener, for a response that names them (KIP-951).
+    pub fn leader_endpoints<T>(&self, leaders: Vec<BrokerId>, make: fn(i32, Str, i32, Option<Str>) -> T) -> Vec<T> {
+        if leaders.is_empty() {
+            return Vec::new();
+        }
+        let image = self.shard.image();
+        let endpoints = image.live_brokers().filter(|broker| leaders.contains(&broker.id)).filter_map(|broker| {
+            let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.listener == self.connection.listener)?;
+            Some(make(
+                broker.id.0,
+                (&*endpoint.host).into(),
+                endpoint.port.into(),
+                broker.rack.as_deref().map(Str::from),
+            ))
+        });
+        endpoints.collect()
     }
 
     /// The client's id or the empty string, as Kafka logs it.

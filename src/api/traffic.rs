@@ -28,6 +28,12 @@ impl Traffic {
         self.fetches.set(true);
     }
 
+    /// A follower's fetch for partitions of these cores. Its session does not move along: it opens a new one.
+    pub fn follower_fetches(&self, owners: impl Iterator<Item = ShardIndex>) {
+        self.asks_of(owners);
+        self.fetches.set(true);
+    }
+
     fn asks<'a>(&self, shard: &Shard, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
         if shard.shard_count() > 1 {
             self.asks_of(partitions.map(|partition| shard.owner_of(partition)));

@@ -421,6 +421,11 @@ impl ErrorCode {
         self as i16
     }
 
+    /// The error in another node's response; UNKNOWN_SERVER_ERROR for a code of a later release.
+    pub fn from_wire(code: i16) -> Self {
+        Self::from_code(code).unwrap_or(Self::UnknownServerError)
+    }
+
     /// The code with this number; a number Kafka 4.3 does not define is `None`.
     pub fn from_code(code: i16) -> Option<Self> {
         ALL.get(usize::try_from(i32::from(code) + 1).ok()?).copied().filter(|e| e.code() == code)

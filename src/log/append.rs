@@ -15,7 +15,7 @@ use super::write::{Queued, QueuedBatch};
 use crate::base::{Instant, LeaderEpoch, Now, Offset, TimestampMs};
 use crate::record::control::EndTxnMarker;
 use crate::record::header::PATCHED_HEAD_LEN;
-use crate::record::{BatchError, BatchHeader, BatchView, HEADER_LEN, batches};
+use crate::record::{BatchHeader, BatchView, HEADER_LEN};
 use bytes::Bytes;
 use zerocopy::{FromBytes, IntoBytes};
 
@@ -180,57 +180,6 @@ impl Log {
         })
     }
 
-    /// Accepts a leader's batches as they are: offsets must ascend and not begin before the log's end; epochs and
-    /// producer state are taken from them. A batch cut off at the end is left out.
-    ///
-    /// # Errors
-    /// See [`AppendError`]; nothing changed then.
-    pub fn append_as_follower(&mut self, records: Bytes, now: Now) -> Result<AppendInfo, AppendError> {
-        if self.is_offline() {
-            return Err(AppendError::Offline);
-        }
-        let mut incoming = Vec::new();
-        let mut expected = self.end_offset();
-        for batch in batches(&records) {
-            let batch = match batch {
-                Err(BatchError::Truncated { .. }) if !incoming.is_empty() => break,
-                other => other?,
-            };
-            batch.check_crc()?;
-            let header = *batch.header();
-            if header.base_offset() < expected {
-                return Err(if incoming.is_empty() {
-                    AppendError::UnexpectedOffset { first: header.base_offset(), expected }
-                } else {
-                    AppendError::OffsetsOutOfOrder
-                });
-            }
-            if header.last_offset_delta() < 0 {
-                return Err(AppendError::OffsetsOutOfOrder);
-            }
-            expected = header.next_offset();
-            let bytes = records.slice_ref(batch.bytes());
-            let validated = Validated { max_timestamp: header.max_timestamp(), stamp: None, rebuilt: None };
-            incoming.push(Incoming { bytes, header, validated, marker: marker_of(&batch) });
-        }
-        let Some(first) = incoming.first() else { return Err(AppendError::Malformed("no batch to append".into())) };
-        let first_offset = first.header.base_offset();
-        let total: usize = incoming.iter().map(Incoming::size).sum();
-        for batch in incoming {
-            self.epochs_unwritten |= self.epochs.note(batch.header.leader_epoch(), batch.header.base_offset());
-            self.accept(&batch.header, (batch.bytes, Bytes::new()), batch.validated.max_timestamp, batch.marker, now);
-        }
-        self.check_order();
-        Ok(AppendInfo {
-            first_offset,
-            last_offset: self.end_offset().plus(-1),
-            log_append_time: TimestampMs::NONE,
-            log_start_offset: self.start,
-            duplicate: false,
-            bytes: total as u32,
-        })
-    }
-
     /// Begins to make sure of a transaction before its first batch comes: the guard to ask the coordinator under; none
     /// where it is open here.
     ///
@@ -252,7 +201,7 @@ impl Log {
     }
 
     /// Queues one batch whose header is final, rolling first if it does not fit.
-    fn accept(
+    pub(super) fn accept(
         &mut self,
         header: &BatchHeader,
         parts: (Bytes, Bytes),

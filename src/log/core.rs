@@ -254,6 +254,11 @@ impl Log {
         self.producers.first_unstable(high_watermark).map(|first| first.max(self.start))
     }
 
+    /// Forgets the transactions whose markers are committed.
+    pub fn high_watermark_moved(&mut self, high_watermark: Offset) {
+        self.producers.high_watermark_passed(high_watermark);
+    }
+
     /// Moves the log start offset up to `offset` (DeleteRecords, retention), at most to what is written. True when
     /// it moved. Segments before it stay until retention deletes them.
     pub fn increment_start_offset(&mut self, offset: Offset) -> bool {

@@ -311,6 +311,15 @@ impl LogDir {
         c.high_watermarks.set(&entry.partition, entry.high_watermark);
         if entry.log_start > Offset::ZERO {
             c.log_starts.set(&entry.partition, entry.log_start);
+        } else {
+            c.log_starts.remove(&entry.partition);
+        }
+    }
+
+    /// After a truncation: the partition is clean up to `offset` at most.
+    pub fn limit_cleaned(&self, partition: &TopicPartition, offset: Offset) {
+        if self.cleaned(partition) > Some(offset) {
+            self.checkpoints().cleaned.set(partition, offset);
         }
     }
 

@@ -5,6 +5,7 @@ use super::config::LogConfig;
 use super::core::Log;
 use super::dir::random_id;
 use super::dirs::{LogDirs, locked};
+use super::epochs::Epochs;
 use super::files::write_partition_metadata;
 use super::names::{self, FUTURE};
 use super::recover::{Recovery, UnrecoveredLog};
@@ -26,6 +27,8 @@ pub struct FutureOf {
     pub start: Offset,
     /// Where it ends now.
     pub end: Offset,
+    /// Its leader epochs: it may have been truncated since the copy was made.
+    pub epochs: Epochs,
 }
 
 impl LogDirs {
@@ -69,7 +72,9 @@ impl LogDirs {
         }
         let recovery = Recovery { clean: false, recovery_point: Offset::ZERO, log_start: Offset::ZERO };
         let mut log = unrecovered.recover(recovery, now)?;
-        if log.end_offset() < of.start || log.end_offset() > of.end || log.start_offset() > of.start {
+        let last = log.end_offset().plus(-1);
+        let diverges = log.epoch_at(last).zip(of.epochs.epoch_at(last)).is_some_and(|(copied, now)| copied != now);
+        if diverges || log.end_offset() < of.start || log.end_offset() > of.end || log.start_offset() > of.start {
             log.truncate_fully_and_start_at(of.start)?;
         }
         log.belongs_to(dir.health());

@@ -35,10 +35,25 @@ impl FileRange {
     /// # Errors
     /// The headers of the batches cannot be read.
     pub async fn whole_batches_len(&self) -> io::Result<u32> {
+        self.len_without_partial_batch(0).await
+    }
+
+    /// The same, but gives up at the first small batch: walking many headers costs more than sending a few bytes twice.
+    ///
+    /// # Errors
+    /// As that.
+    pub async fn len_without_large_partial_batch(&self) -> io::Result<u32> {
+        self.len_without_partial_batch(self.len / 16).await
+    }
+
+    async fn len_without_partial_batch(&self, batch_bytes_min: u32) -> io::Result<u32> {
         let start = u32::try_from(self.position).map_err(io::Error::other)?;
         let mut walk = Walk::new(self.file.clone(), start, start.saturating_add(self.len));
         let mut len = 0;
         while let Some(batch) = walk.next().await?.filter(|batch| batch.size <= self.len - len) {
+            if batch.size < batch_bytes_min {
+                return Ok(self.len);
+            }
             len += batch.size;
         }
         Ok(len)
@@ -69,7 +84,7 @@ pub enum Read {
     Lookup(ReadLookup),
 }
 
-/// PartitionLocations where batches are known to begin: what sequential readers at the log's end ask for.
+/// Positions where batches are known to begin: what sequential readers at the log's end ask for.
 #[derive(Debug, Default)]
 pub struct Hints {
     places: VecDeque<Place>,

@@ -141,6 +141,7 @@ impl Served {
         let info = ConnectionInfo {
             listener: name.clone(),
             peer,
+            follower_session: Default::default(),
             software: RefCell::default(),
             principal: RefCell::new(Principal::anonymous()),
             security_protocol,

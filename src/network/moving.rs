@@ -76,6 +76,7 @@ impl Moved {
         let info = ConnectionInfo {
             listener: self.listener,
             peer: self.peer,
+            follower_session: Default::default(),
             software: RefCell::new(self.software),
             principal: RefCell::new(self.principal),
             security_protocol: self.security_protocol,

@@ -1,5 +1,6 @@
 //! Producers waiting for their batch to be committed.
 
+use super::RequiredAcks;
 use crate::base::local::{self, Receiver, Sender};
 use crate::base::{ErrorCode, Instant, Offset};
 use std::collections::VecDeque;
@@ -16,47 +17,57 @@ struct Waiting {
 /// The waiting producers of one partition, in the order of their batches.
 #[derive(Default)]
 pub struct Acks {
-    waiting: VecDeque<Waiting>,
+    /// For the leader's write.
+    written: VecDeque<Waiting>,
+    /// For the high watermark.
+    committed: VecDeque<Waiting>,
 }
 
 impl Acks {
-    /// Waits until the log is committed up to `required` (exclusive), at most until `deadline`.
-    pub fn wait_for(&mut self, required: Offset, deadline: Instant) -> Receiver<AckResult> {
+    /// Waits until the log has reached `required` (exclusive) as `acks` asks, at most until `deadline`.
+    pub fn wait_for(&mut self, required: Offset, acks: RequiredAcks, deadline: Instant) -> Receiver<AckResult> {
+        let waiting = if acks == RequiredAcks::All { &mut self.committed } else { &mut self.written };
         let (answer, receiver) = local::oneshot();
         // Duplicates of batches still in flight may ask for less than those before them.
-        let place = self.waiting.iter().rposition(|w| w.required <= required).map_or(0, |i| i + 1);
-        self.waiting.insert(place, Waiting { required, deadline, answer });
+        let place = waiting.iter().rposition(|w| w.required <= required).map_or(0, |i| i + 1);
+        waiting.insert(place, Waiting { required, deadline, answer });
         receiver
     }
 
-    /// Everything below `committed` is done: tells those who waited for it `verdict`.
-    pub fn complete(&mut self, committed: Offset, verdict: AckResult) {
-        while self.waiting.front().is_some_and(|w| w.required <= committed) {
-            if let Some(done) = self.waiting.pop_front() {
-                done.answer.send(verdict);
-            }
+    /// Acknowledges what these offsets have passed.
+    pub fn complete(&mut self, written: Offset, high_watermark: Offset) {
+        for (waiting, reached) in [(&mut self.written, written), (&mut self.committed, high_watermark)] {
+            let done = waiting.partition_point(|w| w.required <= reached);
+            waiting.drain(..done).for_each(|w| w.answer.send(Ok(())));
         }
     }
 
     /// Tells everyone `error`: the log failed, the leader changed or the partition goes.
     pub fn fail_all(&mut self, error: ErrorCode) {
-        for waiting in self.waiting.drain(..) {
-            waiting.answer.send(Err(error));
-        }
+        self.fail(error, |_| true);
+    }
+
+    /// The batches from `written` on could not be written. Those before may still commit.
+    pub fn fail_unwritten(&mut self, written: Offset) {
+        self.fail(ErrorCode::KafkaStorageError, |w| w.required > written);
     }
 
     /// Answers REQUEST_TIMED_OUT where the deadline has passed; the data stays and may commit.
     pub fn expire(&mut self, now: Instant) {
-        let (late, kept): (VecDeque<_>, VecDeque<_>) = self.waiting.drain(..).partition(|w| w.deadline <= now);
-        self.waiting = kept;
-        for waiting in late {
-            waiting.answer.send(Err(ErrorCode::RequestTimedOut));
+        self.fail(ErrorCode::RequestTimedOut, |w| w.deadline <= now);
+    }
+
+    fn fail(&mut self, error: ErrorCode, fails: impl Fn(&Waiting) -> bool) {
+        for waiting in [&mut self.written, &mut self.committed] {
+            let (failed, kept): (VecDeque<_>, _) = waiting.drain(..).partition(|w| fails(w) || w.answer.is_abandoned());
+            *waiting = kept;
+            failed.into_iter().for_each(|w| w.answer.send(Err(error)));
         }
     }
 
     /// True when nobody waits.
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.written.is_empty() && self.committed.is_empty()
     }
 }
 
@@ -68,10 +79,10 @@ mod tests {
     fn completion_answers_exactly_those_below_the_committed_offset() {
         let mut acks = Acks::default();
         let far = Instant(1_000);
-        let first = acks.wait_for(Offset(5), far);
-        let second = acks.wait_for(Offset(9), far);
-        let duplicate = acks.wait_for(Offset(5), far);
-        acks.complete(Offset(5), Ok(()));
+        let first = acks.wait_for(Offset(5), RequiredAcks::All, far);
+        let second = acks.wait_for(Offset(9), RequiredAcks::All, far);
+        let duplicate = acks.wait_for(Offset(5), RequiredAcks::All, far);
+        acks.complete(Offset(9), Offset(5));
         assert_eq!(first.try_take(), Some(Ok(())));
         assert_eq!(duplicate.try_take(), Some(Ok(())));
         assert_eq!(second.try_take(), None);
@@ -83,8 +94,8 @@ mod tests {
     #[test]
     fn only_the_late_ones_time_out() {
         let mut acks = Acks::default();
-        let late = acks.wait_for(Offset(1), Instant(10));
-        let patient = acks.wait_for(Offset(2), Instant(20));
+        let late = acks.wait_for(Offset(1), RequiredAcks::All, Instant(10));
+        let patient = acks.wait_for(Offset(2), RequiredAcks::All, Instant(20));
         acks.expire(Instant(10));
         assert_eq!(late.try_take(), Some(Err(ErrorCode::RequestTimedOut)));
         assert_eq!(patient.try_take(), None);

@@ -172,13 +172,14 @@ impl Partition {
             let written = self.state.borrow_mut().log.complete_write(job, outcome);
             self.flush_due.set(self.flush_due.get() || written.rolled);
             match written.failed {
-                None => self.committed(),
+                None => self.stored(),
                 Some(WriteError::DiskFull(e)) => {
                     // Of a full disk whoever sees to it tells, once.
                     if !errno::is_disk_full(&e) {
                         tracing::error!("{}: not written: {e}", self.name);
                     }
-                    self.state.borrow_mut().acks.fail_all(ErrorCode::KafkaStorageError);
+                    self.state.borrow_mut().acks.fail_unwritten(written.end);
+                    self.update_isr(|isr| isr.log_rolled_back(written.end));
                 }
                 Some(WriteError::Failed(e)) => {
                     self.close(ErrorCode::KafkaStorageError);
@@ -188,18 +189,26 @@ impl Partition {
         }
     }
 
-    /// Written or flushed: moves the high watermark, tells who waited for that.
+    /// Records were written or flushed: followers may fetch them.
+    pub(super) fn stored(&self) {
+        self.committed();
+        self.write_watches.fire();
+    }
+
+    /// Moves the high watermark, and tells who waited for it or for a write.
     pub(super) fn committed(&self) {
         let mut state = self.state.borrow_mut();
         // A failed directory acknowledges nothing, though this write went well.
-        if state.log.is_offline() || !state.advance() {
+        if state.log.is_offline() {
             return;
         }
-        let committed = state.high_watermark;
-        let verdict = if state.has_min_isr() { Ok(()) } else { Err(ErrorCode::NotEnoughReplicasAfterAppend) };
-        state.acks.complete(committed, verdict);
+        let moved = state.advance();
+        let (written, high_watermark) = (state.log.committable_offset(), state.high_watermark);
+        state.acks.complete(written, high_watermark);
         drop(state);
-        self.watches.fire();
+        if moved {
+            self.watches.fire();
+        }
     }
 }
 
@@ -220,7 +229,7 @@ fn wait(
         RequiredAcks::All => state.high_watermark,
         _ => state.log.committable_offset(),
     };
-    (required > done).then(|| state.acks.wait_for(required, deadline))
+    (required > done).then(|| state.acks.wait_for(required, acks, deadline))
 }
 
 fn outcome(info: &AppendInfo) -> AppendOutcome {

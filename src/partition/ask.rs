@@ -3,6 +3,7 @@
 use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use crate::log::{FileRange, Guard, Verification};
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// The `acks` of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +110,17 @@ pub struct ReadAsk {
     pub reader: Reader,
 }
 
+/// One partition's share of a consumer's fetch (KIP-392).
+#[derive(Clone, Debug)]
+pub struct ConsumerAsk {
+    /// What to read.
+    pub read: ReadAsk,
+    /// A follower may serve it.
+    pub or_follower: bool,
+    /// The brokers in the consumer's rack, unless this is one of them.
+    pub same_rack: Option<Arc<[BrokerId]>>,
+}
+
 /// What a reader is told of one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
@@ -128,6 +140,8 @@ pub struct Fetched {
     pub aborted: Option<Vec<(i64, i64)>>,
     /// Who leads, where that is the error.
     pub current_leader: Option<(BrokerId, LeaderEpoch)>,
+    /// The follower that the consumer should fetch from.
+    pub preferred_replica: Option<BrokerId>,
 }
 
 impl Fetched {
@@ -141,6 +155,7 @@ impl Fetched {
             records: None,
             diverging: None,
             aborted: None,
+            preferred_replica: None,
             current_leader: None,
         }
     }
@@ -155,8 +170,8 @@ impl Fetched {
         self.len() == 0
     }
 
-    /// True where the answer must not wait: an error or a divergence.
+    /// True where the answer must not wait: an error, a divergence or a redirection.
     pub fn is_urgent(&self) -> bool {
-        self.error != ErrorCode::None || self.diverging.is_some()
+        self.error != ErrorCode::None || self.diverging.is_some() || self.preferred_replica.is_some()
     }
 }

@@ -22,6 +22,11 @@ impl Counts {
         Self { produces: Cell::new(0), bytes: Cell::new(0), records: Cell::new(0), counted: Cell::new(end) }
     }
 
+    /// The records up to `end` were fetched from another leader, not produced.
+    pub(super) fn skip_to(&self, end: Offset) {
+        self.counted.set(end);
+    }
+
     /// After an append of so many bytes (none, if it was refused) the log ends at `end`. Gives the number of records
     /// that came since the last call.
     pub fn produced(&self, bytes: u64, end: Offset) -> u64 {

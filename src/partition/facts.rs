@@ -1,7 +1,7 @@
 //! A partition as the metrics tell of it.
 
 use super::Partition;
-use crate::base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use crate::base::{BrokerId, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 
 /// One partition at one moment.
 #[derive(Clone, Debug)]
@@ -36,7 +36,49 @@ pub struct PartitionFacts {
     pub held_up_until: Option<TimestampMs>,
 }
 
+/// A partition's replication at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicationFacts {
+    /// The replication factor, without replicas that a reassignment is adding.
+    pub replicas: usize,
+    /// The size of the ISR.
+    pub in_sync: usize,
+    /// `min.insync.replicas`, at most the number of replicas.
+    pub min_isr: usize,
+    /// A reassignment is under way.
+    pub reassigning: bool,
+    /// On the leader: its followers.
+    pub followers: Vec<FollowerFacts>,
+    /// On a follower that has had a response: records below the leader's high watermark that are missing here.
+    pub lag: Option<i64>,
+}
+
+/// A follower as its leader sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerFacts {
+    /// The follower.
+    pub id: BrokerId,
+    /// Records that it has not confirmed; `None` before its first fetch in this leader epoch.
+    pub lag: Option<i64>,
+}
+
 impl Partition {
+    /// How it is replicated now.
+    pub fn replication_facts(&self) -> ReplicationFacts {
+        let state = self.state.borrow();
+        let Some(registration) = state.registration() else { return ReplicationFacts::default() };
+        let lag = |end: Offset| (end.0 >= 0).then(|| state.log.written_offset().since(end));
+        let followers = state.isr().into_iter().flat_map(|isr| isr.followers());
+        ReplicationFacts {
+            replicas: registration.replicas.len().saturating_sub(registration.adding_replicas.len()),
+            in_sync: state.in_sync_count(),
+            min_isr: state.effective_min_isr(),
+            reassigning: !registration.adding_replicas.is_empty() || !registration.removing_replicas.is_empty(),
+            followers: followers.map(|it| FollowerFacts { id: it.id, lag: lag(it.log_end) }).collect(),
+            lag: self.follower_lag(),
+        }
+    }
+
     /// What there is to tell of it now.
     pub fn facts(&self) -> PartitionFacts {
         let leads = self.leads().is_some();

@@ -41,7 +41,7 @@ impl Partition {
             closed |= job.closes_segments();
             self.state.borrow_mut().log.complete_flush(job, result)?;
             flushed();
-            self.committed();
+            self.stored();
             if !self.flush_wanted.get() && !self.state.borrow().log.must_flush() {
                 return Ok(closed);
             }

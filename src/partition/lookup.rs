@@ -5,12 +5,15 @@ use super::ask::Reader;
 use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
-use crate::base::{ErrorCode, LeaderEpoch, TimestampMs};
+use crate::base::{BrokerId, ErrorCode, LeaderEpoch, TimestampMs};
 use crate::log::timestamp::TimestampLookup;
 
-/// `timestamp` values with a meaning of their own (`ListOffsetsRequest`).
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+/// The replica id of tools that look at any replica.
+pub const DEBUGGING_REPLICA: BrokerId = BrokerId(-2);
+/// The `timestamp` that asks for the end of the log.
+pub const LATEST: i64 = -1;
+/// The `timestamp` that asks for the log start offset.
+pub const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
@@ -87,7 +90,7 @@ impl Partition {
                 let state = self.state.borrow();
                 // What a consumer may not read yet does not exist for it.
                 if found.offset >= upto(&state, ask.reader) {
-                    return OffsetAnswer::NOTHING;
+                    return not_available(&state, ask.reader).unwrap_or(OffsetAnswer::NOTHING);
                 }
                 OffsetAnswer {
                     error: ErrorCode::None,
@@ -96,7 +99,7 @@ impl Partition {
                     leader_epoch: state.log.epoch_at(found.offset).unwrap_or(LeaderEpoch::UNKNOWN).0,
                 }
             }
-            Ok(None) => OffsetAnswer::NOTHING,
+            Ok(None) => not_available(&self.state.borrow(), ask.reader).unwrap_or(OffsetAnswer::NOTHING),
             Err(error) => {
                 self.note_failed(Place::Time(ask.timestamp), &error);
                 OffsetAnswer::failed(read_code(&error))
@@ -106,8 +109,12 @@ impl Partition {
 
     fn begin_lookup(&self, ask: &OffsetAsk) -> Begin {
         let state = self.state.borrow_mut();
-        if let Err(error) = state.check_leader(ask.current_leader_epoch) {
+        let or_follower = matches!(ask.reader, Reader::Replica { id: DEBUGGING_REPLICA, .. });
+        if let Err(error) = state.check_reader(ask.current_leader_epoch, or_follower) {
             return Begin::Answer(OffsetAnswer::failed(error));
+        }
+        if let Some(answer) = not_available(&state, ask.reader).filter(|_| ask.timestamp == LATEST) {
+            return Begin::Answer(answer);
         }
         let answer = |offset: crate::base::Offset, epoch: LeaderEpoch| {
             Begin::Answer(OffsetAnswer { offset: offset.0, leader_epoch: epoch.0, ..OffsetAnswer::NOTHING })
@@ -134,6 +141,12 @@ impl Partition {
         let end = state.log.end_of_epoch(epoch);
         EpochAnswer { error: ErrorCode::None, leader_epoch: end.epoch.0, end_offset: end.end_offset.0 }
     }
+}
+
+/// A new leader's high watermark may be below its predecessor's. Clients must not see it go back (KIP-207).
+fn not_available(state: &State, reader: Reader) -> Option<OffsetAnswer> {
+    let lags = state.isr().is_some_and(|isr| isr.epoch_start() > state.high_watermark);
+    (lags && !matches!(reader, Reader::Replica { .. })).then_some(OffsetAnswer::failed(ErrorCode::OffsetNotAvailable))
 }
 
 fn upto(state: &State, reader: Reader) -> crate::base::Offset {

@@ -1,5 +1,5 @@
-//! One partition on its owning core: leader state over a [`Log`](crate::log::Log), the high
-//! watermark, waiting acknowledgements and waiting fetches.
+//! One partition on its owning core: its role over a [`Log`](crate::log::Log), the high watermark, waiting
+//! acknowledgements and waiting fetches. `leader` and `follower` hold each role's part of replication.
 //!
 //! Cursors, checked after every change (a replica's names beside):
 //!
@@ -19,6 +19,8 @@ mod counts;
 mod error;
 mod facts;
 mod flush;
+mod follower;
+mod leader;
 mod lookup;
 mod read;
 mod retain;
@@ -31,20 +33,21 @@ mod watch;
 
 pub use acks::AckResult;
 pub use append::Appending;
-pub use ask::{AppendAsk, AppendOutcome, Fetched, ReadAsk, Reader, RequiredAcks};
+pub use ask::{AppendAsk, AppendOutcome, ConsumerAsk, Fetched, ReadAsk, Reader, RequiredAcks};
 pub use askers::Askers;
 pub use checks::{CheckStep, QueuedAppend};
 pub use counts::Counts;
 pub use error::append_code;
-pub use facts::PartitionFacts;
-pub use lookup::{EpochAnswer, OffsetAnswer, OffsetAsk};
+pub use facts::{FollowerFacts, PartitionFacts, ReplicationFacts};
+pub use follower::{FollowerError, LeaderOffsets};
+pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
 pub use watch::{Watch, Watches};
 
 use crate::base::local::Event;
-use crate::base::{ErrorCode, Instant, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use crate::log::{Guard, Log, LogConfig, Seen};
 use crate::metadata::PartitionRegistration;
-use state::State;
+use state::{Role, State};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -54,8 +57,10 @@ pub struct Partition {
     pub id: TopicIdPartition,
     /// Topic name and index, for directories and messages.
     pub name: TopicPartition,
-    /// Fetches waiting for something to read.
+    /// Fired when the high watermark or the role changes.
     pub watches: Watches,
+    /// Fired when records are written or flushed, or the log start offset or the role changes.
+    pub write_watches: Watches,
     /// What was produced to it since it was opened.
     pub counts: Counts,
     /// Whose connections ask it.
@@ -79,10 +84,12 @@ pub struct Partition {
     held_up_until: Cell<Option<TimestampMs>>,
     /// A compacted segment took the place of others, or failed to.
     replaced: Event,
+    /// The high watermark, recovery point and log start offset of the last periodic checkpoint.
+    checkpointed: Cell<Option<[Offset; 3]>>,
 }
 
 impl Partition {
-    /// Takes over an open log; [`apply`](Self::apply) makes it a leader. `counts` go on, where it was open on another core.
+    /// Takes over an open log; [`apply`](Self::apply) gives it a role. `counts` go on, where it was open on another core.
     pub fn new(
         id: TopicIdPartition,
         name: TopicPartition,
@@ -109,6 +116,8 @@ impl Partition {
             unreadable: unreadable::Unreadable::default(),
             held_up_until: Cell::new(None),
             replaced: Event::default(),
+            write_watches: Watches::default(),
+            checkpointed: Cell::new(None),
         }
     }
 
@@ -117,6 +126,21 @@ impl Partition {
         let mut state = self.state.borrow_mut();
         state.log.set_config(config);
         state.min_isr = min_isr;
+        drop(state);
+        self.committed();
+    }
+
+    /// In a cluster, before the first registration: what lies above the checkpoint may not be committed.
+    pub fn restore_high_watermark(&self, checkpoint: Offset) {
+        let mut state = self.state.borrow_mut();
+        state.high_watermark = checkpoint.clamp(state.log.start_offset(), state.log.written_offset());
+    }
+
+    /// True where an offset of the checkpoint files has changed since the last call.
+    pub fn take_checkpoint_due(&self) -> bool {
+        let state = self.state.borrow();
+        let offsets = Some([state.high_watermark, state.log.flushed_offset(), state.log.start_offset()]);
+        self.checkpointed.replace(offsets) != offsets
     }
 
     /// Notes whether the partition waits for its turn to be written; says whether it did.
@@ -137,13 +161,23 @@ impl Partition {
 
     /// Follows the metadata: leader epoch, in-sync replicas. A registration with a partition epoch
     /// below the current one is old news and ignored.
-    pub fn apply(&self, registration: Arc<PartitionRegistration>, node: crate::base::BrokerId) {
-        let mut state = self.state.borrow_mut();
-        if state.apply(registration, node) {
-            state.acks.fail_all(ErrorCode::NotLeaderOrFollower);
-        }
-        drop(state);
+    pub fn apply(&self, registration: Arc<PartitionRegistration>, node: BrokerId, now: Instant) {
+        self.state.borrow_mut().apply(registration, node, now);
+        self.counts.skip_to(self.end_offset());
+        self.stored();
         self.watches.fire();
+    }
+
+    /// The leader that this replica follows, and its epoch.
+    pub fn follows(&self) -> Option<(BrokerId, LeaderEpoch)> {
+        let state = self.state.borrow();
+        let registration = state.registration().filter(|_| matches!(state.role, Role::Follower(_)))?;
+        Some((registration.leader, registration.leader_epoch))
+    }
+
+    /// Up to where followers can read.
+    pub fn written_offset(&self) -> Offset {
+        self.state.borrow().log.written_offset()
     }
 
     /// The epoch under which this node leads the partition; `None` where it does not.
@@ -220,5 +254,6 @@ impl Partition {
     pub fn close(&self, error: ErrorCode) {
         self.state.borrow_mut().acks.fail_all(error);
         self.watches.fire();
+        self.write_watches.fire();
     }
 }

@@ -1,12 +1,12 @@
 //! Reading for a fetch: ranges of segment files, bounded by who reads.
 
 use super::Partition;
-use super::ask::{Fetched, ReadAsk, Reader};
+use super::ask::{ConsumerAsk, Fetched, ReadAsk, Reader};
 use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
 use crate::base::{ErrorCode, LeaderEpoch, Offset};
-use crate::log::{Read, ReadError, ReadLookup, ReadPlan};
+use crate::log::{EpochEnd, Read, ReadError, ReadLookup, ReadPlan};
 
 enum Begin {
     Answer(Fetched),
@@ -18,9 +18,25 @@ impl Partition {
     /// Reads from `ask.offset`. With `at_least_one` a first batch larger than the limit is returned
     /// whole, so that every consumer gets on.
     pub async fn read(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
+        self.read_replica(ask, at_least_one, false).await
+    }
+
+    /// The same for a consumer, which may read from a follower or be sent to one.
+    pub async fn read_for_consumer(&self, ask: ConsumerAsk, at_least_one: bool) -> Fetched {
+        let ConsumerAsk { read, or_follower, same_rack } = ask;
+        let preferred_replica =
+            same_rack.and_then(|brokers| self.with_isr(|isr| isr.read_replica(&brokers, read.offset))?);
+        if preferred_replica.is_none() {
+            return self.read_replica(read, at_least_one, or_follower).await;
+        }
+        let state = self.state.borrow();
+        refusal(&state, &read, false).unwrap_or(Fetched { preferred_replica, ..told(&state, read.reader) })
+    }
+
+    async fn read_replica(&self, ask: ReadAsk, at_least_one: bool, or_follower: bool) -> Fetched {
         loop {
             let generation = self.settled_generation().await;
-            let (looked, fetched) = match self.begin_read(&ask, at_least_one) {
+            let (looked, fetched) = match self.begin_read(&ask, at_least_one, or_follower) {
                 Begin::Answer(fetched) => return fetched,
                 Begin::Planned(plan, fetched) => (Ok(plan), fetched),
                 Begin::Look(lookup, fetched) => {
@@ -40,6 +56,9 @@ impl Partition {
                 && let Err(error) = range.file.check_readable(range.position, range.len as usize).await
             {
                 return self.failed_read(ask.offset, &ReadError::from(error));
+            }
+            if self.with_log(|log| log.generation()) != generation {
+                continue;
             }
             self.note_read(Place::Offset(ask.offset));
             self.with_log(|log| log.remember(&plan));
@@ -85,26 +104,12 @@ impl Partition {
         }
     }
 
-    fn begin_read(&self, ask: &ReadAsk, at_least_one: bool) -> Begin {
+    fn begin_read(&self, ask: &ReadAsk, at_least_one: bool, or_follower: bool) -> Begin {
         let state = self.state.borrow();
-        if let Err(error) = state.check_leader(ask.current_leader_epoch) {
-            let current_leader = state.current_leader(error);
-            return Begin::Answer(Fetched { current_leader, ..Fetched::failed(error) });
+        if let Some(refusal) = refusal(&state, ask, or_follower) {
+            return Begin::Answer(refusal);
         }
-        if let Reader::Replica { id, .. } = ask.reader
-            && !state.is_replica(id)
-        {
-            // A client that calls itself a follower gets nothing a client may not have.
-            return Begin::Answer(Fetched::failed(ErrorCode::UnknownLeaderEpoch));
-        }
-        let base = told(&state, ask.reader);
-        if let Some(diverging) = diverging(&state, ask) {
-            return Begin::Answer(Fetched { diverging: Some(diverging), ..base });
-        }
-        let (start, end) = (state.log.start_offset(), state.log.written_offset());
-        if ask.offset < start || ask.offset > end {
-            return Begin::Answer(Fetched::failed(ErrorCode::OffsetOutOfRange));
-        }
+        let (base, end) = (told(&state, ask.reader), state.log.written_offset());
         let upto = match ask.reader {
             Reader::Consumer => state.high_watermark,
             Reader::CommittedConsumer => state.last_stable_offset(),
@@ -121,6 +126,29 @@ impl Partition {
     }
 }
 
+/// The answer to a read with the wrong leader, epoch or offset.
+pub(super) fn refusal(state: &State, ask: &ReadAsk, or_follower: bool) -> Option<Fetched> {
+    if let Err(error) = state.check_reader(ask.current_leader_epoch, or_follower) {
+        return Some(Fetched { current_leader: state.current_leader(error), ..Fetched::failed(error) });
+    }
+    let (start, end) = (state.log.start_offset(), state.log.written_offset());
+    if let Reader::Replica { id, .. } = ask.reader {
+        if !state.is_replica(id) {
+            // A client that calls itself a follower gets nothing a client may not have.
+            return Some(Fetched::failed(ErrorCode::UnknownLeaderEpoch));
+        }
+        let epoch = ask.last_fetched_epoch;
+        if ask.offset < start || (epoch != LeaderEpoch::UNKNOWN && state.log.end_of_epoch(epoch) == EpochEnd::UNDEFINED)
+        {
+            return Some(Fetched::failed(ErrorCode::OffsetOutOfRange));
+        }
+    }
+    if let Some(diverging) = diverging(state, ask) {
+        return Some(Fetched { diverging: Some(diverging), ..told(state, ask.reader) });
+    }
+    (ask.offset < start || ask.offset > end).then(|| Fetched::failed(ErrorCode::OffsetOutOfRange))
+}
+
 fn with_records(fetched: Fetched, plan: ReadPlan) -> Fetched {
     Fetched { records: plan.range, ..fetched }
 }
@@ -135,6 +163,7 @@ fn told(state: &State, reader: Reader) -> Fetched {
         diverging: None,
         aborted: (reader == Reader::CommittedConsumer).then(Vec::new),
         current_leader: None,
+        preferred_replica: None,
     }
 }
 

@@ -9,8 +9,7 @@ const HIGH_WATERMARK: i64 = -1;
 
 impl Partition {
     /// Records before `offset` (-1: before the high watermark) are gone from now on; their segments go with the next
-    /// check of retention. Gives the log start offset, which is the low watermark of a partition with one replica
-    /// (`Partition.deleteRecordsOnLeader`).
+    /// check of retention. Returns the offset that the low watermark has to reach.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER; KAFKA_STORAGE_ERROR; POLICY_VIOLATION where the topic is compacted only;
@@ -30,7 +29,9 @@ impl Partition {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         state.log.increment_start_offset(wanted);
-        Ok(state.log.start_offset())
+        drop(state);
+        self.write_watches.fire();
+        Ok(wanted)
     }
 
     /// Looks whether a record dated in the future holds up `retention.ms`. Gives its time when that is new.

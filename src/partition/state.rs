@@ -1,50 +1,106 @@
 //! The cursors of a partition and who may move them.
 
 use super::acks::Acks;
-use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use super::follower::LeaderOffsets;
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use crate::log::Log;
 use crate::metadata::PartitionRegistration;
+use crate::replication::Isr;
 use std::sync::Arc;
+
+/// What this replica is in the current leader epoch.
+pub enum Role {
+    /// The partition has no leader.
+    None,
+    Leader(Isr),
+    /// With the leader's offsets, once it has answered.
+    Follower(Option<LeaderOffsets>),
+}
 
 /// Owned by the partition's shard.
 pub struct State {
     /// The partition's log.
     pub log: Log,
-    /// One owner, never derived from the log's end: moved by [`advance`](Self::advance) only.
+    /// Raised by [`advance`](Self::advance) only, lowered by truncation only.
     pub high_watermark: Offset,
     /// `min.insync.replicas` of the topic.
     pub min_isr: i32,
-    /// Producers waiting for it.
+    /// Producers waiting for their acknowledgement.
     pub acks: Acks,
+    pub role: Role,
+    /// A truncation is under way.
+    pub truncating: bool,
+    pub truncations: u64,
+    /// The registration that waits for the end of the truncation.
+    pub deferred: Option<Arc<PartitionRegistration>>,
+    /// The active segment may hold batches that the leader had compacted.
+    pub has_gaps: bool,
     registration: Option<Arc<PartitionRegistration>>,
-    is_leader: bool,
 }
 
 impl State {
     /// A log nobody leads yet. Its high watermark starts at the log's end: a single replica has
     /// committed whatever recovery kept.
     pub fn new(log: Log, min_isr: i32) -> Self {
-        let high_watermark = log.written_offset();
-        Self { log, high_watermark, min_isr, acks: Acks::default(), registration: None, is_leader: false }
+        Self {
+            high_watermark: log.written_offset(),
+            log,
+            min_isr,
+            acks: Acks::default(),
+            role: Role::None,
+            truncating: false,
+            truncations: 0,
+            deferred: None,
+            has_gaps: false,
+            registration: None,
+        }
     }
 
-    /// Takes a newer registration; true when the leader epoch moved.
-    pub fn apply(&mut self, registration: Arc<PartitionRegistration>, node: BrokerId) -> bool {
-        let current = self.registration.as_deref();
+    /// Takes a newer registration.
+    pub fn apply(&mut self, registration: Arc<PartitionRegistration>, node: BrokerId, now: Instant) {
+        let current = self.registration();
         if current.is_some_and(|c| registration.partition_epoch < c.partition_epoch) {
-            return false;
+            return;
         }
-        let moved = current.is_none_or(|c| c.leader_epoch != registration.leader_epoch);
-        self.is_leader = registration.leader == node;
-        if moved && self.is_leader {
-            let start = self.log.end_offset();
-            self.log.note_epoch(registration.leader_epoch, start);
+        if self.truncating {
+            self.deferred = Some(registration);
+            return;
+        }
+        if current.is_none_or(|c| (c.leader, c.leader_epoch) != (registration.leader, registration.leader_epoch)) {
+            self.begin_leader_epoch(&registration, node, now);
+        } else if let Role::Leader(isr) = &mut self.role {
+            isr.apply(&registration, now);
         }
         self.registration = Some(registration);
-        moved
     }
 
-    /// The epoch under which this node leads, -1 before it does.
+    fn begin_leader_epoch(&mut self, registration: &PartitionRegistration, node: BrokerId, now: Instant) {
+        if registration.leader != node {
+            self.log.end_leader_epoch();
+            self.acks.fail_all(ErrorCode::NotLeaderOrFollower);
+            self.role = if registration.leader == BrokerId::NONE { Role::None } else { Role::Follower(None) };
+            return;
+        }
+        let end = self.log.end_offset();
+        self.log.note_epoch(registration.leader_epoch, end);
+        // After a restart in place the epoch has begun earlier.
+        let start = self.log.epochs().latest().map_or(end, |epoch| epoch.start);
+        self.role = Role::Leader(Isr::new(registration, start, now));
+    }
+
+    pub fn registration(&self) -> Option<&PartitionRegistration> {
+        self.registration.as_deref()
+    }
+
+    /// `None` where this node does not lead.
+    pub fn isr(&self) -> Option<&Isr> {
+        match &self.role {
+            Role::Leader(isr) => Some(isr),
+            Role::None | Role::Follower(_) => None,
+        }
+    }
+
+    /// The current leader epoch, -1 before the first registration.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.registration.as_ref().map_or(LeaderEpoch::UNKNOWN, |r| r.leader_epoch)
     }
@@ -65,7 +121,16 @@ impl State {
                 std::cmp::Ordering::Equal => {}
             }
         }
-        if self.is_leader { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        self.isr().map(drop).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The same for a read that a follower may serve too, if `or_follower`.
+    pub fn check_reader(&self, current: LeaderEpoch, or_follower: bool) -> Result<(), ErrorCode> {
+        match (self.check_leader(current), &self.role) {
+            // Only once the leader has found that this log does not diverge.
+            (Err(ErrorCode::NotLeaderOrFollower), Role::Follower(Some(_))) if or_follower => Ok(()),
+            (checked, _) => checked,
+        }
     }
 
     /// True where `broker` is one of the partition's replicas.
@@ -73,27 +138,35 @@ impl State {
         self.registration.as_ref().is_some_and(|r| r.replicas.contains(&broker))
     }
 
-    /// True where the in-sync replicas are as many as `min.insync.replicas` asks, at most the number
-    /// of replicas.
-    pub fn has_min_isr(&self) -> bool {
-        self.registration.as_ref().is_some_and(|r| {
-            let wanted = usize::try_from(self.min_isr).unwrap_or(1).min(r.replicas.len());
-            r.isr.len() >= wanted
-        })
+    /// The size of the ISR. The leader may know of a change before the metadata does.
+    pub fn in_sync_count(&self) -> usize {
+        self.isr().map_or_else(|| self.registration().map_or(0, |r| r.isr.len()), |isr| isr.committed().len())
     }
 
-    /// Moves the high watermark to the smallest end among the in-sync replicas. With this node as the only one, that is
-    /// what is written, or what is flushed where `flush.messages` ask for that. Never back. True when it moved.
+    /// `min.insync.replicas`, at most the number of replicas.
+    pub fn effective_min_isr(&self) -> usize {
+        usize::try_from(self.min_isr).unwrap_or(1).min(self.registration().map_or(1, |r| r.replicas.len()))
+    }
+
+    pub fn has_min_isr(&self) -> bool {
+        self.in_sync_count() >= self.effective_min_isr()
+    }
+
+    /// Raises the high watermark as far as the role allows, and a follower's log start offset with it. Below the minimum ISR
+    /// it stands still, which keeps the eligible leader replicas complete (KIP-966). True when it moved.
     pub fn advance(&mut self) -> bool {
-        let alone = self.registration.as_ref().is_some_and(|r| r.isr.len() <= 1);
-        if !alone || !self.is_leader || !self.has_min_isr() {
-            return false;
+        let (before, stored) = (self.high_watermark, self.log.committable_offset());
+        match &self.role {
+            Role::Leader(isr) if self.has_min_isr() => self.high_watermark = before.max(isr.replicated_offset(stored)),
+            Role::Follower(Some(leader)) => {
+                self.high_watermark = before.max(leader.high_watermark.min(stored));
+                self.log.increment_start_offset(leader.log_start.min(self.high_watermark));
+            }
+            Role::Leader(_) | Role::Follower(None) | Role::None => return false,
         }
-        let end = self.log.committable_offset();
-        let moved = end > self.high_watermark;
-        self.high_watermark = self.high_watermark.max(end);
+        self.log.high_watermark_moved(self.high_watermark);
         self.check();
-        moved
+        self.high_watermark > before
     }
 
     /// Below this a read-committed consumer may read.

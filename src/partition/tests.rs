@@ -29,7 +29,7 @@ fn partition(dir: &Path, flush_messages: i64) -> Rc<Partition> {
     let counts = (Counts::new(log.end_offset()), Askers::new(0, 1));
     let partition = Partition::new(id, name, log, 1, counts);
     let record = PartitionRecord { replicas: vec![1], isr: vec![1], leader: 1, leader_epoch: 0, ..Default::default() };
-    partition.apply(Arc::new(PartitionRegistration::of(&record)), NODE);
+    partition.apply(Arc::new(PartitionRegistration::of(&record)), NODE, now().mono);
     assert_eq!(partition.leads(), Some(LeaderEpoch(0)));
     Rc::new(partition)
 }

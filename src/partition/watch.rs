@@ -1,5 +1,6 @@
 //! A waiting fetch: told once that some of its partitions changed, it reads only those again.
 
+use crate::base::local::Event;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
@@ -22,6 +23,11 @@ impl Watch {
         })
     }
 
+    /// A watch that notifies `event`.
+    pub fn notifying(event: Rc<Event>) -> Rc<Self> {
+        Self::new(move || event.notify())
+    }
+
     /// The slots that changed since the last call. Their partitions no longer know this watch.
     pub fn take_changed(&self) -> Vec<usize> {
         self.fired.set(false);
@@ -40,6 +46,11 @@ impl Watch {
 
     fn fire(&self, slot: usize) {
         self.changed.borrow_mut().push(slot);
+        self.wake();
+    }
+
+    /// Fires without naming a slot.
+    pub fn wake(&self) {
         if !self.fired.replace(true) {
             (self.on_fire)();
         }

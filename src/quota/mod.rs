@@ -4,6 +4,7 @@
 mod bucket;
 mod mutation;
 mod registry;
+mod replication;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -11,4 +12,5 @@ mod tests;
 pub use bucket::{Bucket, QuotaWindow};
 pub use mutation::MutationQuota;
 pub use registry::{BucketUsage, ClientBuckets, QuotaRegistry, QuotaUsage};
+pub use replication::ReplicationQuota;
 pub use rules::{QuotaRules, QuotaType};

@@ -1,5 +1,6 @@
 //! The broker's buckets. A connection looks its own up once, and again when the quotas change; only that takes the lock.
 
+use super::ReplicationQuota;
 use super::rules::{Entity, Name, ip_name};
 use super::{Bucket, QuotaRules, QuotaType, QuotaWindow};
 use crate::base::Instant;
@@ -19,6 +20,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Shared by all cores.
 pub struct QuotaRegistry {
+    /// What leaders send to throttled replicas.
+    pub leader_replication: ReplicationQuota,
+    /// What throttled replicas fetch.
+    pub follower_replication: ReplicationQuota,
     version: AtomicU64,
     state: Mutex<State>,
     window: QuotaWindow,
@@ -82,7 +87,14 @@ pub struct BucketUsage {
 impl QuotaRegistry {
     /// Without quotas.
     pub fn new(window: QuotaWindow, controller_window: QuotaWindow) -> Self {
-        Self { version: 0.into(), state: Mutex::default(), window, controller_window }
+        Self {
+            leader_replication: ReplicationQuota::default(),
+            follower_replication: ReplicationQuota::default(),
+            version: 0.into(),
+            state: Mutex::default(),
+            window,
+            controller_window,
+        }
     }
 
     /// Changes whenever the quotas do; `None` while there are none.

@@ -2,7 +2,7 @@
 
 use super::Shard;
 use super::stop::{RELEASE_TRIES, into_log};
-use crate::base::{ErrorCode, Uuid};
+use crate::base::{ErrorCode, TopicIdPartition};
 use crate::config::TopicConfig;
 use crate::log::close::delete_dir;
 use crate::metadata::{MetadataDelta, MetadataImage, ResourceType};
@@ -26,13 +26,19 @@ impl Shard {
     pub async fn take_image(self: &Rc<Self>, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         let node = self.shared.identity.node_id;
         let resettled = self.take_settings(&image, delta).await;
-        let mut gained = Vec::new();
-        for (id, name, registration) in delta.changed_partitions(&image) {
-            if self.owner_of(&id) != self.index || !registration.replicas.contains(&node) {
-                continue;
-            }
+        // A new topic needs the directories of a deleted one of its name.
+        let (replaced, deleted): (Vec<_>, Vec<_>) =
+            delta.deleted_partitions().partition(|(_, name)| image.topic_by_name(&name.topic).is_some());
+        self.remove_replicas(replaced.iter().map(|(id, _)| *id), ErrorCode::UnknownTopicOrPartition).await;
+        let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
+        for (id, name, registration) in
+            delta.changed_partitions(&image).filter(|(id, ..)| self.owner_of(id) == self.index)
+        {
+            let is_replica = registration.replicas.contains(&node);
+            reassigned.extend((!is_replica).then_some(id));
             match self.partition(&id) {
-                Some(partition) => partition.apply(registration, node),
+                Some(partition) => self.apply_registration(&partition, registration),
+                None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
                 None => gained.push((id, name, registration)),
             }
         }
@@ -47,8 +53,12 @@ impl Shard {
         if resettled {
             self.configure_groups();
         }
+        if self.is_member() {
+            self.update_replication(delta, resettled);
+        }
         self.reconfigure(delta, resettled).await;
-        self.drop_topics(&gone).await;
+        self.remove_replicas(deleted.iter().map(|(id, _)| *id), ErrorCode::UnknownTopicOrPartition).await;
+        self.remove_replicas(reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
         self.forget_places(&gone);
         self.follow_leadership();
         self.tell_coordinators(delta);
@@ -82,24 +92,21 @@ impl Shard {
         self.wake_cleaner();
     }
 
-    /// Closes the partitions of deleted topics; their directories are renamed at once and deleted
-    /// after `file.delete.delay.ms`.
-    async fn drop_topics(self: &Rc<Self>, topics: &[Uuid]) {
-        if topics.is_empty() {
-            return;
-        }
-        let gone: Vec<Rc<Partition>> =
-            self.open_partitions().into_iter().filter(|p| topics.contains(&p.id.topic_id)).collect();
-        for partition in gone {
-            self.partitions.borrow_mut().remove(&partition.id);
-            partition.close(ErrorCode::UnknownTopicOrPartition);
+    /// Closes and deletes those of the partitions that this core has. Whoever waits for one is told `error`.
+    async fn remove_replicas(self: &Rc<Self>, ids: impl Iterator<Item = TopicIdPartition>, error: ErrorCode) {
+        let mut deleted = false;
+        for id in ids {
+            self.offline.borrow_mut().remove(&id);
+            self.maintenance.without_space.borrow_mut().remove(&id);
+            let Some(partition) = self.partitions.borrow_mut().remove(&id) else { continue };
+            self.assign_fetcher(id);
+            partition.close(error);
             self.delete_partition(partition).await;
+            deleted = true;
         }
-        if !topics.is_empty() {
+        if deleted {
             self.write_checkpoints().await;
         }
-        self.offline.borrow_mut().retain(|id| !topics.contains(&id.topic_id));
-        self.maintenance.without_space.borrow_mut().retain(|id| !topics.contains(&id.topic_id));
     }
 
     /// Renames the directory at once; its files go later, in the background.

@@ -23,6 +23,7 @@ mod partitions;
 pub mod placement;
 mod producer_ids;
 mod quotas;
+pub mod replication;
 mod requester;
 mod services;
 mod settings;
@@ -92,6 +93,8 @@ pub struct Shard {
     offline: RefCell<HashSet<TopicIdPartition>>,
     placement: placement::Placement,
     maintenance: maintenance::Maintenance,
+    /// Fetchers, sessions of followers and ISR changes.
+    pub replication: replication::Replication,
     waits: waits::Waits,
     coordinators: coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.
@@ -141,6 +144,7 @@ impl Shard {
             offline: RefCell::default(),
             placement: placement::Placement::default(),
             maintenance: maintenance::Maintenance::default(),
+            replication: replication::Replication::default(),
             waits: waits::Waits::default(),
             coordinators: coordinators::Coordinators::default(),
             share_queues: share::ShareQueues::new(index, share_sessions),

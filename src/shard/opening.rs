@@ -77,6 +77,13 @@ impl Shard {
         let here = |(id, _, r): &Gained| waiting.contains(id) && r.replicas.contains(&node);
         let gained = all.changed_partitions(&image).filter(here).collect();
         self.open(&image, gained).await;
+        for id in waiting {
+            // Newer metadata may have come while the log was opened.
+            if let Some((partition, registration)) = self.partition(&id).zip(self.image().partition(&id)) {
+                self.apply_registration(&partition, registration.clone());
+                self.assign_fetcher(id);
+            }
+        }
         self.follow_leadership();
         self.maintenance.without_space.borrow().is_empty()
     }
@@ -111,7 +118,13 @@ impl Shard {
         counts: (Counts, Askers),
     ) -> Rc<Partition> {
         let partition = Rc::new(Partition::new(id, name, log, settings.min_insync_replicas, counts));
-        partition.apply(registration, self.shared.identity.node_id);
+        if self.is_member() {
+            let dir = self.shared.log_dirs.of_partition(&partition.name);
+            partition.restore_high_watermark(
+                dir.map(|dir| dir.checkpoint(&partition.name).high_watermark).unwrap_or_default(),
+            );
+        }
+        self.apply_registration(&partition, registration);
         self.offline.borrow_mut().remove(&id);
         self.partitions.borrow_mut().insert(id, partition.clone());
         partition

@@ -21,11 +21,16 @@ impl FetchWait {
         self.event.notify();
     }
 
+    /// Takes the cores on which something changed.
+    pub fn take_changed(&self) -> Vec<ShardIndex> {
+        self.changed.take()
+    }
+
     /// Takes the cores on which something changed, waiting for the first.
     pub async fn changed(&self) -> Vec<ShardIndex> {
         loop {
             let listener = self.event.listen();
-            let changed = std::mem::take(&mut *self.changed.borrow_mut());
+            let changed = self.take_changed();
             if !changed.is_empty() {
                 return changed;
             }

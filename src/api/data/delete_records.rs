@@ -3,8 +3,11 @@
 use crate::api::RequestContext;
 use crate::api::by_topic::by_topic;
 use crate::api::reply::Close;
+use crate::base::local::Event;
 use crate::base::topic::is_internal;
-use crate::base::{ErrorCode, Offset, TopicIdPartition};
+use crate::base::{ErrorCode, Instant, Offset, TopicIdPartition};
+use crate::partition::Watch;
+use crate::peer::before;
 use crate::protocol::messages::delete_records_request::DeleteRecordsRequest;
 use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -39,7 +42,8 @@ pub async fn handle(ctx: &RequestContext, request: DeleteRecordsRequest) -> Resu
             }
         }
     }
-    router::ask_into(&ctx.shard, items, &mut answers, delete_here).await;
+    let deadline = ctx.now.mono.plus_ms(request.timeout_ms.into());
+    router::ask_into(&ctx.shard, items, &mut answers, move |owner, items| delete_here(owner, items, deadline)).await;
     let mut answers = answers.into_iter().map(|answer| answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)));
     let topics = topics.into_iter().map(|(name, partitions)| DeleteRecordsTopicResult {
         name,
@@ -48,14 +52,38 @@ pub async fn handle(ctx: &RequestContext, request: DeleteRecordsRequest) -> Resu
     Ok(DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() })
 }
 
-async fn delete_here(shard: Rc<Shard>, items: Vec<Item<i64>>) -> Vec<(usize, Answer)> {
+async fn delete_here(shard: Rc<Shard>, items: Vec<Item<i64>>, deadline: Instant) -> Vec<(usize, Answer)> {
     let delete = |item: &Item<i64>| {
         let partition = shard.partition(&item.id).ok_or_else(|| shard.why_absent(&item.id))?;
-        let start = partition.delete_records(item.ask)?;
+        let required = partition.delete_records(item.ask)?;
         shard.checkpoint_soon(&partition);
-        Ok(start)
+        Ok(required)
     };
-    items.iter().map(|item| (item.slot, delete(item))).collect()
+    let mut answers: Vec<(usize, Answer)> = items.iter().map(|item| (item.slot, delete(item))).collect();
+    for (item, (_, answer)) in items.iter().zip(&mut answers) {
+        if let Ok(required) = *answer {
+            let reached = before(deadline, until_low_watermark(&shard, &item.id, required)).await;
+            *answer = reached.unwrap_or(Err(ErrorCode::RequestTimedOut));
+        }
+    }
+    answers
+}
+
+/// Waits until the log of every live replica begins at `required` or later.
+async fn until_low_watermark(shard: &Shard, id: &TopicIdPartition, required: Offset) -> Answer {
+    let changed = Rc::new(Event::default());
+    let is_alive = |broker| shard.with_image(|image| image.broker(broker).is_some_and(|it| !it.fenced));
+    loop {
+        let partition = shard.partition(id).ok_or_else(|| shard.why_absent(id))?;
+        let low_watermark = partition.low_watermark(is_alive)?;
+        if low_watermark >= required {
+            return Ok(low_watermark);
+        }
+        let watch = Watch::notifying(changed.clone());
+        partition.watches.add(&watch, 0);
+        drop(partition);
+        changed.listen().await;
+    }
 }
 
 fn result(partition_index: i32, answer: Answer) -> DeleteRecordsPartitionResult {

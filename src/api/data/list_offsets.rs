@@ -4,7 +4,7 @@ use crate::api::RequestContext;
 use crate::api::by_topic::by_topic;
 use crate::api::reply::Close;
 use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition};
-use crate::partition::{OffsetAnswer, OffsetAsk, Reader};
+use crate::partition::{DEBUGGING_REPLICA, OffsetAnswer, OffsetAsk, Reader};
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use crate::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
@@ -17,7 +17,9 @@ use std::rc::Rc;
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ListOffsetsRequest) -> Result<ListOffsetsResponse, Close> {
     let reader = match (request.replica_id, request.isolation_level) {
-        (id, _) if id >= 0 => Reader::Replica { id: id.into(), epoch: -1 },
+        (id, _) if id >= 0 || (id == DEBUGGING_REPLICA.0 && ctx.shard.is_member()) => {
+            Reader::Replica { id: id.into(), epoch: -1 }
+        }
         (_, 1) => Reader::CommittedConsumer,
         _ => Reader::Consumer,
     };
@@ -116,7 +118,10 @@ async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usi
 fn response(version: i16, partition: &ListOffsetsPartition, answer: &OffsetAnswer) -> ListOffsetsPartitionResponse {
     let base = ListOffsetsPartitionResponse {
         partition_index: partition.partition_index,
-        error_code: answer.error.code(),
+        error_code: match answer.error {
+            ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable.code(),
+            error => error.code(),
+        },
         ..ListOffsetsPartitionResponse::default()
     };
     if version == 0 {

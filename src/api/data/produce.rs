@@ -271,11 +271,13 @@ fn find<'a>(
 /// On the owner: the ordered step for all items at once, then the wait for each.
 async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardIndex) -> Vec<(usize, AppendOutcome)> {
     let now = shard.now();
-    let begin = |item: Item<AppendAsk>| (item.slot, shard.append(&item.id, item.ask, from, now));
+    let begin = |item: Item<AppendAsk>| (item.slot, item.id, shard.append(&item.id, item.ask, from, now));
     let begun: Vec<_> = items.into_iter().map(begin).collect();
     let mut outcomes = Vec::with_capacity(begun.len());
-    for (slot, appending) in begun {
-        outcomes.push((slot, appending.finish().await));
+    for (slot, id, appending) in begun {
+        let mut outcome = appending.finish().await;
+        outcome.current_leader = outcome.current_leader.or_else(|| shard.current_leader(&id, outcome.error));
+        outcomes.push((slot, outcome));
     }
     outcomes
 }
@@ -290,7 +292,6 @@ fn fail_all(request: &ProduceRequest, error: ErrorCode) -> Vec<AppendOutcome> {
 
 fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOutcome]) -> Reply {
     let mut next = outcomes.iter();
-    let mut tell_leader = false;
     let responses = request
         .topic_data
         .iter()
@@ -301,16 +302,15 @@ fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOut
                 .partition_data
                 .iter()
                 .filter_map(|partition| next.next().map(|outcome| (partition.index, outcome)))
-                .map(|(index, outcome)| {
-                    tell_leader |= outcome.current_leader.is_some();
-                    partition_response(ctx, index, outcome)
-                })
+                .map(|(index, outcome)| partition_response(ctx, index, outcome))
                 .collect(),
         })
         .collect();
     let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
-    if tell_leader && ctx.api_version >= WITH_LEADER {
-        response.node_endpoints = own_endpoint(ctx);
+    if ctx.api_version >= WITH_LEADER {
+        let leaders = outcomes.iter().filter_map(|outcome| outcome.current_leader.map(|(leader, _)| leader)).collect();
+        response.node_endpoints =
+            ctx.leader_endpoints(leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
     }
     ctx.count_errors(&response);
     ctx.throttle(&mut response);
@@ -344,9 +344,4 @@ fn partition_response(ctx: &RequestContext, index: i32, outcome: &AppendOutcome)
         response.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
     }
     response
-}
-
-fn own_endpoint(ctx: &RequestContext) -> Vec<NodeEndpoint> {
-    let Some((node_id, host, port)) = ctx.own_endpoint() else { return Vec::new() };
-    vec![NodeEndpoint { node_id: node_id.0, host: Str::from(&*host), port: i32::from(port), rack: None }]
 }

@@ -15,6 +15,7 @@ use super::broker::Config;
 use super::cleaner::CleanerConfig;
 use super::group_numbers;
 use super::log_dirs::LogDirSettings;
+use super::replication::ReplicationConfig;
 use super::settings::{ConfigSource, Settings};
 use super::table::Table;
 use super::topic::TopicDefaults;
@@ -54,6 +55,8 @@ pub struct LiveSettings {
     pub cleaner: CleanerConfig,
     /// Which log directories are cordoned, and how logs move between them.
     pub log_dirs: LogDirSettings,
+    /// How a member replicates.
+    pub replication: ReplicationConfig,
     /// A sentence for each number that was set within bounds which the broker has no longer.
     pub capped: Vec<String>,
     own: Map,
@@ -72,7 +75,8 @@ impl LiveSettings {
             .unwrap_or_else(|_| config.log_defaults.clone());
         let cleaner = CleanerConfig::of(&settings);
         let log_dirs = LogDirSettings::of(&config.log_dirs, &settings, dynamic);
-        Self { settings, topic_defaults, cleaner, log_dirs, capped, own, all }
+        let replication = ReplicationConfig::of(&settings, dynamic);
+        Self { settings, topic_defaults, cleaner, log_dirs, replication, capped, own, all }
     }
 
     /// What is set for this broker, or for all, and heeded.

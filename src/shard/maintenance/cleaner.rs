@@ -216,6 +216,8 @@ impl Shard {
 
     async fn run_round(self: &Rc<Self>, id: TopicIdPartition) -> Result<bool, CleanError> {
         let Some(partition) = self.partition(&id) else { return Ok(false) };
+        let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
+        let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
         let Some(range) = self.cleanable(&partition).await.map_err(CleanError::Read)? else { return Ok(false) };
         let config = self.live().cleaner.clone();
         let state = partition.cleaner_state(None);
@@ -250,7 +252,7 @@ impl Shard {
             })
             .await;
             round = back;
-            let partition = self.partition(&id).filter(|_| !self.is_stopping());
+            let partition = self.partition(&id).filter(|now| is_same_log(now) && !self.is_stopping());
             match (step, partition) {
                 (Ok(RoundStep::Worked(bytes)), Some(_)) => {
                     self.stats.cleaned.bytes.set(self.stats.cleaned.bytes.get() + bytes);
@@ -268,12 +270,12 @@ impl Shard {
                     remove_after(removable, Duration::from_millis(delay.unsigned_abs()));
                 }
                 (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
-                // Stopping, or the partition is gone: the next start removes what is left, if this cannot.
+                // Stopping, or the log is gone or truncated: the next start removes what is left, if this cannot.
                 (Ok(RoundStep::Swap(replacement)), None) => {
                     runtime::blocking(move || drop(replacement.discard())).await;
                     return Ok(false);
                 }
-                (Ok(_), None) => {
+                (_, None) => {
                     abandon(round).await;
                     return Ok(false);
                 }

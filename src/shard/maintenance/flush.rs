@@ -49,7 +49,8 @@ impl Shard {
         }
     }
 
-    async fn write(self: &Rc<Self>, partition: Rc<Partition>) {
+    /// Writes what `partition` accepted, after [`Self::write_begins`]. A write that has to wait goes on in its own task.
+    pub(in crate::shard) async fn write(self: &Rc<Self>, partition: Rc<Partition>) {
         let shard = self.clone();
         let mut writing = Box::pin(async move {
             shard.stats.writes.set(shard.stats.writes.get() + 1);
@@ -61,6 +62,9 @@ impl Shard {
             } else {
                 shard.flush_as_asked(&partition);
                 shard.care_if_full(&partition);
+                if partition.has_waiting_acks() {
+                    shard.sweep_acks();
+                }
             }
         });
         let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;

@@ -16,8 +16,7 @@ impl Shard {
     /// The log's recovery point or start offset moved: it stands in the checkpoint files soon, at the latest after
     /// `log.flush.offset.checkpoint.interval.ms` and `log.flush.start.offset.checkpoint.interval.ms`.
     pub fn checkpoint_soon(self: &Rc<Self>, partition: &Rc<Partition>) {
-        let high_watermark = partition.high_watermark();
-        partition.with_log(|log| self.shared.log_dirs.set_checkpoint(log, high_watermark));
+        self.set_checkpoint(partition);
         if self.maintenance.checkpointing.replace(true) {
             return;
         }
@@ -31,6 +30,12 @@ impl Shard {
             shard.write_checkpoints().await;
         })
         .detach();
+    }
+
+    /// Notes the partition's offsets for the next writing of the checkpoint files.
+    pub(in crate::shard) fn set_checkpoint(&self, partition: &Partition) {
+        let high_watermark = partition.high_watermark();
+        partition.with_log(|log| self.shared.log_dirs.set_checkpoint(log, high_watermark));
     }
 
     /// Writes the checkpoint files of all log dirs, as far as they changed.

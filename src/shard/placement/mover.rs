@@ -83,13 +83,10 @@ impl Shard {
             let offline = self.why_absent(&id) == ErrorCode::KafkaStorageError;
             return Err(if offline { ErrorCode::KafkaStorageError } else { ErrorCode::ReplicaNotAvailable });
         };
-        if let Some(running) = self.move_of(&id) {
-            if running.target == target {
-                return Ok(());
-            }
-            running.cancelled.set(true);
-            self.placement.mover.moves.borrow_mut().remove(&id);
+        if self.move_of(&id).is_some_and(|running| running.target == target) {
+            return Ok(());
         }
+        self.cancel_move(&id);
         if dirs.number_of_partition(&partition.name) == Some(target) {
             return Ok(());
         }
@@ -107,6 +104,13 @@ impl Shard {
         let partition = Rc::downgrade(&partition);
         runtime::spawn_background(self.clone().run_move(id, partition, one)).detach();
         Ok(())
+    }
+
+    /// Gives up a partition's move, if there is one, and returns its target.
+    pub(in crate::shard) fn cancel_move(&self, id: &TopicIdPartition) -> Option<usize> {
+        let running = self.placement.mover.moves.borrow_mut().remove(id)?;
+        running.cancelled.set(true);
+        Some(running.target)
     }
 
     /// Goes on with the moves that the last end of the process cut off.
@@ -227,6 +231,7 @@ impl Shard {
             config: log.config().clone(),
             start: log.start_offset(),
             end: log.written_offset(),
+            epochs: log.epochs().clone(),
         });
         let opened = runtime::blocking(move || dirs.open_future(target, &of, now)).await;
         opened.map(Some).map_err(Ended::Target)
@@ -345,8 +350,7 @@ impl Shard {
         let delay = old.config().file_delete_delay_ms.max(0).unsigned_abs();
         if let Some(partition) = partition.upgrade() {
             partition.clone().flush_written(|| {}).await.map_err(Ended::Target)?;
-            let high_watermark = partition.high_watermark();
-            partition.with_log(|log| self.shared.log_dirs.set_checkpoint(log, high_watermark));
+            self.set_checkpoint(&partition);
         }
         let dirs = self.shared.log_dirs.clone();
         let target = one.target;

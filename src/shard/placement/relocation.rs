@@ -132,7 +132,8 @@ impl Shard {
         let stay = Stay::partition(self.home_of(&id), here, partition.askers.moves);
         // Most are asked from the core they are on: nothing else is looked at.
         let Some(to) = stay.next(from, requests, |core| runtime::load_of(core.0)) else { return };
-        if self.shared.config.move_partitions && self.may_leave(partition) {
+        // In a cluster a partition stays on the core that its id says, where the same core of its followers finds it.
+        if self.shared.config.move_partitions && !self.is_member() && self.may_leave(partition) {
             self.post(CONTROLLER, move |first| first.relocate(id, here, to));
         }
     }

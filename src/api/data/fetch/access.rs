@@ -20,9 +20,7 @@ impl<'a> ReadAccess<'a> {
     pub fn new(ctx: &'a RequestContext, reader: Reader) -> Self {
         let for_all = match reader {
             _ if !ctx.has_authorizer() => Some(true),
-            Reader::Replica { .. } => {
-                Some(ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME))
-            }
+            Reader::Replica { .. } => Some(may_replicate(ctx)),
             Reader::Consumer | Reader::CommittedConsumer => None,
         };
         Self { ctx, for_all, latest: None }
@@ -42,4 +40,8 @@ impl<'a> ReadAccess<'a> {
         };
         if allowed { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
     }
+}
+
+pub fn may_replicate(ctx: &RequestContext) -> bool {
+    !ctx.has_authorizer() || ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
 }

@@ -1,6 +1,7 @@
 //! Fetch (key 1, v4-18): sessions, long poll, ranges of segment files (KIP-74, 227, 320, 392, 516).
 
 mod access;
+mod follower;
 mod plan;
 mod respond;
 mod wait;
@@ -29,6 +30,12 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         Ok(request) => request,
         Err(e) => return Reply::Close(Close::Malformed(e)),
     };
+    if let Reader::Replica { id, epoch } = reader(&request)
+        && ctx.shard.is_member()
+        && access::may_replicate(&ctx)
+    {
+        return Box::pin(follower::handle(&ctx, request, id, epoch)).await;
+    }
     let plan = match Plan::make(&ctx, &request) {
         Ok(plan) => plan,
         Err(error) => return respond::failed(&ctx, error_of(&error)),
@@ -40,7 +47,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         return respond::throttled(&ctx, &plan);
     }
     let limits = limits(&ctx, &request, allowance);
-    let (items, mut early) = plan.items(&ctx, reader(&request));
+    let (items, mut early) = plan.items(&ctx, reader(&request), &request.rack_id);
     ctx.connection.traffic.fetches(&ctx.shard, &items, plan.session_id);
     let urgent = early.iter().flatten().next().is_some();
     let limits = if urgent { Limits { min_bytes: 0, ..limits } } else { limits };

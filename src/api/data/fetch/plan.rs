@@ -3,14 +3,18 @@
 use super::BY_TOPIC_ID;
 use super::access::ReadAccess;
 use crate::api::RequestContext;
-use crate::base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use crate::config::ReplicaSelector;
 use crate::metadata::MetadataImage;
-use crate::partition::{Fetched, ReadAsk, Reader};
+use crate::partition::{ConsumerAsk, Fetched, ReadAsk, Reader};
 use crate::protocol::messages::FetchRequest;
 use crate::router::Item;
 use crate::shard::fetch_session::{Cached, Key, NO_SESSION, SessionError, SessionPlan, SessionRequest};
 use crate::shard::{Shard, ShardIndex};
 use std::sync::Arc;
+
+/// First version in which a consumer may fetch from a follower (KIP-392).
+const WITH_RACK: i16 = 11;
 
 /// The partitions of one fetch, in the order in which they are served.
 pub struct Plan {
@@ -59,15 +63,23 @@ impl Plan {
     }
 
     /// What to ask the owners, and the answers that are clear without asking.
-    pub fn items(&self, ctx: &RequestContext, reader: Reader) -> (Vec<Item<ReadAsk>>, Vec<Option<Fetched>>) {
+    pub fn items(
+        &self,
+        ctx: &RequestContext,
+        reader: Reader,
+        rack: &str,
+    ) -> (Vec<Item<ConsumerAsk>>, Vec<Option<Fetched>>) {
         let image = ctx.shard.image();
+        let or_follower = ctx.api_version >= WITH_RACK;
+        let same_rack = brokers_in_rack(ctx, &image, rack);
         let mut items = Vec::with_capacity(self.partitions.len());
         let mut early = Vec::with_capacity(self.partitions.len());
         let mut access = ReadAccess::new(ctx, reader);
         for (slot, (key, cached)) in self.partitions.iter().enumerate() {
             match access.check(&image, key).and_then(|()| resolve(&image, key)) {
                 Ok(id) => {
-                    items.push(Item { slot, id, ask: ask(cached, reader) });
+                    let ask = ConsumerAsk { read: ask(cached, reader), or_follower, same_rack: same_rack.clone() };
+                    items.push(Item { slot, id, ask });
                     early.push(None);
                 }
                 Err(error) => early.push(Some(Fetched::failed(error))),
@@ -75,6 +87,17 @@ impl Plan {
         }
         (items, early)
     }
+}
+
+/// The brokers to which a consumer in `rack` may be sent; `None` where it is best served here.
+fn brokers_in_rack(ctx: &RequestContext, image: &MetadataImage, rack: &str) -> Option<Arc<[BrokerId]>> {
+    let is_here = rack.is_empty() || ctx.shard.shared.config.node.rack.as_deref() == Some(rack);
+    if is_here || ctx.shard.live().replication.selector != ReplicaSelector::RackAware {
+        return None;
+    }
+    let in_rack = image.live_brokers().filter(|broker| broker.rack.as_deref() == Some(rack));
+    let reachable = in_rack.filter(|broker| broker.endpoints.iter().any(|it| it.listener == ctx.connection.listener));
+    Some(reachable.map(|broker| broker.id).collect())
 }
 
 fn ask(cached: &Cached, reader: Reader) -> ReadAsk {
@@ -156,7 +179,7 @@ fn make_room_elsewhere(shard: &Shard, partitions: usize, cores: usize) {
 }
 
 /// A random positive id that no session of this core has.
-fn fresh_session_id(shard: &Shard, taken: impl Fn(i32) -> bool) -> i32 {
+pub fn fresh_session_id(shard: &Shard, taken: impl Fn(i32) -> bool) -> i32 {
     loop {
         let id = (shard.random_u64() >> 33) as i32;
         if id != NO_SESSION && !taken(id) {

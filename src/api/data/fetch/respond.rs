@@ -3,7 +3,8 @@
 use super::plan::Plan;
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
-use crate::base::{ErrorCode, Uuid};
+use crate::base::{BrokerId, ErrorCode, Uuid};
+use crate::log::FileRange;
 use crate::partition::Fetched;
 use crate::protocol::messages::FetchResponse;
 use crate::protocol::messages::fetch_response::{
@@ -47,36 +48,46 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 /// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
 pub fn answer(ctx: &RequestContext, plan: Plan, mut answers: Vec<Fetched>, max_bytes: u32) -> Reply {
     trim(&plan, &mut answers, max_bytes);
-    let mut files = VecDeque::new();
-    let mut response = FetchResponse { session_id: plan.session_id, ..FetchResponse::default() };
-    let mut tell_endpoint = false;
+    let mut builder = ResponseBuilder::new(plan.session_id);
     for ((key, _), fetched) in plan.partitions.iter().zip(answers) {
-        if !must_answer(ctx, &plan, key, &fetched) {
-            continue;
+        if must_answer(ctx, &plan, key, &fetched) {
+            count(ctx, key, &fetched);
+            builder.add(ctx, key, fetched);
         }
-        tell_endpoint |= fetched.current_leader.is_some();
-        count(ctx, key, &fetched);
-        let partition = partition_data(ctx, key, &fetched);
-        files.extend(fetched.records.filter(|range| range.len > 0));
-        push(&mut response.responses, key, partition);
     }
-    if tell_endpoint && ctx.api_version >= WITH_ENDPOINTS {
-        response.node_endpoints = ctx
-            .own_endpoint()
-            .map(|(id, host, port)| NodeEndpoint {
-                node_id: id.0,
-                host: Str::from(&*host),
-                port: i32::from(port),
-                rack: None,
-            })
-            .into_iter()
-            .collect();
+    ctx.throttle(&mut builder.response);
+    builder.finish(ctx)
+}
+
+/// A response, and the file ranges for its gaps.
+pub struct ResponseBuilder {
+    response: FetchResponse,
+    files: VecDeque<FileRange>,
+    leaders: Vec<BrokerId>,
+}
+
+impl ResponseBuilder {
+    pub fn new(session_id: i32) -> Self {
+        let response = FetchResponse { session_id, ..FetchResponse::default() };
+        Self { response, files: VecDeque::new(), leaders: Vec::new() }
     }
-    ctx.count_errors(&response);
-    ctx.throttle(&mut response);
-    match Response::with_files(&response, ctx.api_version, files) {
-        Ok(response) => Reply::Send(response),
-        Err(close) => Reply::Close(close),
+
+    pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: Fetched) {
+        self.leaders.extend(fetched.current_leader.map(|(leader, _)| leader));
+        push(&mut self.response.responses, key, partition_data(ctx, key, &fetched));
+        self.files.extend(fetched.records.filter(|range| range.len > 0));
+    }
+
+    pub fn finish(mut self, ctx: &RequestContext) -> Reply {
+        if ctx.api_version >= WITH_ENDPOINTS {
+            self.response.node_endpoints = ctx
+                .leader_endpoints(self.leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+        }
+        ctx.count_errors(&self.response);
+        match Response::with_files(&self.response, ctx.api_version, self.files) {
+            Ok(response) => Reply::Send(response),
+            Err(close) => Reply::Close(close),
+        }
     }
 }
 
@@ -148,6 +159,7 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
         high_watermark: fetched.high_watermark,
         last_stable_offset: fetched.last_stable_offset,
         log_start_offset: fetched.log_start_offset,
+        preferred_read_replica: fetched.preferred_replica.unwrap_or(BrokerId::NONE).0,
         aborted_transactions: fetched.aborted.as_ref().or(absent(fetched.error)).map(|list| {
             list.iter()
                 .map(|(producer_id, first_offset)| AbortedTransaction {

@@ -5,7 +5,7 @@
 
 use crate::base::local::join_all;
 use crate::base::{ErrorCode, Instant};
-use crate::partition::{Fetched, ReadAsk, Watch};
+use crate::partition::{ConsumerAsk, Fetched, Watch};
 use crate::ring::runtime;
 use crate::router::{self, Item, Share};
 use crate::shard::{Shard, ShardIndex};
@@ -24,7 +24,7 @@ pub struct Limits {
 }
 
 /// Reads all `items` under `limits`; one answer per slot.
-pub async fn run(shard: &Rc<Shard>, mut items: Vec<Item<ReadAsk>>, slots: usize, limits: Limits) -> Vec<Fetched> {
+pub async fn run(shard: &Rc<Shard>, mut items: Vec<Item<ConsumerAsk>>, slots: usize, limits: Limits) -> Vec<Fetched> {
     let mut answers = vec![Fetched::failed(ErrorCode::NotLeaderOrFollower); slots];
     let mut is_first = true;
     while let Some(again) = attempt(shard, items, limits, is_first, &mut answers).await {
@@ -38,11 +38,11 @@ pub async fn run(shard: &Rc<Shard>, mut items: Vec<Item<ReadAsk>>, slots: usize,
 /// its core meanwhile.
 async fn attempt(
     shard: &Rc<Shard>,
-    items: Vec<Item<ReadAsk>>,
+    items: Vec<Item<ConsumerAsk>>,
     limits: Limits,
     is_first: bool,
     answers: &mut [Fetched],
-) -> Option<Vec<Item<ReadAsk>>> {
+) -> Option<Vec<Item<ConsumerAsk>>> {
     let owners = router::split(shard, items);
     let at_once = shard.now().mono >= limits.deadline || limits.min_bytes == 0;
     let all_local = owners.iter().all(|share| share.owner == shard.index);
@@ -105,7 +105,7 @@ enum Found {
 }
 
 /// The items, once it is known where their partitions are.
-async fn items_again(shard: &Shard, owners: Vec<Share<ReadAsk>>) -> Vec<Item<ReadAsk>> {
+async fn items_again(shard: &Shard, owners: Vec<Share<ConsumerAsk>>) -> Vec<Item<ConsumerAsk>> {
     shard.until_gate_is_open().await;
     owners.into_iter().flat_map(|share| share.items).collect()
 }
@@ -123,7 +123,7 @@ impl Drop for EndWait<'_> {
     }
 }
 
-fn copy_share(share: &Share<ReadAsk>) -> Share<ReadAsk> {
+fn copy_share(share: &Share<ConsumerAsk>) -> Share<ConsumerAsk> {
     let items = share.items.iter().map(|i| Item { slot: i.slot, id: i.id, ask: i.ask.clone() }).collect();
     Share { owner: share.owner, items }
 }
@@ -136,12 +136,12 @@ fn satisfied(answers: &[Fetched], limits: Limits) -> bool {
 /// One reading round: every share on its owner, side by side.
 async fn round(
     shard: &Rc<Shard>,
-    shares: Vec<Share<ReadAsk>>,
+    shares: Vec<Share<ConsumerAsk>>,
     limits: Limits,
     asking: Asking,
     answers: &mut [Fetched],
 ) -> Found {
-    let work = move |owner: Rc<Shard>, items: Vec<Item<ReadAsk>>| {
+    let work = move |owner: Rc<Shard>, items: Vec<Item<ConsumerAsk>>| {
         // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
         let watch = asking.wait.map(|id| owner.watch_for(asking.home, id));
         async move { read_here(&owner, items, limits, (asking, watch)).await }
@@ -163,7 +163,7 @@ async fn round(
 /// On the owner: the partitions in order, each within what the ones before left.
 async fn read_here(
     shard: &Rc<Shard>,
-    items: Vec<Item<ReadAsk>>,
+    items: Vec<Item<ConsumerAsk>>,
     limits: Limits,
     (asking, watch): (Asking, Option<Rc<Watch>>),
 ) -> (Vec<(usize, Fetched)>, Found) {
@@ -182,7 +182,11 @@ async fn read_here(
             if shard.has_moved_away(&id) {
                 found = Found::Elsewhere;
             } else {
-                answers.push((slot, Fetched::failed(shard.why_absent(&id))));
+                let error = shard.why_absent(&id);
+                answers.push((
+                    slot,
+                    Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) },
+                ));
             }
             continue;
         };
@@ -192,8 +196,8 @@ async fn read_here(
         if let Some(watch) = &watch {
             partition.watches.add(watch, slot);
         }
-        ask.max_bytes = ask.max_bytes.min(left);
-        let fetched = partition.read(ask, nothing_yet).await;
+        ask.read.max_bytes = ask.read.max_bytes.min(left);
+        let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.holds_files(&partition);
         shard.mend_if_damaged(&partition);
         if shard.files_are_scarce() {

@@ -1,0 +1,12 @@
+//! The decisions of replication, pure: who is in sync, how far the high watermark may go, what a follower fetches next.
+//! `shard::replication` sends the requests. See docs/REPLICATION.md.
+
+mod fetch_session;
+mod isr;
+#[cfg(test)]
+mod tests;
+mod throttled_replicas;
+
+pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
+pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
+pub use throttled_replicas::ThrottledReplicas;

@@ -1,0 +1,117 @@
+//! A follower's fetch session, on the core of its connection.
+//!
+//! It ends with the connection and takes no slot, so consumers cannot crowd followers out. Its partitions are kept by the
+//! cores that own them (`follower_reads`), and only cores on which something happened are asked.
+
+use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey};
+use crate::base::local::join_all;
+use crate::base::{Instant, TopicIdPartition};
+use crate::partition::Fetched;
+use crate::ring::runtime;
+use crate::shard::waits::FetchWait;
+use crate::shard::{Shard, ShardIndex};
+use futures_lite::future::or;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// How often within `replica.lag.time.max.ms` the progress of idle partitions is recorded.
+const REFRESHES_PER_LAG_TIME: u32 = 8;
+
+#[derive(Default)]
+struct Owner {
+    updates: Vec<PartitionUpdate>,
+    /// It has to be asked in the next round.
+    due: bool,
+}
+
+/// See the module.
+pub struct FollowerSession {
+    /// The session id on the wire.
+    pub id: i32,
+    /// The epoch that the next request must have.
+    pub epoch: i32,
+    shard: Rc<Shard>,
+    key: SessionKey,
+    wait: Rc<FetchWait>,
+    owners: BTreeMap<ShardIndex, Owner>,
+    refresh_at: Instant,
+}
+
+impl FollowerSession {
+    /// A session without partitions.
+    pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
+        let (number, wait) = shard.begin_wait();
+        let (key, owners) = ((shard.index, number), BTreeMap::new());
+        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, refresh_at: Instant(0) }
+    }
+
+    /// Adds, changes or removes a partition with the next fetch.
+    pub fn update(&mut self, update: PartitionUpdate) {
+        let owner = self.owners.entry(self.shard.owner_of(&update.id)).or_default();
+        owner.updates.push(update);
+        owner.due = true;
+    }
+
+    /// The cores that own its partitions.
+    pub fn owners(&self) -> impl Iterator<Item = ShardIndex> {
+        self.owners.keys().copied()
+    }
+
+    /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
+    pub async fn fetch(&mut self, request: FollowerRequest) -> BTreeMap<TopicIdPartition, Fetched> {
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        let mut refresh = request.received >= self.refresh_at;
+        if refresh {
+            self.refresh_at =
+                request.received.plus(self.shard.live().replication.lag_time_max / REFRESHES_PER_LAG_TIME);
+        }
+        let mut results = BTreeMap::new();
+        let mut changed = self.wait.take_changed();
+        let mut expired = request.deadline <= request.received;
+        loop {
+            self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));
+            let cores = self.owners.values().filter(|owner| owner.due).count().max(1) as u32;
+            let round = Round { request, epoch: self.epoch, refresh, max_bytes: request.max_bytes / cores };
+            let urgent = self.read(round, &mut results).await;
+            let bytes = results.values().map(|fetched| u64::from(fetched.len())).sum::<u64>();
+            if urgent || expired || bytes >= request.min_bytes {
+                return results;
+            }
+            let timeout = async {
+                runtime::sleep_until(request.deadline).await;
+                Vec::new()
+            };
+            changed = or(self.wait.changed(), timeout).await;
+            // One more round at the end brings the newest high watermarks.
+            (refresh, expired) = (false, changed.is_empty() || self.shard.now().mono >= request.deadline);
+        }
+    }
+
+    /// Asks the owners that are due. True where the response must not wait.
+    async fn read(&mut self, round: Round, results: &mut BTreeMap<TopicIdPartition, Fetched>) -> bool {
+        let key = self.key;
+        let calls = self.owners.iter_mut().filter(|(_, owner)| owner.due).map(|(core, owner)| {
+            let updates = std::mem::take(&mut owner.updates);
+            self.shard.call(*core, move |shard| shard.read_for_session(key, updates, round))
+        });
+        let reads = join_all(calls.collect()).await;
+        let mut urgent = false;
+        for (owner, read) in self.owners.values_mut().filter(|owner| owner.due).zip(reads) {
+            let read = read.unwrap_or_default();
+            owner.due = read.pending;
+            urgent |= read.urgent;
+            results.extend(read.results);
+        }
+        urgent
+    }
+}
+
+impl Drop for FollowerSession {
+    fn drop(&mut self) {
+        let (key, owners) = (self.key, self.owners().collect::<Vec<_>>());
+        self.shard.end_wait(key.1, &owners);
+        for owner in owners {
+            self.shard.post(owner, move |shard| shard.replication.sessions.remove(key));
+        }
+    }
+}
