@@ -21,7 +21,7 @@ use crate::raft::{Driver, ObserverConfig};
 use crate::ring::clock;
 use crate::ring::runtime::{self, Task};
 use crate::shard::membership::{BrokerState, MembershipFacts};
-use crate::shard::{Ending, Shard};
+use crate::shard::{Ending, Shard, ShardIndex};
 use crate::storage;
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};
@@ -116,6 +116,7 @@ impl Member {
         // Unfencing elects leaders, but only among replicas that the controller knows to be in an online directory.
         let Some(()) = unless_ending(shard, directories::report(shard)).await else { return Ok(()) };
         tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
+        (0..shard.shard_count()).for_each(|core| shard.post(ShardIndex(core), Shard::start_replication));
         startup.listen(shard).await?;
         self.lifecycle.borrow_mut().serve();
         shard.membership.heartbeat_wanted.notify();
