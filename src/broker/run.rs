@@ -16,6 +16,7 @@ use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
 use crate::security::jaas::JavaOptions;
+use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
 use crate::shard::connection_limits::{Bounds, ConnectionLimits};
@@ -118,24 +119,25 @@ pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failur
 /// What the cores share of security.
 struct Security {
     tls: TlsListeners,
+    outbound: Outbound,
     sasl: SaslConfig,
     audit: Option<Arc<AuditLog>>,
 }
 
 /// What may still refuse the start once the log directories are locked.
 fn prepare(config: &Config, live: &LiveSettings) -> Result<(Security, Held, Cores), Failure> {
-    let tls = TlsListeners::default();
-    tls.configure(TlsListeners::settings(&config.listeners, live));
+    let tls = TlsListeners::new(config, live);
     let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
     sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let outbound = Outbound::load(config, live).map_err(Failure)?;
     let held = bind::bind(&config.listeners.broker)?;
     let cores = Cores::choose(&config.cores, process::cores::available(), Quotas::get().cpus)?;
-    Ok((Security { tls, sasl, audit: audit::open(config).map_err(Failure)? }, held, cores))
+    Ok((Security { tls, outbound, sasl, audit: audit::open(config).map_err(Failure)? }, held, cores))
 }
 
 fn shared(
     config: Config,
-    Security { tls, sasl, audit }: Security,
+    Security { tls, outbound, sasl, audit }: Security,
     opened: Opened,
     held: &Held,
     open_files_max: usize,
@@ -159,6 +161,7 @@ fn shared(
         open_files_max,
         sasl,
         tls,
+        outbound,
         connection_limits,
         fetch_sessions: slots(config.network.fetch_session_cache_slots),
         share_sessions: slots(config.share.sessions_max),

@@ -5,12 +5,8 @@ use super::error::ClientError;
 use crate::base::{ErrorCode, Instant};
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::ring::clock;
-use crate::security::sasl_client::Login;
+use crate::security::sasl_client::{Login, reauthentication_time};
 use bytes::Bytes;
-use std::time::Duration;
-
-/// How much of a session's lifetime passes before the next login, as in Kafka's client.
-const REAUTHENTICATE_AT_PERCENT: u32 = 85;
 
 /// Logs in. Returns when to do so again, if the broker limits the session.
 pub(super) fn authenticate(
@@ -32,11 +28,7 @@ pub(super) fn authenticate(
             .map_err(|error| if error.is_retriable() { error } else { ClientError::Sasl(error.to_string()) })?;
         match exchange.step(&answer.auth_bytes).map_err(ClientError::Sasl)? {
             Some(next) => message = next,
-            None if answer.session_lifetime_ms <= 0 => return Ok(None),
-            None => {
-                let lifetime = Duration::from_millis(answer.session_lifetime_ms.min(u32::MAX.into()).unsigned_abs());
-                return Ok(Some(sent_at.plus(lifetime * REAUTHENTICATE_AT_PERCENT / 100)));
-            }
+            None => return Ok(reauthentication_time(sent_at, answer.session_lifetime_ms)),
         }
     }
 }

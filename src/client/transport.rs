@@ -3,6 +3,7 @@
 use crate::base::Instant;
 use crate::ring::clock;
 use crate::ring::plain::Socket;
+pub(super) use crate::security::tls::advice;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use std::io::{self, ErrorKind, Read, Write};
@@ -91,25 +92,6 @@ impl Transport {
             flush(tls, &mut SocketIo(&self.socket, until))?;
         }
         Ok(())
-    }
-}
-
-/// The keys to look at after a failed handshake, as the end of a message.
-pub(super) fn advice(error: &io::Error) -> &'static str {
-    use rustls::AlertDescription::{BadCertificate, CertificateRequired, CertificateUnknown, UnknownCA};
-    use rustls::CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
-    use rustls::Error::{AlertReceived, InvalidCertificate};
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(InvalidCertificate(UnknownIssuer | BadSignature)) => {
-            "; the broker's CA must be in ssl.truststore.location"
-        }
-        Some(InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-            "; ssl.endpoint.identification.algorithm requires a name of the certificate"
-        }
-        Some(AlertReceived(BadCertificate | CertificateRequired | CertificateUnknown | UnknownCA)) => {
-            "; ssl.keystore.location must hold a certificate that the broker trusts"
-        }
-        _ => "",
     }
 }
 

@@ -47,9 +47,7 @@ fn a_key_acts_where_something_reads_it_and_only_there() {
     let read_at_start = READ.take();
     LiveSettings::new(&config, &BTreeMap::new(), &BTreeMap::new());
     let read_live = READ.take();
-    // Keys of the same names in a client's properties say nothing about the broker.
-    let is_broker = |path: &str| !path.contains(IN_CONFIG) && !path.contains("/security/sasl_client/");
-    let outside: Vec<_> = sources().into_iter().filter(|(path, _)| is_broker(path)).collect();
+    let outside: Vec<_> = sources().into_iter().filter(|(path, _)| !path.contains(IN_CONFIG)).collect();
     let defaults = SYNONYMS.iter().filter(|(topic_key, _)| !TOPIC_KEYS_WITHOUT_EFFECT.contains(topic_key));
     let defaults: BTreeSet<_> = defaults.flat_map(|(_, chain)| chain.iter().map(|(key, _)| *key)).collect();
     let mut wrong = Vec::new();

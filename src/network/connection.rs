@@ -1,6 +1,7 @@
 //! One connection: a reader that starts requests in order, a writer that answers in that order.
 
 use super::pending::{InFlight, Pending};
+use super::probation::{self, Caller, Probation};
 use super::sasl_gate::SaslGate;
 use super::send;
 use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
@@ -92,9 +93,13 @@ impl Connection {
     }
 
     /// Serves until either side ends it, or it goes to another core.
-    pub async fn serve(self: Rc<Self>, shard: Rc<Shard>) -> Option<(ShardIndex, DetachedTransport)> {
+    pub async fn serve(
+        self: Rc<Self>,
+        shard: Rc<Shard>,
+        probation: Option<Rc<Probation>>,
+    ) -> Option<(ShardIndex, DetachedTransport)> {
         let writer = runtime::spawn(self.clone().write(shard.clone()));
-        let leaves = match self.clone().read(&shard).await {
+        let leaves = match self.clone().read(&shard, probation).await {
             Ok(End::Leaves(to, rest)) => Some((to, rest)),
             Ok(End::Closed) => None,
             Ok(End::Unauthenticated) => {
@@ -168,7 +173,7 @@ impl Connection {
         future::or(runtime::sleep(time), self.pending.until_closed()).await;
     }
 
-    async fn read(self: Rc<Self>, shard: &Rc<Shard>) -> Result<End, String> {
+    async fn read(self: Rc<Self>, shard: &Rc<Shard>, mut probation: Option<Rc<Probation>>) -> Result<End, String> {
         let network = &shard.shared.config.network;
         let mut assembler = Assembler::new(network.socket_request_max_bytes, LARGE_FRAME_BYTES);
         let sasl = SaslGate::of(shard, &self.info, &self.pending);
@@ -221,6 +226,14 @@ impl Connection {
                 && !sasl.admits(api_key).await
             {
                 continue;
+            }
+            match probation.as_ref().map(|_| probation::identify(shard, &self.info, &frame)) {
+                None | Some(Caller::Unknown) => {}
+                Some(Caller::Broker) => probation = None,
+                Some(Caller::Client) => {
+                    shard.stats.connections_refused.set(shard.stats.connections_refused.get() + 1);
+                    return Err("a connection limit (max.connections, per IP, or a creation rate) is reached".into());
+                }
             }
             self.start(shard, frame).map_err(|e| e.to_string())?;
         }

@@ -4,6 +4,7 @@ use super::connection::Connection;
 use super::connection_rate::ConnectionRate;
 use super::idle::Connections;
 use super::moving::{self, Moved, Ways};
+use super::probation::{Probation, Probations};
 use crate::api::ConnectionInfo;
 use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::net::{Listener, ListenerOptions, Stream};
@@ -71,7 +72,32 @@ struct Served {
 
 impl Served {
     async fn accept(self, listener: Listener, name: Arc<str>) {
-        future::or(self.shard.until_stopping(), self.accept_all(&listener, &name)).await;
+        if self.shard.is_member() && *name == *self.shard.shared.config.listeners.inter_broker {
+            future::or(self.shard.until_stopping(), self.accept_without_waiting(&listener, &name)).await;
+        } else {
+            future::or(self.shard.until_stopping(), self.accept_all(&listener, &name)).await;
+        }
+    }
+
+    /// A broker could be queued behind a waiting client, so connections beyond a limit go on probation instead.
+    async fn accept_without_waiting(&self, listener: &Listener, name: &Arc<str>) {
+        let (limits, quotas) = (&self.shard.shared.connection_limits, &self.shard.shared.quotas);
+        let acceptor = limits.add_acceptor(Box::new(|| ()));
+        let mut probations = Probations::default();
+        loop {
+            match listener.accept().await {
+                Ok((stream, peer)) => {
+                    let (ip, now) = (peer.ip().to_canonical(), self.shard.now().mono);
+                    let (permit, probation) =
+                        match quotas.admit_connection(ip, now).map(|()| limits.admit(acceptor, name, ip, now)) {
+                            Ok(Admission::Admitted(permit)) => (permit, None),
+                            _ => (limits.exempt(), Some(probations.begin(&stream))),
+                        };
+                    self.begin(stream, peer, name, permit, probation);
+                }
+                Err(e) => self.warn("accept", &format!("cannot accept connections on {name}: {e}")),
+            }
+        }
     }
 
     async fn accept_all(&self, listener: &Listener, name: &Arc<str>) {
@@ -84,7 +110,7 @@ impl Served {
                 Ok((stream, peer)) => {
                     let Some(stream) = rate.admit(&self.shard, stream, peer) else { continue };
                     if let Some(permit) = self.permit(listener, name, peer, (acceptor, &mut rung)).await {
-                        self.begin(stream, peer, name, permit);
+                        self.begin(stream, peer, name, permit, None);
                     }
                 }
                 Err(e) => self.warn("accept", &format!("cannot accept connections on {name}: {e}")),
@@ -131,7 +157,14 @@ impl Served {
         self.shard.shared.log_limits.warn(kind, text, self.shard.now().mono);
     }
 
-    fn begin(&self, stream: Stream, peer: SocketAddr, name: &Arc<str>, permit: Permit) {
+    fn begin(
+        &self,
+        stream: Stream,
+        peer: SocketAddr,
+        name: &Arc<str>,
+        permit: Permit,
+        probation: Option<Rc<Probation>>,
+    ) {
         let shard = &self.shard;
         let Some(security_protocol) = shard.shared.config.listeners.protocol_of(name) else { return };
         let sasl = shard.shared.sasl.listener(name);
@@ -156,12 +189,14 @@ impl Served {
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
         let stay = Stay::connection(shard.index);
         if !security_protocol.uses_tls() {
-            return self.go_on(Transport::Plain(stream), info, stay, permit);
+            return self.go_on(Transport::Plain(stream), info, stay, permit, probation);
         }
         let this = self.clone();
         runtime::spawn(async move {
             match this.handshake(stream, &info).await {
-                Ok(stream) if !this.shard.is_stopping() => this.go_on(Transport::Tls(stream), info, stay, permit),
+                Ok(stream) if !this.shard.is_stopping() => {
+                    this.go_on(Transport::Tls(stream), info, stay, permit, probation)
+                }
                 Err(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) => {
                     this.shard.authentication_failed(&FailedAuthentication {
                         listener: &info.listener,
@@ -202,19 +237,26 @@ impl Served {
             }
             let (detached, info, stay, permit) = moved.arrive(&self.shard);
             self.shard.stats.connections_moved.set(self.shard.stats.connections_moved.get() + 1);
-            self.go_on(Transport::attach(detached), info, stay, permit);
+            self.go_on(Transport::attach(detached), info, stay, permit, None);
         }
     }
 
     /// Serves a connection until it ends or leaves for another core.
-    fn go_on(&self, stream: Transport, info: ConnectionInfo, stay: Stay, permit: Permit) {
+    fn go_on(
+        &self,
+        stream: Transport,
+        info: ConnectionInfo,
+        stay: Stay,
+        permit: Permit,
+        probation: Option<Rc<Probation>>,
+    ) {
         let connection = Connection::new(stream, info, stay, self.shard.now().mono);
         self.connections.add(&connection);
         let (shard, ways) = (self.shard.clone(), self.ways.clone());
         runtime::spawn(async move {
             let open = &shard.stats.connections;
             open.set(open.get() + 1);
-            let left = connection.clone().serve(shard.clone()).await;
+            let left = connection.clone().serve(shard.clone(), probation).await;
             open.set(open.get() - 1);
             if let Some((to, detached)) = left {
                 let moved = Moved::leaving(&shard, &connection.info, detached, stay.at(to), permit);

@@ -6,6 +6,7 @@ mod idle;
 mod listener;
 mod moving;
 mod pending;
+mod probation;
 mod sasl_gate;
 mod send;
 

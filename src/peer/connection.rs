@@ -1,11 +1,14 @@
 //! A connection to one node that opens itself when it is needed.
 
 use super::link::Link;
-use super::{Cause, Node, PeerError, before};
+use super::{Cause, Node, PeerError, before, sasl};
+use crate::base::Instant;
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{ApiKey, Request, Str};
 use crate::ring::{clock, net};
-use crate::transport::Transport;
+use crate::security::outbound::Credentials;
+use crate::transport::{TlsStream, Transport};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How to connect.
@@ -15,6 +18,8 @@ pub struct ConnectionOptions {
     pub client_id: Str,
     /// `socket.connection.setup.timeout.ms`.
     pub setup_timeout: Duration,
+    /// TLS and SASL.
+    pub credentials: Arc<Credentials>,
 }
 
 /// Owned by one task, with one request in flight. After an error or a dropped future the next call connects again; the
@@ -24,12 +29,13 @@ pub struct Connection {
     options: ConnectionOptions,
     /// Taken out while in use, so that an interrupted exchange closes the socket.
     link: Option<Box<Link>>,
+    reauthenticate_at: Option<Instant>,
 }
 
 impl Connection {
     /// Not connected yet.
     pub fn new(node: Node, options: ConnectionOptions) -> Self {
-        Self { node, options, link: None }
+        Self { node, options, link: None, reauthenticate_at: None }
     }
 
     /// The other end.
@@ -60,7 +66,8 @@ impl Connection {
     ) -> Result<T, PeerError> {
         let attempt = async {
             let mut link = self.take_link().await?;
-            let outcome = work(&mut link).await?;
+            let outcome =
+                work(&mut link).await.map_err(|cause| if link.is_new() { with_hint(cause) } else { cause })?;
             self.link = Some(link);
             Ok(outcome)
         };
@@ -69,13 +76,22 @@ impl Connection {
     }
 
     async fn take_link(&mut self) -> Result<Box<Link>, Cause> {
-        if let Some(link) = self.link.take()
+        if let Some(mut link) = self.link.take()
             && !link.is_broken().await
+            && (self.reauthenticate_at.is_none_or(|at| clock::mono() < at) || self.log_in(&mut link).await.is_ok())
         {
             return Ok(link);
         }
         // Boxed: it is rare, and would make the future of every request large.
-        Box::pin(self.open()).await.map(Box::new)
+        let mut link = Box::new(Box::pin(self.open()).await.map_err(with_hint)?);
+        self.log_in(&mut link).await?;
+        Ok(link)
+    }
+
+    async fn log_in(&mut self, link: &mut Link) -> Result<(), Cause> {
+        let login = sasl::authenticate(link, &self.options.credentials, self.node.host.clone());
+        self.reauthenticate_at = Box::pin(login).await?;
+        Ok(())
     }
 
     async fn open(&self) -> Result<Link, Cause> {
@@ -84,6 +100,20 @@ impl Connection {
             Some(connected) => connected.map_err(|e| Cause::Connect(e.to_string()))?,
             None => return Err(Cause::Connect("no answer within socket.connection.setup.timeout.ms".into())),
         };
-        Link::negotiate(Transport::Plain(stream), self.options.client_id.clone()).await
+        let transport = match self.options.credentials.tls() {
+            Some(config) => Transport::Tls(TlsStream::connect(stream, config, &self.node.host).await?),
+            None => Transport::Plain(stream),
+        };
+        Link::negotiate(transport, self.options.client_id.clone()).await
+    }
+}
+
+/// A node that expects another security protocol just closes a new connection.
+fn with_hint(cause: Cause) -> Cause {
+    match cause {
+        Cause::Disconnected(why) => Cause::Disconnected(format!(
+            "{why}; if this repeats, compare listener.security.protocol.map with the node's"
+        )),
+        other => other,
     }
 }

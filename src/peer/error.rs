@@ -3,6 +3,7 @@
 use super::Node;
 use crate::base::BrokerId;
 use crate::protocol::{ApiKey, DecodeError, EncodeError};
+use crate::security::tls;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -78,7 +79,11 @@ impl std::error::Error for PeerError {}
 
 impl From<io::Error> for Cause {
     fn from(error: io::Error) -> Self {
-        Self::Disconnected(error.to_string())
+        match error.kind() {
+            // With TLS 1.3 a refused client certificate shows only at the first response.
+            io::ErrorKind::InvalidData => Self::Authentication(format!("TLS: {error}{}", tls::advice(&error))),
+            _ => Self::Disconnected(error.to_string()),
+        }
     }
 }
 

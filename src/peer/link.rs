@@ -8,6 +8,7 @@ use crate::transport::Transport;
 use crate::transport::frame::{Assembler, BadSize, SIZE_BYTES, Step};
 use bytes::Bytes;
 use futures_lite::future;
+use zeroize::Zeroizing;
 
 /// From this size on a response is received straight into a buffer of its own.
 const LARGE_RESPONSE_BYTES: usize = 32 << 10;
@@ -53,6 +54,11 @@ impl Link {
         common.and_then(Iterator::max).ok_or(Cause::UnsupportedVersion(api))
     }
 
+    /// True during the first request after ApiVersions, at which a SASL listener drops a client without a login.
+    pub(super) fn is_new(&self) -> bool {
+        self.correlation_id <= 2
+    }
+
     /// True where the node has closed the idle connection, or has sent something unasked.
     pub(super) async fn is_broken(&self) -> bool {
         self.assembler.chunks() > 0 || future::poll_once(self.transport.recv()).await.is_some()
@@ -61,7 +67,11 @@ impl Link {
     pub(super) async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Cause> {
         let mut frame = self.begin_frame(R::API, version, request.size(version)?)?;
         request.encode(&mut frame, version)?;
-        let mut body = self.round_trip(frame.into_bytes()?, R::API.response_header_version(version)).await?;
+        let mut frame = frame.into_bytes()?;
+        if R::API == ApiKey::SaslAuthenticate {
+            frame = Bytes::from_owner(Zeroizing::new(Vec::from(frame)));
+        }
+        let mut body = self.round_trip(frame, R::API.response_header_version(version)).await?;
         Ok(R::Response::decode(&mut body, version)?)
     }
 

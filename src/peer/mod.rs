@@ -7,6 +7,9 @@ pub mod envelope;
 mod error;
 mod link;
 mod pool;
+mod sasl;
+#[cfg(test)]
+mod tests;
 
 pub use backoff::Backoff;
 pub use connection::{Connection, ConnectionOptions};

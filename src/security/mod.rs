@@ -7,6 +7,7 @@ pub mod http;
 pub mod jaas;
 pub mod java_regex;
 pub mod kerberos;
+pub mod outbound;
 mod principal;
 pub mod sasl;
 pub mod sasl_client;

@@ -21,18 +21,31 @@ impl Shard {
         let config = &self.shared.config;
         let unused =
             ["ssl.keystore.location", "ssl.keystore.key"].into_iter().find(|key| config.settings.is_given(key));
-        if let Some(key) = unused.filter(|_| !config.listeners.broker.iter().any(|one| one.protocol.uses_tls())) {
+        if let Some(key) = unused.filter(|_| {
+            self.shared.outbound.controllers.tls().is_none()
+                && !config.listeners.broker.iter().any(|one| one.protocol.uses_tls())
+        }) {
             tracing::warn!("{key} is set, but no listener is SSL or SASL_SSL: clients connect without encryption");
         }
-        if !self.shared.tls.all().is_empty() {
+        if self.uses_tls() {
             runtime::spawn_background(self.clone().watch_stores()).detach();
             runtime::spawn_background(self.clone().watch_expiry()).detach();
         }
         Ok(())
     }
 
-    pub(super) fn configure_tls(&self, live: &LiveSettings) {
+    fn uses_tls(&self) -> bool {
+        !self.shared.tls.all().is_empty() || self.shared.outbound.controllers.tls().is_some()
+    }
+
+    pub(super) fn configure_tls(self: &Rc<Self>, live: &LiveSettings) {
         self.shared.tls.configure(TlsListeners::settings(&self.shared.config.listeners, live));
+        self.shared.outbound.configure(&self.shared.config, live);
+        // A member learns of the change from the metadata log, possibly after the request was answered.
+        if self.is_member() && self.uses_tls() {
+            let shard = self.clone();
+            runtime::spawn(async move { shard.reload_certificates().await }).detach();
+        }
     }
 
     /// New connections use the stores as they are now.
@@ -45,16 +58,25 @@ impl Shard {
     /// Returns what went wrong.
     async fn load_changed_stores(&self) -> Vec<String> {
         let shared = self.shared.clone();
-        let outcomes = runtime::blocking(move || shared.tls.reload()).await;
+        let (outcomes, of_controllers) =
+            runtime::blocking(move || (shared.tls.reload(), shared.outbound.reload_controller_tls())).await;
+        if of_controllers == Some(Ok(())) {
+            tracing::info!("connections to the controllers: loaded the changed stores");
+        }
         for listener in outcomes.iter().flatten() {
             let Some(tls) = self.shared.tls.get(listener) else { continue };
+            if let Some(client) = &tls.client {
+                self.shared.outbound.brokers.renew_tls(client.clone());
+            }
             for own in tls.chains.iter().filter_map(|chain| chain.first()) {
                 tracing::info!("listener {listener}: loaded the certificate {:?}", own.subject);
             }
             tls.warnings.iter().for_each(|warning| tracing::warn!("listener {listener}: {warning}"));
             self.warn_of_expiry(listener, &tls);
         }
-        outcomes.into_iter().filter_map(Result::err).collect()
+        let of_controllers =
+            of_controllers.and_then(Result::err).map(|why| format!("connections to the controllers: {why}"));
+        outcomes.into_iter().filter_map(Result::err).chain(of_controllers).collect()
     }
 
     async fn watch_stores(self: Rc<Self>) {

@@ -57,6 +57,8 @@ struct Open {
     total: usize,
     /// Those of `total` that are being closed because there are too many.
     closing: usize,
+    /// Connections that no limit counts.
+    exempt: usize,
     by_ip: HashMap<IpAddr, usize>,
     by_listener: HashMap<Arc<str>, usize>,
     /// When the next connection was due if all came evenly: of each listener, and of the broker.
@@ -75,8 +77,8 @@ pub struct Acceptor(usize);
 /// A place among the connections; given back when dropped.
 pub struct Permit {
     limits: Arc<ConnectionLimits>,
-    listener: Arc<str>,
-    ip: IpAddr,
+    /// The listener and the address that it counts for; `None` where it is exempt.
+    counted: Option<(Arc<str>, IpAddr)>,
 }
 
 /// What becomes of a new connection.
@@ -96,6 +98,7 @@ impl ConnectionLimits {
             bounds,
             total: 0,
             closing: 0,
+            exempt: 0,
             by_ip: HashMap::new(),
             by_listener: HashMap::new(),
             due: HashMap::new(),
@@ -144,7 +147,18 @@ impl ConnectionLimits {
         *open.by_ip.entry(ip).or_default() += 1;
         *open.by_listener.entry(listener.clone()).or_default() += 1;
         open.ring_closers();
-        Admission::Admitted(Permit { limits: self.clone(), listener: listener.clone(), ip })
+        Admission::Admitted(Permit { limits: self.clone(), counted: Some((listener.clone(), ip)) })
+    }
+
+    /// A place beyond the limits, for what may be another broker.
+    pub fn exempt(self: &Arc<Self>) -> Permit {
+        self.lock().exempt += 1;
+        Permit { limits: self.clone(), counted: None }
+    }
+
+    /// How many such places are taken.
+    pub fn exempt_count(&self) -> usize {
+        self.lock().exempt
     }
 
     /// Has `bell` rung whenever there are too many connections: then some should be [closed](Self::begin_closing).
@@ -219,10 +233,15 @@ impl Open {
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut open = self.limits.lock();
-        open.total = open.total.saturating_sub(1);
         open.closing = open.closing.saturating_sub(1);
-        give_back(&mut open.by_ip, &self.ip);
-        give_back(&mut open.by_listener, &self.listener);
+        match &self.counted {
+            Some((listener, ip)) => {
+                open.total = open.total.saturating_sub(1);
+                give_back(&mut open.by_ip, ip);
+                give_back(&mut open.by_listener, listener);
+            }
+            None => open.exempt -= 1,
+        }
         open.ring();
     }
 }

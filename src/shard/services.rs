@@ -7,6 +7,7 @@ use crate::base::{BrokerId, Instant, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
 use crate::quota::QuotaRegistry;
+use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
@@ -101,6 +102,8 @@ pub struct SharedServices {
     pub open_files_max: usize,
     /// The certificates of the listeners that use TLS.
     pub tls: TlsListeners,
+    /// TLS and SASL for connections to other nodes.
+    pub outbound: Outbound,
     /// How many connections there may be.
     pub connection_limits: Arc<ConnectionLimits>,
     /// Slots for fetch sessions (`max.incremental.fetch.session.cache.slots`).

@@ -9,7 +9,7 @@ pub use tls::TlsStream;
 
 use crate::ring::net::{Detached, Stream};
 use bytes::Bytes;
-use rustls::ServerConnection;
+use rustls::Connection;
 use std::io;
 
 /// One connection. Receiving and sending may go on at once; at most one of each at a time.
@@ -24,7 +24,7 @@ pub enum Transport {
 pub struct DetachedTransport {
     socket: Detached,
     /// The session, and what it has decrypted that was not used yet.
-    tls: Option<(Box<ServerConnection>, Bytes)>,
+    tls: Option<(Box<Connection>, Bytes)>,
 }
 
 impl Transport {

@@ -8,10 +8,12 @@ use crate::security::Principal;
 use crate::security::tls::ServerTls;
 use bytes::{Buf, Bytes};
 use futures_lite::future;
-use rustls::ServerConnection;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, Connection};
 use std::cell::{Cell, RefCell, RefMut};
 use std::io::{self, BufRead, ErrorKind, Write};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// So much is encrypted before it is sent: it stays in the CPU's cache, and bounds what a slow reader holds.
@@ -30,7 +32,7 @@ thread_local! {
 pub struct TlsStream {
     stream: Stream,
     /// `None` once it has left for another core.
-    session: RefCell<Option<Box<ServerConnection>>>,
+    session: RefCell<Option<Box<Connection>>>,
     /// Received, and not yet given to the session.
     encrypted: RefCell<Bytes>,
     /// Decrypted on the core that it came from.
@@ -40,7 +42,7 @@ pub struct TlsStream {
 }
 
 impl TlsStream {
-    pub(super) fn new(stream: Stream, mut session: Box<ServerConnection>, decrypted: Bytes) -> Self {
+    pub(super) fn new(stream: Stream, mut session: Box<Connection>, decrypted: Bytes) -> Self {
         session.set_buffer_limit(None);
         let (session, decrypted) = (RefCell::new(Some(session)), Cell::new(decrypted));
         Self { stream, session, encrypted: RefCell::default(), decrypted, is_sending: Cell::new(false) }
@@ -51,12 +53,13 @@ impl TlsStream {
     /// # Errors
     /// `InvalidData` where TLS fails, `TimedOut` after `timeout`, `UnexpectedEof` where the client leaves.
     pub async fn accept(stream: Stream, tls: &ServerTls, timeout: Duration) -> io::Result<Self> {
-        let this = Self::new(stream, Box::new(tls.session().map_err(invalid)?), Bytes::new());
+        let this = Self::new(stream, Box::new(tls.session().map_err(invalid)?.into()), Bytes::new());
         let expires = async {
             runtime::sleep(timeout).await;
             Err(io::Error::new(ErrorKind::TimedOut, format!("timed out after {} ms", timeout.as_millis())))
         };
-        match future::or(this.handshake(), expires).await {
+        let turns = HANDSHAKE_TURN.with(Rc::clone);
+        match future::or(this.handshake(&turns), expires).await {
             Ok(()) => Ok(this),
             Err(e) => {
                 this.refuse(&e).await;
@@ -65,8 +68,21 @@ impl TlsStream {
         }
     }
 
-    async fn handshake(&self) -> io::Result<()> {
-        let turns = HANDSHAKE_TURN.with(Rc::clone);
+    /// Does the client's side of the handshake with the server on `host`.
+    ///
+    /// # Errors
+    /// `InvalidData` with the error of rustls where TLS fails, `UnexpectedEof` where the server leaves.
+    pub async fn connect(stream: Stream, config: Arc<ClientConfig>, host: &str) -> io::Result<Self> {
+        let name = ServerName::try_from(host.to_owned()).map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
+        let session = ClientConnection::new(config, name).map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
+        let this = Self::new(stream, Box::new(session.into()), Bytes::new());
+        this.send_by_ring(0).await?;
+        // A heartbeat must not queue behind the handshakes of clients.
+        this.handshake(&Lock::default()).await.inspect_err(|_| this.shutdown())?;
+        Ok(this)
+    }
+
+    async fn handshake(&self, turns: &Lock) -> io::Result<()> {
         while self.session()?.is_handshaking() {
             // A copy: the ring's buffer is not held while it waits for its turn.
             let mut received = Bytes::copy_from_slice(&self.stream.recv().await?);
@@ -102,11 +118,11 @@ impl TlsStream {
         tls.principal(&*self.session()?).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
     }
 
-    fn session(&self) -> io::Result<RefMut<'_, ServerConnection>> {
+    fn session(&self) -> io::Result<RefMut<'_, Connection>> {
         RefMut::filter_map(self.session.borrow_mut(), Option::as_deref_mut).map_err(|_| ErrorKind::NotConnected.into())
     }
 
-    /// Offers `take` the plaintext of what was received, until it takes none or there is no more. False once the client
+    /// Offers `take` the plaintext of what was received, until it takes none or there is no more. False once the peer
     /// has closed the session.
     fn decrypt(&self, mut take: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<bool> {
         let (mut session, mut encrypted) = (self.session()?, self.encrypted.borrow_mut());
@@ -233,7 +249,7 @@ impl TlsStream {
     }
 
     /// The socket, the session, and the plaintext `rest` in one piece.
-    pub(super) async fn detach(&self, mut rest: Vec<Bytes>) -> io::Result<(Detached, Box<ServerConnection>, Bytes)> {
+    pub(super) async fn detach(&self, mut rest: Vec<Bytes>) -> io::Result<(Detached, Box<Connection>, Bytes)> {
         let encrypted = Some(self.encrypted.take()).filter(|bytes| !bytes.is_empty());
         let socket = self.stream.detach(encrypted.into_iter().collect()).await?;
         rest.push(self.decrypted.take());
@@ -242,14 +258,17 @@ impl TlsStream {
 }
 
 /// Gives the session as much of `received` as it takes at once.
-fn feed(session: &mut ServerConnection, received: &mut Bytes) -> io::Result<()> {
+fn feed(session: &mut Connection, received: &mut Bytes) -> io::Result<()> {
     match session.read_tls(&mut &received[..])? {
         0 => return Err(ErrorKind::UnexpectedEof.into()),
         // Even an empty slice would hold the ring's buffer.
         taken if taken == received.len() => *received = Bytes::new(),
         taken => received.advance(taken),
     }
-    session.process_new_packets().map(drop).map_err(invalid)
+    session.process_new_packets().map(drop).map_err(|error| match session {
+        Connection::Server(_) => invalid(error),
+        Connection::Client(_) => io::Error::new(ErrorKind::InvalidData, error),
+    })
 }
 
 fn invalid(error: rustls::Error) -> io::Error {

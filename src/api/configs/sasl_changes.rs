@@ -7,6 +7,7 @@ use crate::controller::{Alteration, Refusal};
 use crate::metadata::ResourceType;
 use crate::ring::runtime;
 use crate::security::jaas::JavaOptions;
+use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
 use crate::shard::Shard;
 
@@ -34,10 +35,17 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
     let refusal = |reason| Refusal { code: ErrorCode::InvalidRequest, message: Some(reason) };
     // No request may make the broker fetch a URL of the client's choice.
     let mut changed = after.set_for(false).iter().filter(|(key, value)| before.set_for(false).get(*key) != Some(value));
-    if let Some((key, _)) = changed.find(|(key, _)| key.ends_with("sasl.oauthbearer.jwks.endpoint.url")) {
+    let is_fetched = |key: &str| {
+        key.ends_with("sasl.oauthbearer.jwks.endpoint.url")
+            || (shard.is_member() && key.ends_with("sasl.oauthbearer.token.endpoint.url"))
+    };
+    if let Some((key, _)) = changed.find(|(key, _)| is_fetched(key)) {
         return Err(refusal(format!("Cannot update these configs dynamically: [{key}]")));
     }
     let config = shard.shared.config.clone();
-    let load = move || SaslConfig::load(&config.listeners, &after, &JavaOptions::from_environment()).map(drop);
+    let load = move || {
+        SaslConfig::load(&config.listeners, &after, &JavaOptions::from_environment())?;
+        Outbound::load(&config, &after).map(drop)
+    };
     runtime::blocking(load).await.map_err(refusal)
 }

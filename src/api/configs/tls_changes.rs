@@ -6,7 +6,8 @@ use crate::config::LiveSettings;
 use crate::controller::{AlterContext, Alteration, Refusal, alter_configs};
 use crate::metadata::{MetadataRecord, ResourceType};
 use crate::ring::runtime;
-use crate::security::tls::TlsListeners;
+use crate::security::outbound::Outbound;
+use crate::security::tls::{TlsListeners, client_config};
 use crate::shard::Shard;
 
 /// Whether `alteration` may change the certificates of this broker. Setting the same path again counts: it reloads.
@@ -29,7 +30,12 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
     after.retain(|listener, settings| {
         before.get(listener) != Some(settings) || alteration.changes.iter().any(|change| settings.sets(&change.key))
     });
-    let load = move || after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop));
+    let of_controllers = Outbound::controller_tls_settings(config, &live)
+        .filter(|settings| Some(settings) != Outbound::controller_tls_settings(config, &shard.live()).as_ref());
+    let load = move || {
+        after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop))?;
+        of_controllers.iter().try_for_each(|settings| client_config(settings).map(drop))
+    };
     runtime::blocking(load).await.map_err(|why| Refusal { code: ErrorCode::InvalidRequest, message: Some(why) })
 }
 

@@ -7,8 +7,8 @@ mod token_endpoint;
 
 use super::jaas::{self, JavaOptions, LoginModule};
 use super::kerberos::{Initiator, InitiatorExchange};
-use crate::base::TimestampMs;
 use crate::base::scram::Mechanism;
+use crate::base::{Instant, TimestampMs};
 use crate::config::SecuritySettings;
 use crate::ring::process::random_bytes;
 use base64::Engine;
@@ -17,10 +17,23 @@ use oauthbearer::OAuthBearer;
 use password::Password;
 use scram::ScramExchange;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// A message for the broker; it may hold a secret.
 pub type Message = Zeroizing<Vec<u8>>;
+
+/// The JAAS entries, or why there are none.
+type Modules = Result<Vec<LoginModule>, String>;
+
+/// How much of a session's lifetime passes before the next login, as in Kafka's client.
+const REAUTHENTICATE_AT_PERCENT: u32 = 85;
+
+/// When to log in again after a login at `began`; `None` where the broker does not limit the session.
+pub fn reauthentication_time(began: Instant, session_lifetime_ms: i64) -> Option<Instant> {
+    let lifetime = Duration::from_millis(session_lifetime_ms.clamp(0, u32::MAX.into()).unsigned_abs());
+    (!lifetime.is_zero()).then(|| began.plus(lifetime * REAUTHENTICATE_AT_PERCENT / 100))
+}
 
 /// A mechanism and its credentials, shared by all connections of a client.
 pub struct Login {
@@ -49,8 +62,25 @@ enum State {
 impl Login {
     /// By a client's `sasl.*` keys, or the section `KafkaClient` of its JAAS file. Reads files.
     pub fn load(mechanism: &str, settings: &SecuritySettings) -> Result<Self, String> {
-        let credentials =
-            Credentials::load(mechanism, settings).map_err(|why| format!("sasl.mechanism={mechanism}: {why}"))?;
+        let java = JavaOptions::from_environment();
+        Self::new(mechanism, settings, jaas::client_modules(settings, &java), &java)
+            .map_err(|why| format!("sasl.mechanism={mechanism}: {why}"))
+    }
+
+    /// A broker's login to the `listener` of other nodes, by that listener's `settings` and JAAS entry. Reads files.
+    pub fn of_listener(mechanism: &str, listener: &str, settings: &SecuritySettings) -> Result<Self, String> {
+        let (settings, java) = (settings.of_mechanism(mechanism), JavaOptions::from_environment());
+        for key in ["sasl.login.class", "sasl.login.callback.handler.class", "sasl.client.callback.handler.class"] {
+            if settings.text(key).is_some_and(|class| !class.starts_with("org.apache.kafka.")) {
+                return Err(settings.invalid(key, "corelog loads no Java classes"));
+            }
+        }
+        let modules = jaas::server_modules(&settings, listener, mechanism, &java)?;
+        Self::new(mechanism, &settings, Ok(modules), &java)
+    }
+
+    fn new(mechanism: &str, settings: &SecuritySettings, modules: Modules, java: &JavaOptions) -> Result<Self, String> {
+        let credentials = Credentials::load(mechanism, settings, modules, java)?;
         Ok(Self { mechanism: mechanism.into(), credentials, has_had_credentials: AtomicBool::new(false) })
     }
 
@@ -92,17 +122,21 @@ impl std::fmt::Debug for Login {
 }
 
 impl Credentials {
-    fn load(mechanism: &str, settings: &SecuritySettings) -> Result<Self, String> {
-        let java = JavaOptions::from_environment();
+    fn load(
+        mechanism: &str,
+        settings: &SecuritySettings,
+        modules: Modules,
+        java: &JavaOptions,
+    ) -> Result<Self, String> {
         let module = |class: &str| -> Result<LoginModule, String> {
-            let found = jaas::client_modules(settings, &java)?.into_iter().find(|module| module.class == class);
+            let found = modules?.into_iter().find(|module| module.class == class);
             found.ok_or_else(|| format!("sasl.jaas.config must name the login module {class}"))
         };
         Ok(match (mechanism, Mechanism::named(mechanism)) {
             (_, Some(scram)) => Self::Scram(scram, Password::load(settings, module(jaas::SCRAM_MODULE))?),
             ("PLAIN", _) => Self::Plain(Password::load(settings, module(jaas::PLAIN_MODULE))?),
             ("OAUTHBEARER", _) => Self::OAuthBearer(OAuthBearer::load(settings, &module(jaas::OAUTHBEARER_MODULE)?)?),
-            ("GSSAPI", _) => Self::Kerberos(Initiator::load(settings, &module(jaas::KERBEROS_MODULE)?, &java)?),
+            ("GSSAPI", _) => Self::Kerberos(Initiator::load(settings, &module(jaas::KERBEROS_MODULE)?, java)?),
             _ => return Err("supported are PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI".into()),
         })
     }

@@ -1,8 +1,8 @@
 //! The certificates in use on each listener, and their renewal. Shared by all cores, which look here once per connection.
 
 use super::server::{CLIENT_AUTH, ServerTls};
-use super::stores;
-use crate::config::{Listeners, LiveSettings, SecuritySettings};
+use super::{client, stores};
+use crate::config::{Config, Listeners, LiveSettings, SecuritySettings};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,8 @@ pub type ByListener = BTreeMap<String, SecuritySettings>;
 /// All listeners that use TLS.
 #[derive(Default)]
 pub struct TlsListeners {
+    /// The listener to which this broker also connects.
+    inter_broker: Option<String>,
     wanted: Mutex<ByListener>,
     /// The settings and the fingerprint of the files that were last tried. Held while loading, so never by a core.
     tried: Mutex<BTreeMap<String, (SecuritySettings, Vec<u8>)>>,
@@ -21,6 +23,12 @@ pub struct TlsListeners {
 }
 
 impl TlsListeners {
+    /// Nothing is loaded before the first [`Self::reload`].
+    pub fn new(config: &Config, live: &LiveSettings) -> Self {
+        let inter_broker = config.is_member().then(|| config.listeners.inter_broker.clone());
+        Self { inter_broker, wanted: Mutex::new(Self::settings(&config.listeners, live)), ..Self::default() }
+    }
+
     /// The `ssl.*` settings of those of `listeners` that use TLS.
     pub fn settings(listeners: &Listeners, live: &LiveSettings) -> ByListener {
         let secured = listeners.broker.iter().filter(|listener| listener.protocol.uses_tls());
@@ -54,9 +62,14 @@ impl TlsListeners {
 
     /// Loads what `listener` would use with `settings`, and changes nothing. Blocking.
     pub fn load(&self, listener: &str, settings: &SecuritySettings) -> Result<ServerTls, String> {
-        let loaded = ServerTls::load(settings).and_then(|new| match self.get(listener) {
-            Some(old) => new.check_replaces(&old, settings).map(|()| new),
-            None => Ok(new),
+        let loaded = ServerTls::load(settings).and_then(|mut new| {
+            if let Some(old) = self.get(listener) {
+                new.check_replaces(&old, settings)?;
+            }
+            if self.inter_broker.as_deref() == Some(listener) {
+                new.client = Some(client::inter_broker_config(settings, &new)?);
+            }
+            Ok(new)
         });
         loaded.map_err(|why| format!("listener {listener}: {why}"))
     }

@@ -17,6 +17,7 @@ mod tests;
 mod trust;
 
 pub use certificate::CertificateInfo;
-pub use client::client_config;
+pub use client::{advice, client_config};
 pub use listeners::TlsListeners;
 pub use server::ServerTls;
+pub(super) use stores::fingerprint;

@@ -11,7 +11,7 @@ use crate::security::Principal;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ServerConfig, ServerConnection};
 use std::sync::Arc;
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -25,6 +25,8 @@ pub struct ServerTls {
     pub chains: Vec<Vec<CertificateInfo>>,
     /// The trust store's certificates, where clients are asked for theirs.
     pub trusted: Vec<CertificateInfo>,
+    /// On a member's inter-broker listener: the same stores for connecting to other brokers.
+    pub client: Option<Arc<ClientConfig>>,
     /// About the settings.
     pub warnings: Vec<String>,
 }
@@ -69,7 +71,7 @@ impl ServerTls {
         if is_required.is_none() {
             config.ticketer = Ticketer::new().map_err(|e| e.to_string())?;
         }
-        Ok(Self { config: Arc::new(config), rules, chains, trusted, warnings })
+        Ok(Self { config: Arc::new(config), rules, chains, trusted, client: None, warnings })
     }
 
     /// The state of a new connection, before its handshake.
@@ -78,7 +80,7 @@ impl ServerTls {
     }
 
     /// Who the client of a finished handshake is.
-    pub fn principal(&self, session: &ServerConnection) -> Result<Principal, String> {
+    pub fn principal(&self, session: &rustls::CommonState) -> Result<Principal, String> {
         match session.peer_certificates().and_then(<[_]>::first) {
             Some(own) => Ok(Principal::user(&self.rules.name(&CertificateInfo::of(own)?.subject)?)),
             None => Ok(Principal::anonymous()),

@@ -7,10 +7,12 @@ use crate::base::BrokerId;
 use crate::peer::{Cause, Connection, ConnectionOptions, Node, PeerError, Pool};
 use crate::protocol::{ApiKey, Request};
 use crate::ring::runtime;
+use crate::security::outbound::Credentials;
 use crate::shard::Shard;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Per core, for one API of one broker, and for forwarded requests.
@@ -48,12 +50,12 @@ impl Shard {
 
     /// A connection of the caller's own to a broker. `purpose` becomes part of the client id.
     pub fn broker_connection(&self, node: Node, purpose: &str) -> Connection {
-        Connection::new(node, self.connection_options(purpose))
+        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.brokers))
     }
 
     /// A connection of the caller's own to a controller.
     pub fn controller_connection(&self, node: Node, purpose: &str) -> Connection {
-        Connection::new(node, self.connection_options(purpose))
+        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.controllers))
     }
 
     /// Sends `request` once, over a pooled connection. Concurrent requests may overtake each other.
@@ -87,7 +89,10 @@ impl Shard {
         }
         let image = self.image();
         pools.retain(|(broker, _), _| image.broker(*broker).is_some());
-        let pool = Rc::new(Pool::new(self.connection_options(api.name()), POOLED_CONNECTIONS_MAX));
+        let pool = Rc::new(Pool::new(
+            self.connection_options(api.name(), &self.shared.outbound.brokers),
+            POOLED_CONNECTIONS_MAX,
+        ));
         pools.insert((id, api), pool.clone());
         pool
     }
@@ -100,15 +105,17 @@ impl Shard {
             ControllerChannel::ProducerIds => ("producer-ids", 1),
             ControllerChannel::Forwarding => ("forwarding", POOLED_CONNECTIONS_MAX),
         };
-        let new = || Rc::new(Pool::new(self.connection_options(purpose), connections_max));
+        let new =
+            || Rc::new(Pool::new(self.connection_options(purpose, &self.shared.outbound.controllers), connections_max));
         self.cluster.pools.controller.borrow_mut().entry(channel).or_insert_with(new).clone()
     }
 
-    fn connection_options(&self, purpose: &str) -> ConnectionOptions {
+    fn connection_options(&self, purpose: &str, credentials: &Arc<Credentials>) -> ConnectionOptions {
         let setup_timeout_ms = self.shared.config.settings.number("socket.connection.setup.timeout.ms");
         ConnectionOptions {
             client_id: format!("broker-{}-{purpose}", self.shared.identity.node_id.0).into(),
             setup_timeout: Duration::from_millis(setup_timeout_ms),
+            credentials: credentials.clone(),
         }
     }
 }

@@ -5,8 +5,9 @@ use crate::base::BrokerId;
 use crate::config::{Config, LiveSettings};
 use crate::metadata::store::{self, Peeked};
 use crate::security::jaas::JavaOptions;
+use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
-use crate::security::tls::{ServerTls, TlsListeners};
+use crate::security::tls::TlsListeners;
 
 /// The properties file, and what `kafka-configs` has set over it.
 pub fn settings_at_start(config: &Config, metadata: Option<&Peeked>) -> LiveSettings {
@@ -19,11 +20,15 @@ pub fn settings_at_start(config: &Config, metadata: Option<&Peeked>) -> LiveSett
 pub(super) fn check(config: &Config, report: &mut Report) {
     // A metadata log that cannot be read is reported by the check of the directories.
     let live = settings_at_start(config, store::peek(&config.metadata_log_dir).ok().flatten().as_ref());
+    let listeners = TlsListeners::new(config, &live);
     for (listener, settings) in TlsListeners::settings(&config.listeners, &live) {
-        match ServerTls::load(&settings) {
+        match listeners.load(&listener, &settings) {
             Ok(tls) => tls.warnings.iter().for_each(|warning| report.fact(format!("listener {listener}: {warning}"))),
-            Err(why) => report.against(format!("listener {listener}: {why}")),
+            Err(why) => report.against(why),
         }
+    }
+    if let Err(why) = Outbound::load(config, &live) {
+        report.against(why);
     }
     match SaslConfig::load(&config.listeners, &live, &JavaOptions::from_environment()) {
         Ok(sasl) => sasl.warnings.into_iter().for_each(|warning| report.fact(warning)),
