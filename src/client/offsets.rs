@@ -180,6 +180,11 @@ fn take(answer: &ListOffsetsResponse, found: &mut Offsets) -> Result<(), ClientE
             let (offset, timestamp) = (partition.offset, partition.timestamp);
             let settled = match ClientError::check(partition.error_code, None) {
                 Ok(()) => Ok(Found { offset, timestamp, leader_epoch: partition.leader_epoch }),
+                // The leader's metadata may be behind that of the broker that named it.
+                Err(ClientError::Broker(ErrorCode::UnknownTopicOrPartition, _)) => {
+                    again = Err(ClientError::Broker(ErrorCode::LeaderNotAvailable, None));
+                    continue;
+                }
                 Err(error) if error.is_retriable() => {
                     again = Err(error);
                     continue;

@@ -61,11 +61,14 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         let metadata = cluster.metadata(Some(&[]))?;
         let answer = cluster.ask(At::Any, &request)?;
         ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+        // Retriable while the controllers elect a leader.
+        for quorum in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            ClientError::check(quorum.error_code, quorum.error_message.as_deref())?;
+        }
         Ok((metadata, answer))
     })?;
     let none = || ToolError::Failed("the answer holds no quorum".into());
     let quorum = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or_else(none)?;
-    ClientError::check(quorum.error_code, quorum.error_message.as_deref())?;
     let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id).ok_or_else(none)?;
     match (arguments.connect.json, describe.status) {
         (true, _) => json(streams, &item(&metadata, quorum))?,

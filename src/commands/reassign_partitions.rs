@@ -1,6 +1,9 @@
 //! `corelog reassign-partitions` (`org.apache.kafka.tools.reassign.ReassignPartitionsCommand`).
 
+mod brokers;
 mod execute;
+mod generate;
+mod placement;
 mod plan;
 mod throttles;
 mod verify;
@@ -34,7 +37,8 @@ struct Arguments {
     /// Tell how far the reassignment of --reassignment-json-file is, and take throttles away when it is done
     #[arg(long)]
     verify: bool,
-    /// Propose a reassignment of --topics-to-move-json-file to the brokers of --broker-list
+    /// Propose a reassignment of --topics-to-move-json-file to the brokers of --broker-list; or the fewest moves for
+    /// --remove-broker, --add-broker, --replication-factor and --fix-racks, by default of all topics
     #[arg(long)]
     generate: bool,
     /// Begin the reassignment of --reassignment-json-file
@@ -56,11 +60,23 @@ struct Arguments {
     /// Ids of brokers
     #[arg(long, value_name = "id,...")]
     broker_list: Option<String>,
+    /// With --generate: empty these brokers. With --verify: unregister them once they are empty and stopped
+    #[arg(long, value_name = "id,...", value_delimiter = ',')]
+    remove_broker: Vec<i32>,
+    /// With --generate: give these brokers their share of the replicas
+    #[arg(long, value_name = "id,...", value_delimiter = ',')]
+    add_broker: Vec<i32>,
+    /// With --generate: add replicas to the partitions that have fewer
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// With --generate: list the partitions whose replicas share a rack, and spread them
+    #[arg(long)]
+    fix_racks: bool,
     /// With --generate: whatever the racks are
     #[arg(long)]
     disable_rack_aware: bool,
-    /// With --execute: bytes/s between brokers
-    #[arg(long, value_name = "bytes/s")]
+    /// With --execute: bytes/s between brokers, -1 for no limit; by default the plan's "throttle", if it has one
+    #[arg(long, value_name = "bytes/s", allow_negative_numbers = true)]
     throttle: Option<i64>,
     /// With --execute: bytes/s between log directories
     #[arg(long, value_name = "bytes/s")]
@@ -80,6 +96,16 @@ struct Arguments {
     /// Print the release of Kafka whose tool this is, and our own
     #[arg(long)]
     version: bool,
+}
+
+impl Arguments {
+    /// Whether one of the goals that Kafka's tool lacks is given.
+    fn has_goal(&self) -> bool {
+        !self.remove_broker.is_empty()
+            || !self.add_broker.is_empty()
+            || self.replication_factor.is_some()
+            || self.fix_racks
+    }
 }
 
 /// Kafka's tool tells on standard output why it failed.
@@ -112,9 +138,15 @@ fn act(cluster: &mut Cluster, arguments: &Arguments, streams: &mut Streams<'_>) 
     if arguments.list {
         list(cluster, streams)
     } else if arguments.generate {
-        execute::generate(cluster, arguments, streams)
+        generate::run(cluster, arguments, streams)
     } else if arguments.verify {
-        verify::run(cluster, file, arguments.preserve_throttles, streams)
+        if arguments.reassignment_json_file.is_some() {
+            verify::run(cluster, file, arguments.preserve_throttles, streams)?;
+        }
+        match arguments.remove_broker.as_slice() {
+            [] => Ok(()),
+            removed => brokers::finish_removal(cluster, removed, streams),
+        }
     } else if arguments.execute {
         execute::run(cluster, file, arguments, streams)
     } else {
@@ -140,13 +172,20 @@ fn check(arguments: &Arguments) -> Result<(), ToolError> {
         );
     };
     let of_file: &[&str] = &["execute", "verify", "cancel"];
+    let need_file: &[&str] = if a.remove_broker.is_empty() { of_file } else { &["execute", "cancel"] };
+    let need_lists: &[&str] = if a.has_goal() { &[] } else { &["generate"] };
+    let throttled: &[&str] = if a.has_goal() { &["generate", "execute"] } else { &["execute"] };
     // Flag, whether it is there, the actions that need it, those that may have it.
-    let flags: [(&str, bool, &[&str], &[&str]); 9] = [
-        ("reassignment-json-file", a.reassignment_json_file.is_some(), of_file, of_file),
-        ("topics-to-move-json-file", a.topics_to_move_json_file.is_some(), &["generate"], &["generate"]),
-        ("broker-list", a.broker_list.is_some(), &["generate"], &["generate"]),
+    let flags: [(&str, bool, &[&str], &[&str]); 13] = [
+        ("remove-broker", !a.remove_broker.is_empty(), &[], &["generate", "verify"]),
+        ("add-broker", !a.add_broker.is_empty(), &[], &["generate"]),
+        ("replication-factor", a.replication_factor.is_some(), &[], &["generate"]),
+        ("fix-racks", a.fix_racks, &[], &["generate"]),
+        ("reassignment-json-file", a.reassignment_json_file.is_some(), need_file, of_file),
+        ("topics-to-move-json-file", a.topics_to_move_json_file.is_some(), need_lists, &["generate"]),
+        ("broker-list", a.broker_list.is_some(), need_lists, &["generate"]),
         ("disable-rack-aware", a.disable_rack_aware, &[], &["generate"]),
-        ("throttle", a.throttle.is_some(), &[], &["execute"]),
+        ("throttle", a.throttle.is_some(), &[], throttled),
         ("replica-alter-log-dirs-throttle", a.replica_alter_log_dirs_throttle.is_some(), &[], &["execute"]),
         ("additional", a.additional, &[], &["execute"]),
         ("disallow-replication-factor-change", a.disallow_replication_factor_change, &[], &["execute"]),

@@ -1,8 +1,8 @@
-//! Proposing, beginning and giving up reassignments.
+//! Beginning and giving up reassignments.
 
 use super::plan::{self, Plan, Replica};
 use super::verify::places;
-use super::{Arguments, current_dirs, of_topics, replicas, throttles, told};
+use super::{Arguments, current_dirs, replicas, throttles, told};
 use crate::base::{ErrorCode, TopicPartition};
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
@@ -25,48 +25,6 @@ const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until t
 
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
-}
-
-/// `--generate`.
-pub fn generate(cluster: &mut Cluster, arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    let failed = |why: String| ToolError::Failed(why);
-    let ids: Result<Vec<i32>, _> =
-        arguments.broker_list.as_deref().unwrap_or_default().split(',').map(|id| id.trim().parse::<i32>()).collect();
-    let ids = ids.map_err(|_| failed("--broker-list takes ids of brokers: 1,2".into()))?;
-    let twice = plan::duplicates(ids.iter());
-    if !twice.is_empty() {
-        return Err(failed(format!("Broker list contains duplicate entries: [{}]", joined(twice))));
-    }
-    let file = arguments.topics_to_move_json_file.as_deref().unwrap_or(Path::new(""));
-    let topics = plan::topics(file).map_err(failed)?;
-    let twice = plan::duplicates(topics.iter());
-    if !twice.is_empty() {
-        return Err(failed(format!("List of topics to reassign contains duplicate entries: [{}]", joined(twice))));
-    }
-    let now = of_topics(cluster, &topics.iter().map(String::as_str).collect::<Vec<_>>())?;
-    let dirs = current_dirs(cluster, &now)?;
-    let metadata = cluster.call(|cluster| cluster.metadata(Some(&[])))?;
-    let mut known: Vec<_> = metadata.brokers.iter().filter(|broker| ids.contains(&broker.node_id)).collect();
-    if !arguments.disable_rack_aware {
-        let racked = known.iter().filter(|broker| broker.rack.is_some()).count();
-        if racked != 0 && racked != known.len() {
-            let why = "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica \
-                       assignment without rack information.";
-            return Err(failed(why.into()));
-        }
-        // One of each rack, then the next of each: neighbours stand in different ones.
-        let mut seen: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        known.sort_by_cached_key(|broker| {
-            let turn = seen.entry(broker.rack.as_deref()).or_default();
-            *turn += 1;
-            (*turn, broker.node_id)
-        });
-    }
-    let brokers: Vec<i32> = known.iter().map(|broker| broker.node_id).collect();
-    let proposed = plan::striped(&now, &brokers)?;
-    writeln!(streams.out, "Current partition replica assignment\n{}\n", plan::json(&now, &dirs))?;
-    let proposed = plan::json(&proposed, &BTreeMap::new());
-    Ok(writeln!(streams.out, "Proposed partition reassignment configuration\n{proposed}")?)
 }
 
 /// `--execute`.
@@ -95,7 +53,8 @@ pub fn run(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
         plan::json(&now, &dirs)
     )?;
-    let (between_brokers, between_dirs) = (arguments.throttle, arguments.replica_alter_log_dirs_throttle);
+    let (between_brokers, between_dirs) =
+        (arguments.throttle.or(plan.throttle), arguments.replica_alter_log_dirs_throttle);
     let rate = |rate: Option<i64>| rate.filter(|rate| *rate >= 0);
     if rate(between_brokers).is_some() || rate(between_dirs).is_some() {
         writeln!(streams.out, "{VERIFY_LATER}")?;

@@ -11,6 +11,8 @@ use std::path::Path;
 
 /// Leaves the choice of the directory to the broker.
 pub const ANY_LOG_DIR: &str = "any";
+/// The key of a plan's own throttle. Kafka's tool ignores it.
+pub const THROTTLE: &str = "throttle";
 
 /// A replica: the broker and the partition, in the order in which Kafka's tool tells of them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +36,8 @@ pub struct Plan {
     pub partitions: Vec<(TopicPartition, Vec<i32>)>,
     /// The directories of those replicas for which one is named.
     pub log_dirs: BTreeMap<Replica, String>,
+    /// Bytes per second between brokers, unless `--throttle` is given.
+    pub throttle: Option<i64>,
 }
 
 fn parsed(file: &Path) -> Result<Value, String> {
@@ -64,7 +68,9 @@ impl Plan {
     }
 
     fn of(json: &Value) -> Result<Self, String> {
-        let mut plan = Self::default();
+        let rate =
+            |value: &Value| value.as_i64().ok_or_else(|| format!("{THROTTLE} must be bytes per second, not {value}"));
+        let mut plan = Self { throttle: json.get(THROTTLE).map(rate).transpose()?, ..Self::default() };
         for item in list(json, "partitions")? {
             let index = |value: &Value| value.as_i64().and_then(|number| i32::try_from(number).ok());
             let topic = item.get("topic").and_then(Value::as_str);
@@ -174,7 +180,7 @@ pub fn striped(
     partitions: &BTreeMap<TopicPartition, Vec<i32>>,
     brokers: &[i32],
 ) -> Result<BTreeMap<TopicPartition, Vec<i32>>, ToolError> {
-    let place = |(at, replicas): (&TopicPartition, &Vec<i32>)| {
+    let place = |(from, (at, replicas)): (usize, (&TopicPartition, &Vec<i32>))| {
         if replicas.len() > brokers.len() {
             return Err(ToolError::Failed(format!(
                 "The target replication factor of {} cannot be reached because only {} broker(s) are registered.",
@@ -182,11 +188,10 @@ pub fn striped(
                 brokers.len()
             )));
         }
-        let from = usize::try_from(at.partition).unwrap_or(0);
         let chosen = brokers.iter().cycle().skip(from % brokers.len().max(1)).take(replicas.len());
         Ok((at.clone(), chosen.copied().collect()))
     };
-    partitions.iter().map(place).collect()
+    partitions.iter().enumerate().map(place).collect()
 }
 
 #[cfg(test)]
@@ -230,6 +235,7 @@ mod tests {
             r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":["a","b"]}]}"#,
             r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":"a"}]}"#,
             r#"{"partitions":{}}"#,
+            r#"{"throttle":"fast"}"#,
         ] {
             assert!(of(text).is_err(), "{text}");
         }
@@ -238,7 +244,7 @@ mod tests {
     #[test]
     fn stripes_begin_with_the_next_broker() {
         let at = |n| TopicPartition::new("t", n);
-        let now = BTreeMap::from([(at(0), vec![1, 2]), (at(1), vec![1, 2]), (at(2), vec![1, 2])]);
+        let now = BTreeMap::from([(at(0), vec![1, 2]), (at(1), vec![1, 2]), (TopicPartition::new("u", 0), vec![1, 2])]);
         let placed = striped(&now, &[1, 2, 3]).unwrap();
         assert_eq!(placed.into_values().collect::<Vec<_>>(), [[1, 2], [2, 3], [3, 1]]);
         assert!(striped(&now, &[1]).is_err() && striped(&now, &[]).is_err());

@@ -25,8 +25,8 @@ fn to(key: &str, value: impl ToString) -> Change {
 /// Takes all of them away, as nobody knows which brokers took part.
 pub fn clear(cluster: &mut Cluster, plan: &Plan, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     cluster.call(|cluster| cluster.metadata(Some(&[])))?;
-    let mut brokers: BTreeSet<i32> = cluster.brokers().keys().copied().collect();
-    brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
+    // A broker's configuration is altered through that broker, so one that is down is left out.
+    let brokers: BTreeSet<i32> = cluster.brokers().keys().copied().collect();
     writeln!(streams.out, "Clearing broker-level throttles on broker{} {}", plural(brokers.len()), joined(&brokers))?;
     let gone = |keys: &[&str]| -> Vec<Change> { keys.iter().map(|key| ((*key).to_owned(), None)).collect() };
     for broker in brokers {
@@ -61,6 +61,8 @@ pub fn between_brokers(
         let changes = [to(LEADER_REPLICAS, joined(leaders)), to(FOLLOWER_REPLICAS, joined(followers))];
         cluster.alter_configs(ResourceType::Topic, topic, &changes)?;
     }
+    // The source of a move may be down.
+    brokers.retain(|broker| cluster.brokers().contains_key(broker));
     for broker in brokers {
         let changes = [to(LEADER_RATE, rate), to(FOLLOWER_RATE, rate)];
         cluster.alter_configs(ResourceType::Broker, &broker.to_string(), &changes)?;

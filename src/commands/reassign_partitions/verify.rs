@@ -7,8 +7,8 @@ use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::joined;
 use crate::commands::{Streams, ToolError};
-use crate::protocol::messages::DescribeLogDirsRequest;
 use crate::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub struct Place {
     pub future: Option<String>,
 }
 
-/// Where these replicas lie; those that their brokers do not know have no place.
+/// Where these replicas lie; those whose brokers are fenced or do not know them have no place.
 pub fn places(cluster: &mut Cluster, replicas: &BTreeSet<Replica>) -> Result<BTreeMap<Replica, Place>, ToolError> {
     let mut places: BTreeMap<Replica, Place> =
         replicas.iter().map(|replica| (replica.clone(), Place::default())).collect();
@@ -34,8 +34,9 @@ pub fn places(cluster: &mut Cluster, replicas: &BTreeSet<Replica>) -> Result<BTr
         let topic = |(topic, partitions): (&str, Vec<i32>)| DescribableLogDirTopic { topic: topic.into(), partitions };
         let request = DescribeLogDirsRequest { topics: Some(topics.into_iter().map(topic).collect()) };
         let answer = cluster.call(|cluster| {
+            cluster.metadata(Some(&[]))?;
             if !cluster.brokers().contains_key(&broker) {
-                cluster.metadata(Some(&[]))?;
+                return Ok(DescribeLogDirsResponse::default());
             }
             let answer = cluster.ask(At::Broker(broker), &request)?;
             ClientError::check(answer.error_code, None).map(|()| answer)
