@@ -1,14 +1,20 @@
 //! `/health`: whether the broker serves, and which log directories take no writes, in one small JSON object.
 
+use super::member::{Member, Standing};
 use super::server::within;
 use super::{Admin, Phase};
+use crate::base::BrokerId;
 use crate::base::local::join_all;
+use crate::metadata::MetadataImage;
+use crate::ring::runtime;
 use crate::shard::ShardIndex;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// A core that does not answer within this time is not well.
 const CORE_TIME: Duration = Duration::from_secs(2);
+/// Partitions of the image that are read before other tasks get their turn.
+const PARTITIONS_AT_ONCE: usize = 2048;
 
 /// How the broker is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +72,11 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     }
     failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
     let dirs = failed.len() + full.len() + writable;
-    let status = Status::of(phase == "serving" && silent.is_empty(), writable, dirs);
+    let member = Member::of(shard);
+    let is_active = member.is_none_or(|member| member.standing() == Standing::Active);
+    let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
     let identity = &shard.shared.identity;
-    let report = serde_json::json!({
+    let mut report = serde_json::json!({
         "status": status.name(),
         "phase": phase,
         "node_id": identity.node_id.0,
@@ -78,7 +86,25 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "failed_log_dirs": failed,
         "full_log_dirs": full,
     });
+    if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
+        report.insert("membership".into(), member.standing().name().into());
+        report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
+        report
+            .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&shard.image(), identity.node_id).await.into());
+    }
     (status != Status::Unavailable, format!("{report}\n"))
+}
+
+/// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.
+async fn replicas_out_of_sync(image: &MetadataImage, node: BrokerId) -> usize {
+    let mut count = 0;
+    for (seen, partition) in (1usize..).zip(image.topics().flat_map(|topic| topic.partitions.values())) {
+        count += usize::from(partition.replicas.contains(&node) && !partition.isr.contains(&node));
+        if seen % PARTITIONS_AT_ONCE == 0 {
+            runtime::yield_now().await;
+        }
+    }
+    count
 }
 
 #[cfg(test)]

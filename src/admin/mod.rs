@@ -11,6 +11,7 @@ mod groups;
 mod health;
 mod http;
 mod machine;
+mod member;
 mod render;
 mod server;
 mod survey;

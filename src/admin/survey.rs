@@ -2,12 +2,13 @@
 
 use super::coordinators::CoordinatorFacts;
 use super::groups;
+use super::render::REPLICATION_COUNTERS;
 use super::server::within;
-use crate::base::Uuid;
 use crate::base::histogram::Distribution;
 use crate::base::local::join_all;
+use crate::base::{TopicIdPartition, Uuid};
 use crate::coordinator::group::GroupFacts;
-use crate::partition::PartitionFacts;
+use crate::partition::{PartitionFacts, ReplicationFacts};
 use crate::protocol::ApiKey;
 use crate::ring::runtime;
 use crate::ring::stats::{self, CoreStats};
@@ -95,6 +96,8 @@ pub struct CoreFacts {
     pub fetch_sessions: (usize, usize),
     pub waiting_fetches: usize,
     pub partitions: Vec<PartitionFacts>,
+    pub replicas: Vec<(TopicIdPartition, ReplicationFacts)>,
+    pub replication_counts: [u64; REPLICATION_COUNTERS.len()],
     pub offline_partitions: usize,
     pub cleaner: CleanerFacts,
     pub groups: Vec<GroupFacts>,
@@ -120,7 +123,7 @@ pub async fn ask_all(shard: &Rc<Shard>) -> Vec<CoreFacts> {
 }
 
 async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
-    let (partitions, groups) = (partitions(&shard).await, groups::ask(&shard).await);
+    let ((partitions, replicas), groups) = (partitions(&shard).await, groups::ask(&shard).await);
     let coordinators = super::coordinators::ask(&shard).await;
     let image = shard.image();
     let counts = &shard.stats;
@@ -163,6 +166,8 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
         waiting_fetches: shard.waiting_fetches().0,
         partitions,
+        replicas,
+        replication_counts: REPLICATION_COUNTERS.map(|(_, _, count)| count(&shard.replication.stats)),
         offline_partitions: shard.offline_partitions(),
         cleaner: CleanerFacts {
             rounds: counts.cleaned.rounds.get(),
@@ -193,12 +198,13 @@ fn client(one: ClientSeries) -> ClientFacts {
     }
 }
 
-async fn partitions(shard: &Rc<Shard>) -> Vec<PartitionFacts> {
+async fn partitions(shard: &Rc<Shard>) -> (Vec<PartitionFacts>, Vec<(TopicIdPartition, ReplicationFacts)>) {
     // By id: a partition that the stop closes meanwhile must not be held.
     let ids: Vec<_> = shard.open_partitions().iter().map(|partition| partition.id).collect();
-    let mut facts = Vec::with_capacity(ids.len());
+    let mut facts = (Vec::with_capacity(ids.len()), Vec::with_capacity(ids.len()));
     for ids in ids.chunks(PARTITIONS_AT_ONCE) {
-        facts.extend(ids.iter().filter_map(|id| Some(shard.partition(id)?.facts())));
+        let open = ids.iter().filter_map(|id| shard.partition(id));
+        facts.extend(open.map(|partition| (partition.facts(), (partition.id, partition.replication_facts()))));
         runtime::yield_now().await;
     }
     facts

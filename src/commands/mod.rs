@@ -16,6 +16,7 @@ mod get_offsets;
 mod groups;
 mod leader_election;
 mod log_dirs;
+mod member_doctor;
 mod metadata_quorum;
 mod pattern;
 mod print;
@@ -23,6 +24,8 @@ mod reassign_partitions;
 mod table;
 mod topics;
 mod transactions;
+
+pub use member_doctor::examine_member;
 
 use crate::client::ClientError;
 use crate::ring::plain::stop_signal;

@@ -63,18 +63,18 @@ impl Report {
     }
 
     /// Something that is as wanted, or deviates.
-    pub(super) fn compare(&mut self, area: &str, what: &str, now: &str, wanted: &str, fits: bool, mend: &str) {
+    pub fn compare(&mut self, area: &str, what: &str, now: &str, wanted: &str, fits: bool, mend: &str) {
         let verdict = if fits { Verdict::Ok } else { Verdict::Deviates };
         self.add(verdict, [area, what, now, wanted, if fits { "" } else { mend }]);
     }
 
     /// Something that is told and not judged.
-    pub(super) fn note(&mut self, area: &str, what: &str, now: &str, wanted: &str) {
+    pub fn note(&mut self, area: &str, what: &str, now: &str, wanted: &str) {
         self.add(Verdict::Note, [area, what, now, wanted, ""]);
     }
 
     /// Something that keeps corelog from running.
-    pub(super) fn broken(&mut self, area: &str, what: &str, now: &str, wanted: &str) {
+    pub fn broken(&mut self, area: &str, what: &str, now: &str, wanted: &str) {
         self.add(Verdict::Broken, [area, what, now, wanted, ""]);
     }
 

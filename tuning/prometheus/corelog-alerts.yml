@@ -10,7 +10,7 @@ groups:
         expr: corelog_serving == 0
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} has not served clients for 5 minutes (starting, recovering or stopping)"}
+        annotations: {summary: "{{ $labels.instance }} has not served clients for 5 minutes (starting, recovering, stopping, fenced or cut off)"}
       - alert: BrokerGone
         expr: absent(corelog_info) or up{job="corelog"} == 0
         for: 1m
@@ -99,3 +99,50 @@ groups:
         expr: increase(corelog_tls_reload_failures_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refused a changed key store or trust store: see its log"}
+  # For members of a cluster. The rules take one job for one cluster.
+  - name: corelog-cluster
+    rules:
+      - alert: BrokerCutOff
+        expr: corelog_member_cut_off == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} reaches no active controller"}
+      - alert: BrokersFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} brokers are fenced: start them, or empty and unregister them"}
+      - alert: MetadataStale
+        expr: kafka_server_broker_metadata_metrics_last_applied_record_lag_ms > 60000
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has applied no recent metadata record, or its clock is wrong"}
+      - alert: UnderReplicated
+        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} partitions led by {{ $labels.instance }} have a replica out of sync"}
+      - alert: IsrFlaps
+        expr: rate(kafka_server_replicamanager_isrshrinks_total[5m]) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations: {summary: "followers of {{ $labels.instance }} keep dropping out of the ISR"}
+      - alert: UncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} was elected from outside the ISR: acknowledged records may be lost"}
+      - alert: LeaderUnreachable
+        expr: rate(corelog_replica_fetch_failures_total[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot fetch from a leader: its log names the address"}
+      - alert: FollowerFallsBehind
+        expr: deriv(kafka_server_replicafetchermanager_maxlag[10m]) > 0 and kafka_server_replicafetchermanager_maxlag > 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} replicates more slowly than producers write: check the throttle"}
+      - alert: LeadersImbalanced
+        expr: max by (job) (kafka_controller_kafkacontroller_preferredreplicaimbalancecount) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} partitions are not led by their preferred replica"}

@@ -7,7 +7,9 @@ mod coordinators;
 mod cores;
 mod groups;
 mod machine;
+mod membership;
 mod quotas;
+mod replication;
 mod requests;
 mod share;
 #[cfg(test)]
@@ -16,6 +18,7 @@ mod topics;
 
 use super::http::Body;
 use super::machine::MachineFacts;
+use super::member::{Member, Standing};
 use super::survey::{self, CoreFacts};
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
@@ -32,6 +35,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub(super) use groups::GROUPS_MAX;
+pub(super) use replication::COUNTERS as REPLICATION_COUNTERS;
 
 /// One log directory.
 pub(super) struct DirFacts {
@@ -49,6 +53,7 @@ pub(super) struct Snapshot {
     started: TimestampMs,
     uptime_ms: i64,
     phase: Phase,
+    member: Option<Member>,
     core_count: usize,
     /// The cores that answered.
     cores: Vec<CoreFacts>,
@@ -70,7 +75,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let shared = shard.shared.clone();
     let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
     let uptime_ms = shard.now().ms_since(admin.started);
-    let image = shard.image();
+    let (image, member) = (shard.image(), Member::of(shard));
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
@@ -81,6 +86,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             started,
             uptime_ms,
             phase,
+            member,
             core_count,
             cores,
             image,
@@ -134,6 +140,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     authentication::write(&snapshot.cores, &mut out);
     requests::write(&snapshot.cores, &mut out);
     topics::write(snapshot, &mut out);
+    membership::write(snapshot, &mut out);
     groups::write(&snapshot.cores, &mut out);
     coordinators::write(&snapshot.cores, &mut out);
     share::write(snapshot, &mut out);
@@ -153,19 +160,21 @@ fn broker(snapshot: &Snapshot, out: &mut Text) {
     info.sample(&[("version", &version), ("node_id", &node), ("cluster_id", cluster)], 1);
     let mut started = out.family("kafka_server_app_info_starttimems", Kind::Gauge, "When the broker was started, ms.");
     started.sample(&[("broker_id", &node)], snapshot.started);
-    let running = u8::from(snapshot.phase == Phase::Serving);
-    out.gauge("corelog_serving", "1 while clients are served: not while starting, recovering or stopping.", running);
+    let running = snapshot.phase == Phase::Serving;
+    let serving = running && snapshot.member.is_none_or(|member| member.standing() == Standing::Active);
+    out.gauge("corelog_serving", "1 while serving: not starting, stopping, fenced or cut off.", u8::from(serving));
     // Kafka's BrokerState: 3 is RUNNING, 2 RECOVERY, 6 PENDING_CONTROLLED_SHUTDOWN.
     let state = match snapshot.phase {
         Phase::Starting => 2,
         Phase::Serving => 3,
         Phase::Stopping => 6,
     };
-    out.gauge("kafka_server_kafkaserver_brokerstate", "2 recovering, 3 running, 6 stopping.", state);
+    let state = snapshot.member.map_or(state, |member| member.facts.state as u8);
+    out.gauge("kafka_server_kafkaserver_brokerstate", "1 starting, 2 recovering, 3 running, 6 and 7 stopping.", state);
     out.gauge("kafka_brokers", "Brokers of the cluster that are registered.", snapshot.image.brokers().count());
     out.gauge(
         "kafka_controller_kafkacontroller_activecontrollercount",
-        "1: a single node is its own controller.",
-        running,
+        "1 on a standalone node, which is its own controller; 0 on a member.",
+        u8::from(running && snapshot.member.is_none()),
     );
 }

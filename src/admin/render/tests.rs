@@ -82,6 +82,8 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
         fetch_sessions: (1, 10),
         waiting_fetches: 2,
         partitions,
+        replicas: Vec::new(),
+        replication_counts: [1; 8],
         offline_partitions: 0,
         cleaner: CleanerFacts::default(),
         groups: Vec::new(),
@@ -108,6 +110,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         started: TimestampMs(1_700_000_000_000),
         uptime_ms: 10_000,
         phase: Phase::Serving,
+        member: None,
         core_count: cores.len(),
         cores,
         image: Arc::default(),
@@ -280,4 +283,23 @@ fn every_family_is_named_once_and_has_its_samples_behind_it() {
             assert!(line.rsplit(' ').next().unwrap().parse::<f64>().is_ok(), "{line}");
         }
     }
+}
+
+#[test]
+fn a_member_leaves_to_the_leader_what_would_be_counted_twice() {
+    let followed = PartitionFacts { leads: false, under_min_isr: true, ..partition("t", 1) };
+    let first = core(0, vec![partition("t", 0), followed]);
+    let member = Member { facts: Default::default(), now: clock::now(), session_timeout: Duration::from_secs(9) };
+    let text = text(&Snapshot { member: Some(member), ..snapshot(vec![first, core(1, Vec::new())]) });
+    for line in [
+        "kafka_server_replicamanager_underminisrpartitioncount 0",
+        "kafka_server_replicamanager_isrshrinks_total 2",
+        "kafka_controller_kafkacontroller_activecontrollercount 0",
+        "corelog_member_fenced 1",
+        "corelog_serving 0",
+        r#"kafka_log_log_logendoffset{topic="t",partition="1"} 101"#,
+    ] {
+        has(&text, line);
+    }
+    assert!(!text.contains(r#"kafka_topic_partition_current_offset{topic="t",partition="1"}"#));
 }

@@ -1,4 +1,4 @@
-//! Traffic by topic, and partitions: sizes, offsets, replication.
+//! Traffic by topic, and partitions: sizes and offsets.
 
 use super::Snapshot;
 use crate::admin::text::{Kind, Text};
@@ -39,8 +39,12 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let mut partitions: Vec<&PartitionFacts> = snapshot.cores.iter().flat_map(|core| &core.partitions).collect();
     partitions.sort_by(|a, b| a.name.cmp(&b.name));
     traffic(snapshot, &partitions, out);
-    by_partition(&partitions, out);
-    replication(snapshot, &partitions, out);
+    let shown = with_own_series(&partitions);
+    by_partition(snapshot, shown, out);
+    let help = "Partitions without lines of their own; their topics are told.";
+    out.gauge("corelog_metrics_partitions_left_out", help, partitions.len() - shown.len());
+    super::replication::write(snapshot, &partitions, shown, out);
+    partition_counts(snapshot, out);
 }
 
 fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Arc<str>, TopicSum>, usize) {
@@ -99,7 +103,7 @@ fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) 
     out.gauge("corelog_metrics_topics_summed", "Topics without lines of their own: they stand under (others).", summed);
 }
 
-fn by_partition(partitions: &[&PartitionFacts], out: &mut Text) {
+fn with_own_series<'a>(partitions: &'a [&'a PartitionFacts]) -> &'a [&'a PartitionFacts] {
     // Whole topics: half a topic would look like a small one.
     let mut told = partitions.len().min(PARTITIONS_MAX);
     let same_topic = |at: usize| match (partitions.get(at.wrapping_sub(1)), partitions.get(at)) {
@@ -109,7 +113,10 @@ fn by_partition(partitions: &[&PartitionFacts], out: &mut Text) {
     while same_topic(told) {
         told -= 1;
     }
-    let shown = partitions.get(..told).unwrap_or_default();
+    partitions.get(..told).unwrap_or_default()
+}
+
+fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], out: &mut Text) {
     let families: [(&str, &str, fn(&PartitionFacts) -> i64); 7] = [
         ("kafka_log_log_size", "Bytes of the log.", |p| p.size_bytes as i64),
         ("kafka_log_log_numlogsegments", "Its segments.", |p| p.segments as i64),
@@ -117,11 +124,15 @@ fn by_partition(partitions: &[&PartitionFacts], out: &mut Text) {
         ("kafka_log_log_logendoffset", "The offset the next record gets.", |p| p.end.0),
         ("kafka_topic_partition_oldest_offset", "The first offset there is.", |p| p.start.0),
         ("kafka_topic_partition_current_offset", "The high watermark.", |p| p.high_watermark.0),
-        ("kafka_cluster_partition_underminisr", "1: in-sync replicas are too few.", |p| i64::from(p.under_min_isr)),
+        ("kafka_cluster_partition_underminisr", "1: in-sync replicas are too few.", |p| {
+            i64::from(p.leads && p.under_min_isr)
+        }),
     ];
     for (name, help, value) in families {
         let mut family = out.family(name, Kind::Gauge, help);
-        for p in shown {
+        // kafka_exporter has one series for a partition in the whole cluster, and dashboards sum them.
+        let of_every_replica = snapshot.member.is_none() || !name.starts_with("kafka_topic_partition_");
+        for p in shown.iter().filter(|p| p.leads || of_every_replica) {
             family.sample(&[("topic", &p.name.topic), ("partition", &p.name.partition)], value(p));
         }
     }
@@ -132,40 +143,11 @@ fn by_partition(partitions: &[&PartitionFacts], out: &mut Text) {
             family.sample(&[("topic", &p.name.topic), ("partition", &p.name.partition)], until.0 / 1000);
         }
     }
-    let left_out = partitions.len() - told;
-    let help = "Partitions without lines of their own; their topics are told.";
-    out.gauge("corelog_metrics_partitions_left_out", help, left_out);
 }
 
-fn replication(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) {
-    let (mut topics, mut all, mut under_replicated, mut leaderless) = (0, 0usize, 0usize, 0usize);
-    let mut counts = Vec::new();
-    for topic in snapshot.image.topics() {
-        topics += 1;
-        all += topic.partitions.len();
-        counts.push((topic.name.clone(), topic.partitions.len()));
-        for partition in topic.partitions.values() {
-            under_replicated += usize::from(partition.isr.len() < partition.replicas.len());
-            leaderless += usize::from(partition.leader.0 < 0);
-        }
-    }
-    let offline: usize = snapshot.cores.iter().map(|core| core.offline_partitions).sum();
-    let leads = partitions.iter().filter(|p| p.leads).count();
-    let under_min = partitions.iter().filter(|p| p.under_min_isr).count();
-    let producers: usize = partitions.iter().map(|p| p.producers).sum();
-    for (name, help, value) in [
-        ("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.", topics),
-        ("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.", all),
-        ("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions that nobody leads.", leaderless),
-        ("kafka_server_replicamanager_partitioncount", "Partitions open here.", partitions.len()),
-        ("kafka_server_replicamanager_leadercount", "Partitions led here.", leads),
-        ("kafka_server_replicamanager_offlinereplicacount", "Partitions on failed log directories.", offline),
-        ("kafka_server_replicamanager_underreplicatedpartitions", "Fewer in-sync than replicas.", under_replicated),
-        ("kafka_server_replicamanager_underminisrpartitioncount", "Fewer in-sync than wanted.", under_min),
-        ("kafka_server_replicamanager_produceridcount", "Producers whose state is kept, by partition.", producers),
-    ] {
-        out.gauge(name, help, value);
-    }
+fn partition_counts(snapshot: &Snapshot, out: &mut Text) {
+    let mut counts: Vec<_> =
+        snapshot.image.topics().map(|topic| (topic.name.clone(), topic.partitions.len())).collect();
     counts.sort();
     let mut family = out.family("kafka_topic_partitions", Kind::Gauge, "Partitions of the topic.");
     counts.iter().take(TOPICS_MAX).for_each(|(topic, count)| family.sample(&[("topic", topic)], count));
