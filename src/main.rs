@@ -3,7 +3,7 @@
 use clap::{CommandFactory, FromArgMatches};
 use corelog::broker;
 use corelog::commands::{self, TOOLS};
-use corelog::config::arguments::{Arguments, Command};
+use corelog::config::arguments::{Arguments, Command, RestartArguments};
 use corelog::config::tool_arguments::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
 use corelog::config::{Config, ConfigError, Given, Outside};
 use corelog::doctor;
@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Some(Command::Verify(arguments)) => verify(arguments),
         Some(Command::Takeover(arguments)) => takeover(&arguments),
         Some(Command::Doctor(arguments)) => examine(arguments),
+        Some(Command::Restart(arguments)) => restart(arguments),
         None => match load(arguments.file, arguments.overrides) {
             Ok(config) => serve(config),
             Err(error) => tell(&error.to_string(), false),
@@ -73,6 +74,15 @@ fn serve(config: Config) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn restart(arguments: RestartArguments) -> ExitCode {
+    let outcome = match (load(arguments.file, arguments.overrides), arguments.trial) {
+        (Err(error), _) => Err(error.to_string()),
+        (Ok(config), Some(running)) => broker::restart::try_start(&config, &running),
+        (Ok(config), None) => broker::restart::request(&config),
+    };
+    outcome.map_or_else(|why| tell(&why, false), |done| tell(&done, true))
 }
 
 fn dump(arguments: &DumpArguments) -> ExitCode {

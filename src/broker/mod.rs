@@ -9,6 +9,7 @@ mod banner;
 mod bind;
 mod cores;
 mod member;
+pub mod restart;
 mod run;
 mod standalone;
 mod startup;

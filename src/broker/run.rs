@@ -3,7 +3,7 @@
 use super::bind::{self, Held};
 use super::cores::Cores;
 use super::startup::Startup;
-use super::{Failure, member, standalone};
+use super::{Failure, member, restart, standalone};
 use crate::audit::{self, AuditLog};
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
@@ -82,7 +82,14 @@ impl Running {
 
 /// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
 pub fn run(config: Config) -> Result<(), Failure> {
-    start(config, None)?.wait().map(drop)
+    let session = restart::inherited_session();
+    let running = start(config, session)?;
+    let ports = running.held.listeners.iter().map(|listener| listener.address.port()).collect();
+    restart::listen(&running.handle, ports, session);
+    match running.wait()? {
+        Stopped::Exit => Ok(()),
+        Stopped::Restart(session) => restart::execute(session),
+    }
 }
 
 /// Locks the log directories, binds the listeners and starts the cores. A member continues `session` if all its directories

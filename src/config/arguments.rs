@@ -44,6 +44,23 @@ pub enum Command {
     Takeover(TakeoverArguments),
     /// Reports how this machine suits corelog: exit code 0 as wanted, 1 something deviates, 2 corelog does not run here
     Doctor(DoctorArguments),
+    /// Restarts the running broker in place, with the program file and the properties as they are now; in a cluster no
+    /// leader moves. If they would not start, the broker goes on serving and the exit code is 1
+    Restart(RestartArguments),
+}
+
+/// What `restart` takes.
+#[derive(Debug, Args)]
+pub struct RestartArguments {
+    /// The running broker's properties file; the broker is found by its metadata log directory
+    #[arg(value_name = "server.properties")]
+    pub file: Option<PathBuf>,
+    /// An override that the broker was started with, such as log.dirs; it keeps its own command line
+    #[arg(long = "override", value_name = "key=value", value_parser = key_value)]
+    pub overrides: Vec<(String, String)>,
+    /// Given by the running broker, which this describes: only check whether the program would start in its place
+    #[arg(long, hide = true)]
+    pub trial: Option<String>,
 }
 
 /// The commands of kafka-storage.sh.

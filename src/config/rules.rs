@@ -175,7 +175,8 @@ fn voters(settings: &Settings) -> Option<String> {
     foreign.unwrap_or(false).then(|| {
         format!(
             "{KEY} is {}: it names other nodes than this one ({node_id}), and corelog cannot join a cluster as a \
-             controller. A standalone node's only voter is itself; a broker of that cluster has process.roles=broker",
+             controller. A standalone node's only voter is itself. In a cluster, first move the quorum to Apache Kafka \
+             nodes with process.roles=controller, then run this node with process.roles=broker",
             list.join(",")
         )
     })

@@ -247,7 +247,7 @@ impl Observer {
     }
 
     fn refused(&self, code: i16) -> Action {
-        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(code) {
             ErrorCode::InconsistentClusterId => Action::WrongCluster,
             ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch => self.retry("knows no active controller"),
             ErrorCode::UnknownLeaderEpoch => self.retry(&format!(
@@ -273,3 +273,6 @@ fn bytes_of(records: &Records) -> Bytes {
         Records::Gap(_) => Bytes::new(),
     }
 }
+
+#[cfg(test)]
+mod tests;

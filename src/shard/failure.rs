@@ -32,6 +32,11 @@ impl Shard {
         });
     }
 
+    /// On the first core: whether the broker has to end.
+    pub fn is_ending(&self) -> bool {
+        self.stop.ending.borrow().is_some()
+    }
+
     /// On the first core: waits until the broker has to end.
     pub async fn until_end(&self) -> Ending {
         loop {

@@ -52,9 +52,7 @@ pub async fn report(shard: &Rc<Shard>) {
         let why =
             match shard.send_to_controller(ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT).await {
                 Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => {
-                    ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError).to_string()
-                }
+                Ok(response) => ErrorCode::from_wire(response.error_code).to_string(),
                 Err(error) => error.to_string(),
             };
         tracing::warn!("reporting the log directories of {} replicas failed: {why}", assignments.len());

@@ -22,7 +22,7 @@ enum RequestError {
 }
 
 fn check(code: i16) -> Result<(), RequestError> {
-    let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(code);
     if error.is_ok() { Ok(()) } else { Err(RequestError::Refused(error)) }
 }
 

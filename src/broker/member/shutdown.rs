@@ -1,10 +1,11 @@
 //! A member's stop: the controlled shutdown, or keeping the session for a restart in place.
 
 use super::{Member, Tasks};
+use crate::base::local::join_all;
 use crate::broker::stop;
 use crate::ring::{clock, runtime};
-use crate::shard::Ending;
 use crate::shard::membership::BrokerState;
+use crate::shard::{Ending, ShardIndex};
 use futures_lite::future::or;
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(60);
 const FAILED_SHUTDOWN_MAX: Duration = Duration::from_secs(3);
 /// The wait for the metadata of the hand-over, by which pending requests are answered instead of cut off.
 const LAST_IMAGE_MAX: Duration = Duration::from_secs(1);
+/// How long a restart waits for AlterPartition requests to reach the metadata, and how often it looks.
+const ISR_CHANGES_MAX: Duration = Duration::from_secs(5);
+const ISR_CHANGES_POLL: Duration = Duration::from_millis(10);
 
 impl Member {
     /// Returns the broker epoch if the next process may continue this one's session.
@@ -28,6 +32,10 @@ impl Member {
             }
             heartbeat.cancel().await;
         }
+        let deadline = clock::mono().plus(ISR_CHANGES_MAX);
+        while *ending == Ending::Restart && self.has_unrecorded_isr_changes().await && clock::mono() < deadline {
+            runtime::sleep(ISR_CHANGES_POLL).await;
+        }
         self.facts().state = BrokerState::ShuttingDown;
         self.changed.notify();
         for task in tasks.reporters {
@@ -39,6 +47,7 @@ impl Member {
             None => shard.shared.log_dirs.leave_unrecovered(),
         }
         stop::stop_serving(shard).await;
+        let keeps_session = *ending == Ending::Restart && !self.has_unrecorded_isr_changes().await;
         let closed = stop::close_logs(shard).await;
         // The local metadata log is only a copy, so the logs are clean even if closing it fails.
         self.closing.set(true);
@@ -52,7 +61,14 @@ impl Member {
         let clean_epoch = (closed && !(failed && opened_logs)).then(|| self.lifecycle.borrow().epoch());
         stop::finish(shard, clean_epoch).await;
         let lifecycle = self.lifecycle.borrow();
-        lifecycle.accepted_epoch().filter(|_| *ending == Ending::Restart && !lifecycle.is_fenced())
+        lifecycle.accepted_epoch().filter(|_| keeps_session && !lifecycle.is_fenced())
+    }
+
+    /// The next process would not know of such a change, and could commit records without a replica that the controller adds.
+    async fn has_unrecorded_isr_changes(&self) -> bool {
+        let cores = (0..self.shard.shard_count()).map(ShardIndex);
+        let calls = cores.map(|core| self.shard.call(core, |shard| async move { shard.has_unrecorded_isr_changes() }));
+        join_all(calls.collect()).await.into_iter().any(|pending| pending.unwrap_or(true))
     }
 
     /// Asks the controller to move all leaderships away. Gives up after `limit`, or when the session has expired anyway.

@@ -26,7 +26,7 @@ pub use bootstrap::{
 pub use checkpoint::SnapshotId;
 pub use error::StoreError;
 pub use observed::{LogEnd, ObservedLog};
-pub use peek::{Peeked, check_quorum_state, check_snapshot, peek};
+pub use peek::{Peeked, check_quorum_state, check_snapshot, peek, stored_voters};
 pub use quorum_state::QUORUM_STATE;
 pub use replay::ReplayedLog;
 pub use retention::Shortening;

@@ -249,3 +249,6 @@ impl ObservedLog {
         fs::write_atomic(&path, text.as_bytes()).map_err(|error| StoreError::io(&path, error))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,7 +2,7 @@
 
 use super::batch;
 use super::checkpoint::{self, SnapshotId};
-use super::quorum_state::QuorumState;
+use super::quorum_state::{QUORUM_STATE, QuorumState};
 use super::replay::{newest_snapshot, segments_from};
 use super::snapshots;
 use super::voters::KRaftState;
@@ -111,4 +111,10 @@ pub fn check_snapshot(bytes: &[u8]) -> Result<(), String> {
 /// Whether the bytes of `quorum-state` can be read. The error is a clause saying what is wrong.
 pub fn check_quorum_state(bytes: &[u8]) -> Result<(), String> {
     QuorumState::parse(bytes).map(drop)
+}
+
+/// The static voters in `quorum-state`; empty where it has none or cannot be read. Blocking.
+pub fn stored_voters(metadata_log_dir: &Path) -> Vec<i32> {
+    let bytes = fs::read(&metadata_log_dir.join(METADATA_PARTITION_DIR).join(QUORUM_STATE)).unwrap_or_default();
+    QuorumState::parse(&bytes).ok().and_then(|state| state.voters).into_iter().flatten().map(|id| id.0).collect()
 }

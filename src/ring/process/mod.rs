@@ -1,6 +1,8 @@
 //! The process: cores, limits, signals, output, randomness, the kernel.
 
+pub mod control;
 pub mod cores;
+pub mod exec;
 pub mod kernel;
 pub mod limits;
 pub mod output;

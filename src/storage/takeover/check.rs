@@ -3,13 +3,15 @@
 
 use super::guards;
 use super::look::{self, DirLook, Look};
+use super::member::{self, MIGRATE_FIRST, SPLIT_ROLES};
 use super::report::Report;
-use crate::base::Uuid;
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
+use crate::base::{BrokerId, Uuid};
 use crate::config::Config;
 use crate::config::meta_properties::AnyMeta;
 use crate::log::names::DirKind;
 use crate::metadata::PartitionRegistration;
+use crate::metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 use crate::metadata::image::{MetadataImage, ResourceType};
 use crate::metadata::store::{self, Peeked};
 use crate::ring::fs;
@@ -26,10 +28,12 @@ pub struct Subject {
     pub metadata_dir: PathBuf,
     /// `node.id` of the properties file; unknown without one.
     pub node_id: Option<i32>,
-    /// The ids in `controller.quorum.voters` of the file.
+    /// The ids in `controller.quorum.voters` of the file; without one, those in `quorum-state`.
     pub static_voters: Vec<i32>,
     /// True where the properties file configures the authorizer.
     pub has_authorizer: bool,
+    /// True where the properties file has `process.roles=broker`.
+    pub is_member: bool,
 }
 
 impl Subject {
@@ -42,6 +46,7 @@ impl Subject {
             node_id: Some(config.node.node_id),
             static_voters: store.static_voters.iter().map(|id| id.0).collect(),
             has_authorizer: config.authorizer.is_some(),
+            is_member: config.is_member(),
         }
     }
 
@@ -49,7 +54,8 @@ impl Subject {
     pub fn dirs(dirs: Vec<PathBuf>) -> Self {
         let with_log = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
         let metadata_dir = with_log.or(dirs.first()).cloned().unwrap_or_default();
-        Self { dirs, metadata_dir, node_id: None, static_voters: Vec::new(), has_authorizer: false }
+        let static_voters = store::stored_voters(&metadata_dir);
+        Self { dirs, metadata_dir, node_id: None, static_voters, has_authorizer: false, is_member: false }
     }
 }
 
@@ -58,10 +64,15 @@ pub fn check(subject: &Subject, report: &mut Report) {
     let look = look::look(&subject.dirs, report);
     owners(subject, &look, report);
     if look.dirs.iter().any(DirLook::is_zookeeper_era) {
-        return super::zookeeper::explain(&look, report);
+        if subject.is_member {
+            return report.against(MIGRATE_FIRST);
+        }
+        super::zookeeper::explain(&look, report);
+        return report.plan(MIGRATE_FIRST);
     }
     match store::peek(&subject.metadata_dir) {
         Err(error) => report.against(error.to_string()),
+        Ok(None) if subject.is_member => report.plan("the metadata is fetched from the controllers"),
         Ok(None) if fs::exists(&subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT)) => report.plan(format!(
             "the metadata log begins with what {} holds",
             subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT).display()
@@ -107,7 +118,7 @@ fn metadata(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report
         report.plan(format!("the metadata log's torn end is cut off: {torn}"));
     }
     features(image, report);
-    quorum(subject, peeked, report);
+    let member = quorum(subject, look, peeked, report);
     if subject.has_authorizer {
         report.fact(format!("{} ACLs, which are enforced", image.acls().len()));
     } else if let Some(reason) = guards::unenforced_acls(image) {
@@ -116,7 +127,10 @@ fn metadata(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report
     let partitions: i32 = image.topics().map(|topic| topic.partition_count()).sum();
     report.fact(format!("{} topics with {partitions} partitions", image.topic_count()));
     tiered(image, report);
-    placements(look, image, report);
+    match member {
+        Some(node) => member::check(subject, node, look, image, report),
+        None => placements(look, image, report),
+    }
 }
 
 fn features(image: &MetadataImage, report: &mut Report) {
@@ -128,7 +142,10 @@ fn features(image: &MetadataImage, report: &mut Report) {
             release.name
         )),
         None if version == 0 => report.fact("the metadata log is still empty"),
-        None => report.against(format!("metadata.version {version} is not known to this corelog")),
+        None => report.against(format!(
+            "metadata.version {version} is not known to this corelog: raise one below {METADATA_VERSION_MIN} with \
+             kafka-features.sh upgrade; one above {METADATA_VERSION_LATEST} needs a newer corelog"
+        )),
     }
     let others: Vec<_> = image.features().filter(|(name, _)| *name != "metadata.version").collect();
     if !others.is_empty() {
@@ -137,23 +154,42 @@ fn features(image: &MetadataImage, report: &mut Report) {
     }
 }
 
-fn quorum(subject: &Subject, peeked: &Peeked, report: &mut Report) {
-    let own = subject.node_id;
+/// Returns the node's id if it is a member of a cluster.
+fn quorum(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report) -> Option<BrokerId> {
+    let stored = look.dirs.iter().find_map(|dir| match &dir.meta {
+        Some(AnyMeta::KRaft(meta)) => Some(meta.node_id),
+        _ => None,
+    });
+    let own = subject.node_id.or(stored);
     let logged = peeked.voters();
     let voters = if logged.is_empty() { &subject.static_voters } else { &logged };
     if !voters.is_empty() {
         report.fact(format!("voters of the metadata quorum: {voters:?}"));
     }
-    if voters.len() > 1 || voters.iter().any(|voter| own.is_some_and(|own| own != *voter)) {
-        report.against(format!("the metadata quorum has the voters {voters:?}: corelog is a node of its own only"));
+    let votes = own.is_some_and(|own| voters.contains(&own));
+    let others_vote = voters.len() > usize::from(votes) && own.is_some();
+    if votes && (subject.is_member || others_vote) {
+        report.against(format!(
+            "this node is one of the voters {voters:?}, and corelog cannot vote in a cluster. {SPLIT_ROLES}"
+        ));
+        return own.map(BrokerId);
+    }
+    if subject.is_member || others_vote {
+        if !subject.is_member && subject.node_id.is_some() {
+            report.against(format!(
+                "the metadata quorum has the voters {voters:?}: their brokers need process.roles=broker"
+            ));
+        }
+        return own.map(BrokerId);
     }
     let brokers: Vec<i32> = peeked.image().brokers().map(|broker| broker.id.0).collect();
     if brokers.len() > 1 || brokers.iter().any(|broker| own.is_some_and(|own| own != *broker)) {
         report.against(format!(
-            "the brokers {brokers:?} are registered: corelog cannot join a cluster yet. Move what the others hold to this \
-             node and unregister them (kafka-cluster.sh unregister) first"
+            "the brokers {brokers:?} are registered: corelog cannot be their controller. {SPLIT_ROLES}. Or move what \
+             the others hold to this node and unregister them (kafka-cluster.sh unregister)"
         ));
     }
+    None
 }
 
 /// What lies in another system's store cannot be fetched.

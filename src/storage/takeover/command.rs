@@ -51,7 +51,10 @@ pub fn run(
     if let Some(other) = arguments.dirs.iter().find(|dir| !named(dir)) {
         report.against(format!("{} is not in log.dirs of the properties file", other.display()));
     }
-    check::check(&subject, &mut report);
+    // A properties file that is refused names no directories.
+    if !subject.dirs.is_empty() {
+        check::check(&subject, &mut report);
+    }
     if let Some(config) = &config {
         super::security::check(config, &mut report);
     }

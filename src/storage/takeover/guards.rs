@@ -1,6 +1,7 @@
 //! ACLs in the metadata need an authorizer. Without one the node does not start, because it would let in every client
 //! that they keep out.
 
+use super::report::Report;
 use crate::config::{Config, STANDARD_AUTHORIZER};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::store::{self, Peeked};
@@ -50,4 +51,14 @@ pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>,
             "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be looked into from this machine alone"
         )),
     }
+}
+
+/// Whether the metadata, key stores and login settings of a running node would let it start with `config`. Blocking.
+pub fn check_restart(config: &Config) -> Result<(), String> {
+    if let (_, Some(peeked)) = check_start(config)? {
+        check_acls(config, peeked.image())?;
+    }
+    let mut report = Report::default();
+    super::security::check(config, &mut report);
+    if report.is_clear() { Ok(()) } else { Err(report.objections().collect::<Vec<_>>().join("\n")) }
 }

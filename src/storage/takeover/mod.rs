@@ -5,6 +5,7 @@ mod check;
 mod command;
 mod guards;
 mod look;
+mod member;
 mod report;
 mod security;
 #[cfg(test)]
@@ -13,5 +14,5 @@ mod topic_configs;
 mod zookeeper;
 
 pub use command::{Takeover, run};
-pub use guards::{check_acls, check_start};
+pub use guards::{check_acls, check_restart, check_start};
 pub use security::settings_at_start;

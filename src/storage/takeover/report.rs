@@ -39,6 +39,11 @@ impl Report {
         self.against == 0
     }
 
+    /// What stands against it.
+    pub fn objections(&self) -> impl Iterator<Item = &str> {
+        self.lines.iter().filter_map(|line| line.strip_prefix("AGAINST: "))
+    }
+
     /// All lines.
     pub fn lines(&self) -> &[String] {
         &self.lines

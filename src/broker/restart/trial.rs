@@ -1,0 +1,75 @@
+//! Before a restart the new program checks, in a child process, whatever could refuse its start. It changes no log.
+
+use crate::broker::bind;
+use crate::broker::cores::Cores;
+use crate::config::Config;
+use crate::ring::process::quotas::Quotas;
+use crate::ring::process::{cores, exec};
+use crate::ring::{fs, probe};
+use crate::{audit, storage};
+use serde_json::{Value, json};
+use std::ffi::OsString;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Printed on success, so that no other program passes by its exit code alone.
+const PASSED: &str = "corelog would start";
+
+/// What a restart in place cannot change, by key.
+fn fixed_settings(config: &Config) -> Value {
+    let dirs: Vec<_> = config.log_dirs.iter().map(|dir| fs::absolute(dir).display().to_string()).collect();
+    json!({
+        "node.id": config.node.node_id,
+        "process.roles": config.is_member(),
+        "log.dirs": dirs,
+        "metadata.log.dir": fs::absolute(&config.metadata_log_dir).display().to_string(),
+        "the controllers' protocol in listener.security.protocol.map":
+            config.member.as_ref().map(|member| member.controller_protocol.name()),
+    })
+}
+
+fn controllers(config: &Config) -> Vec<String> {
+    config.member.iter().flat_map(|member| &member.controllers).map(|at| format!("{}:{}", at.host, at.port)).collect()
+}
+
+/// In the running broker, which listens on `ports`: runs the child.
+pub fn run(config: &Config, ports: &[u16]) -> Result<(), String> {
+    let running = json!({ "fixed": fixed_settings(config), "ports": ports, "controllers": controllers(config) });
+    let mut arguments: Vec<OsString> = vec!["restart".into(), "--trial".into(), running.to_string().into()];
+    arguments.extend(std::env::args_os().skip(1));
+    let program = exec::program();
+    match exec::run(&program, &arguments, TIMEOUT) {
+        Ok((true, printed)) if printed.contains(PASSED) => Ok(()),
+        Ok((true, _)) => Err(format!("{} is not corelog", program.display())),
+        Ok((false, printed)) => Err(format!("{} would not start: {}", program.display(), printed.trim())),
+        Err(error) => Err(format!("{} cannot be run: {error}", program.display())),
+    }
+}
+
+/// In the child: whether `config` would start in the place of the broker that `running` describes.
+pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
+    let running: Value = serde_json::from_str(running).map_err(|error| format!("--trial: {error}"))?;
+    let had = |list: &str, value: Value| running[list].as_array().is_some_and(|list| list.contains(&value));
+    for (key, value) in fixed_settings(config).as_object().into_iter().flatten() {
+        if running["fixed"].get(key).is_some_and(|old| old != value) {
+            return Err(format!("{key} has changed, which needs a stop and a start"));
+        }
+    }
+    if let Some(member) = &config.member
+        && !controllers(config).into_iter().any(|address| had("controllers", address.into()))
+    {
+        return Err(format!(
+            "{} keeps none of the old addresses, which needs a stop and a start",
+            member.controllers_property
+        ));
+    }
+    probe::check()?;
+    Cores::choose(&config.cores, cores::available(), Quotas::get().cpus).map_err(|failure| failure.0)?;
+    // Where the running broker holds the port, only the host can be tried.
+    let mut listeners = config.listeners.broker.clone();
+    listeners.iter_mut().filter(|listener| had("ports", listener.port.into())).for_each(|listener| listener.port = 0);
+    bind::bind(&listeners).map_err(|failure| failure.0)?;
+    storage::takeover::check_restart(config)?;
+    audit::open(config)?;
+    Ok(PASSED.into())
+}
