@@ -79,10 +79,9 @@ impl Activity {
     }
 
     /// `future`, counted.
-    pub(crate) fn counted<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+    pub(crate) fn counted<F: Future>(&self, task: &'static str, future: F) -> impl Future<Output = F::Output> + use<F> {
         // Dropping a task may wake others, so that counts as well.
         let steps = Step(self.steps.clone());
-        let task = std::any::type_name::<F>();
         async move {
             let mut future = pin!(future);
             poll_fn(|cx| {
@@ -94,7 +93,11 @@ impl Activity {
     }
 
     /// `future` as a background task: whether it is runnable is known from its wakes.
-    pub(crate) fn background<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+    pub(crate) fn background<F: Future>(
+        &self,
+        task: &'static str,
+        future: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
         let turn = Arc::new(BackgroundTurn {
             runnable: AtomicBool::new(true),
             all: self.background_runnable.clone(),
@@ -102,7 +105,7 @@ impl Activity {
         });
         self.background_runnable.fetch_add(1, Ordering::SeqCst);
         let leaves = Leaves(turn.clone());
-        let (steps, task) = (self.steps.clone(), std::any::type_name::<F>());
+        let steps = self.steps.clone();
         async move {
             let mut future = pin!(future);
             let waker = Waker::from(turn);

@@ -7,7 +7,9 @@ use super::sim;
 use super::timer::Sleep;
 use super::uring::{self, Core};
 use crate::base::{Instant, local};
+use futures_lite::future::BoxedLocal;
 use glommio::{Latency, LocalExecutorBuilder, Placement, PoolPlacement, Shares};
+use std::any::type_name_of_val;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -121,10 +123,16 @@ impl<T> Future for Task<T> {
 
 /// Starts a task on the calling core.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    spawn_boxed(type_name_of_val(&future), Box::pin(future))
+}
+
+/// Futures are boxed so that the executor is compiled once, not for each of them.
+fn spawn_boxed<T: 'static>(name: &'static str, future: BoxedLocal<T>) -> Task<T> {
     if sim::is_active() {
-        return Task(TaskBody::Simulated(sim::spawn(Box::pin(future))));
+        return Task(TaskBody::Simulated(sim::spawn(future)));
     }
-    let (foreground, future) = (glommio::TaskQueueHandle::default(), Core::with(|core| core.activity.counted(future)));
+    let (foreground, future) =
+        (glommio::TaskQueueHandle::default(), Core::with(|core| core.activity.counted(name, future)));
     if glommio::executor().current_task_queue() == foreground {
         return Task(TaskBody::Real(glommio::spawn_local(future)));
     }
@@ -134,10 +142,14 @@ pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
 
 /// Starts a task on the calling core that gets only a small share of its time while others want it.
 pub fn spawn_background<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    spawn_background_boxed(type_name_of_val(&future), Box::pin(future))
+}
+
+fn spawn_background_boxed<T: 'static>(name: &'static str, future: BoxedLocal<T>) -> Task<T> {
     if sim::is_active() {
-        return Task(TaskBody::Simulated(sim::spawn_background(Box::pin(future))));
+        return Task(TaskBody::Simulated(sim::spawn_background(future)));
     }
-    let (queue, future) = Core::with(|core| (core.background.get(), core.activity.background(future)));
+    let (queue, future) = Core::with(|core| (core.background.get(), core.activity.background(name, future)));
     spawn_into(queue.unwrap_or_default(), future)
 }
 
@@ -279,7 +291,7 @@ fn run_one<F: Future>(
         core.background.set(Some(background));
         uring::start(&core);
         let _ = ready.send(Ok(()));
-        let output = core.activity.counted(make()).await;
+        let output = core.activity.counted("main", make()).await;
         core.shut_down();
         core.stop_pump();
         Ok(output)
