@@ -29,6 +29,9 @@ pub struct LeaderOffsets {
 pub enum FollowerError {
     /// The log has to be truncated first.
     Truncate(Truncation),
+    /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The empty log has to start
+    /// at this offset and take the same records: the leader would refuse a fetch from it.
+    StartsInsideBatch(Offset),
     /// The records or the disk.
     Append(AppendError),
 }
@@ -142,11 +145,10 @@ fn append(state: &mut State, batches: Bytes, now: Now) -> Result<(), FollowerErr
     }
     match state.log.append_as_follower(batches, now) {
         Ok(_) => Ok(()),
-        // DeleteRecords has put the leader's log start offset inside a batch.
         Err(AppendError::UnexpectedOffset { first, expected })
             if expected == state.log.start_offset() && first.0 >= 0 =>
         {
-            Err(FollowerError::Truncate(Truncation::StartAt(first)))
+            Err(FollowerError::StartsInsideBatch(first))
         }
         Err(error) => Err(FollowerError::Append(error)),
     }

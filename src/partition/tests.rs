@@ -1,5 +1,7 @@
 //! A partition over a log on disk: who is told when.
 
+mod replicated;
+
 use super::{AppendAsk, AppendOutcome, Appending, Askers, Counts, Partition, RequiredAcks};
 use crate::base::{
     BrokerId, ErrorCode, Instant, LeaderEpoch, Now, Offset, TimestampMs, TopicIdPartition, TopicPartition, Uuid,

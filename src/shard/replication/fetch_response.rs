@@ -85,12 +85,13 @@ impl Shard {
             return 0;
         }
         let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
+        let records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
+        let leader =
+            LeaderOffsets { high_watermark: Offset(data.high_watermark), log_start: Offset(data.log_start_offset) };
         let appended = if end_offset.0 >= 0 {
             Err(FollowerError::Truncate(partition.divergence(EpochEnd { epoch, end_offset })))
         } else {
-            let records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
-            let (high_watermark, log_start) = (Offset(data.high_watermark), Offset(data.log_start_offset));
-            partition.append_fetched(&records, LeaderOffsets { high_watermark, log_start }, self.now())
+            partition.append_fetched(&records, leader, self.now())
         };
         match appended {
             Ok(bytes) => {
@@ -100,7 +101,11 @@ impl Shard {
             }
             Err(FollowerError::Truncate(truncation)) => {
                 self.retry_partition(fetcher, id, "the logs diverge");
-                self.start_truncation(partition.clone(), truncation);
+                self.start_truncation(partition.clone(), truncation, None);
+            }
+            Err(FollowerError::StartsInsideBatch(first)) => {
+                self.retry_partition(fetcher, id, "the leader's log starts inside a batch");
+                self.start_truncation(partition.clone(), Truncation::StartAt(first), Some((records, leader)));
             }
             Err(FollowerError::Append(error)) => self.retry_partition(fetcher, id, error),
         }
@@ -147,7 +152,7 @@ impl Shard {
                 _ => continue,
             };
             if let Some(partition) = self.follower_at((id, position)) {
-                self.start_truncation(partition, truncation);
+                self.start_truncation(partition, truncation, None);
             }
         }
         Ok(())

@@ -1,14 +1,21 @@
 //! Truncating a follower's log, in a task of its own: the other partitions of its fetcher go on meanwhile.
 
 use crate::log::Truncation;
-use crate::partition::Partition;
+use crate::partition::{LeaderOffsets, Partition};
 use crate::ring::runtime;
 use crate::shard::Shard;
+use bytes::Bytes;
 use std::io;
 use std::rc::Rc;
 
 impl Shard {
-    pub(super) fn start_truncation(self: &Rc<Self>, partition: Rc<Partition>, truncation: Truncation) {
+    /// `fetched` is appended afterwards, in the same leader epoch.
+    pub(super) fn start_truncation(
+        self: &Rc<Self>,
+        partition: Rc<Partition>,
+        truncation: Truncation,
+        fetched: Option<(Bytes, LeaderOffsets)>,
+    ) {
         log_truncation(&partition, truncation);
         self.replication.stats.truncations.update(|n| n + 1);
         partition.begin_truncation();
@@ -18,6 +25,11 @@ impl Shard {
         runtime::spawn(async move {
             if let Err(error) = shard.truncate(&partition, truncation).await {
                 return shard.disk_failed(&partition, &error);
+            }
+            // Where this fails, the next fetch is out of range and starts over.
+            if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok())
+            {
+                shard.mark_dirty(&partition);
             }
             if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
                 shard.apply_registration(&partition, registration);

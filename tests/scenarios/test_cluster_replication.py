@@ -1,0 +1,159 @@
+"""Leaders and followers, with Apache Kafka on either side. Brokers 1 and 2 are corelog, broker 3 is Java."""
+
+import uuid
+
+import pytest
+from kafka.record.memory_records import MemoryRecords
+
+from harness.cluster import CORELOG, JAVA, wait_for
+from harness.wire import Connection
+
+NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, UNKNOWN_TOPIC_ID = 6, 7, 19, 100
+BROKER = 4
+both_ways = pytest.mark.parametrize(("leader", "follower"), [(1, 3), (3, 1)])
+
+
+@pytest.fixture(scope="module")
+def nodes(module_clusters):
+    selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+    limits = {"replica.fetch.max.bytes": 100_000, "replica.fetch.response.max.bytes": 200_000}
+    return module_clusters(CORELOG, CORELOG, JAVA, racks="abc", replica_selector_class=selector, corelog_cores=2, **limits)
+
+
+@pytest.fixture
+def cluster(nodes):
+    return nodes.start()
+
+
+def values(data):
+    return [record.value for batch in iter(MemoryRecords(data).next_batch, None) for record in batch]
+
+
+def stored(cluster, topic, partition=0):
+    return values(b"".join(cluster.wait_for_equal_replicas(topic, partition)))
+
+
+def fetch(cluster, broker, topic, version=12, **fields):
+    topics = [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]}]
+    return cluster.ask(1, version, cluster[broker], Topics=topics, **fields)["Responses"][0]["Partitions"][0]
+
+
+def delete_records(cluster, topic, offset):
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
+    result = cluster.ask(21, 2, cluster.wait_for_leader(topic), Topics=topics, TimeoutMs=30000)["Topics"][0]["Partitions"][0]
+    return result["ErrorCode"], result["LowWatermark"]
+
+
+def log_start(cluster, broker, topic):
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Timestamp": -2}]}]
+    return cluster.ask(2, 7, cluster[broker], ReplicaId=-2, Topics=topics)["Topics"][0]["Partitions"][0]["Offset"]
+
+
+def set_rate(cluster, broker, side, rate):
+    key, resource = f"{side}.replication.throttled.rate", {"ResourceType": BROKER, "ResourceName": str(broker)}
+    configs = [{"Name": key, "ConfigOperation": int(rate is None), "Value": rate}]
+    assert cluster.ask(44, 1, cluster[broker], Resources=[{**resource, "Configs": configs}])["Responses"][0]["ErrorCode"] == 0
+
+    def applied():
+        result = cluster.ask(32, 4, cluster[broker], Resources=[{**resource, "ConfigurationKeys": [key]}])["Results"][0]
+        return rate is None or [config["Value"] for config in result["Configs"]] == [rate]
+
+    wait_for(applied, f"{key} is set")
+
+
+def test_what_is_acknowledged_is_on_every_replica_whoever_leads(cluster):
+    cluster.create_topic("all", [[1, 2, 3]], min_insync_replicas=3)
+    sent = []
+    for leader in (1, 3, 2, 1):
+        cluster.move_leader("all", leader)
+        for size in (10, 60_000, 300_000):  # the last is above both limits of a replica fetch
+            sent.append(bytes([leader]) * size)
+            assert cluster.produce("all", sent[-1:]) == 0
+            assert [len(broker.batches("all")) for broker in cluster.brokers] == [len(sent)] * 3
+    assert stored(cluster, "all") == sent
+    assert cluster.produce("all", [b"x"], via=cluster[2]) == NOT_LEADER
+
+
+@both_ways
+def test_a_deposed_leader_truncates_what_its_successor_lacks(cluster, leader, follower):
+    safe, unclean = f"safe-{leader}", f"unclean-{leader}"
+    cluster.create_topic(safe, [[leader, follower]], min_insync_replicas=2)
+    cluster.create_topic(unclean, [[leader, follower]], unclean_leader_election_enable="true")
+    assert [cluster.produce(topic, [b"kept"]) for topic in (safe, unclean)] == [0, 0]
+    cluster[follower].freeze()
+    for topic in (safe, unclean):
+        cluster.wait_for_isr(topic, [leader])
+    assert cluster.produce(safe, [b"refused"]) == NOT_ENOUGH_REPLICAS
+    assert [cluster.produce(topic, [b"lost", b"lost"], acks=1) for topic in (safe, unclean)] == [0, 0]
+    assert values(fetch(cluster, leader, safe)["Records"]) == [b"kept"], "nothing commits below the minimum ISR"
+    assert cluster.high_watermark(unclean) == 3
+    cluster[leader].freeze()
+    cluster[follower].thaw()
+    for topic in (safe, unclean):
+        cluster.wait_for_leader(topic, follower)
+        wait_for(lambda: cluster.produce(topic, [b"new"], acks=1) == 0, "the new leader appends")
+    cluster[leader].thaw()
+    for topic in (safe, unclean):
+        cluster.wait_for_isr(topic)
+        assert stored(cluster, topic) == [b"kept", b"new"]
+
+
+def test_a_record_that_timed_out_is_hidden_until_it_commits(cluster):
+    cluster.create_topic("late", [[1, 2]], min_insync_replicas=2)
+    cluster[2].freeze()
+    assert cluster.produce("late", [b"late"], timeout_ms=100, via=cluster[1]) == TIMED_OUT
+    assert fetch(cluster, 1, "late")["HighWatermark"] == 0
+    cluster[2].thaw()
+    wait_for(lambda: values(fetch(cluster, 1, "late")["Records"]) == [b"late"], "the record commits")
+
+
+@both_ways
+def test_a_new_replica_starts_inside_a_batch_and_a_removed_one_is_deleted(cluster, leader, follower):
+    topic = f"start-{leader}"
+    cluster.create_topic(topic, [[leader, 2]])
+    assert [cluster.produce(topic, [value] * 4) for value in (b"a", b"b", b"c")] == [0] * 3
+    assert delete_records(cluster, topic, 6) == (0, 6)
+    assert log_start(cluster, 2, topic) == 6
+    cluster.reassign(topic, [follower])
+    assert stored(cluster, topic) == [b"b"] * 4 + [b"c"] * 4
+    assert log_start(cluster, follower, topic) == 6
+    wait_for(lambda: not any(cluster[id].partition_dir(topic) for id in (leader, 2)), "the old replicas are deleted")
+
+
+@both_ways
+def test_a_consumer_is_sent_to_the_follower_in_its_rack(cluster, leader, follower):
+    topic, rack = f"rack-{leader}", "abc"[follower - 1]
+    cluster.create_topic(topic, [[leader, follower]])
+    assert cluster.produce(topic, [b"near"]) == 0
+    redirected = fetch(cluster, leader, topic, RackId=rack)
+    assert (redirected["PreferredReadReplica"], redirected["Records"]) == (follower, b"")
+    wait_for(lambda: values(fetch(cluster, follower, topic, RackId=rack)["Records"]) == [b"near"], "the follower serves")
+    assert values(fetch(cluster, leader, topic, RackId="b")["Records"]) == [b"near"], "no replica in that rack"
+    assert fetch(cluster, follower, topic, version=10)["ErrorCode"] == NOT_LEADER
+
+
+@pytest.mark.parametrize(("side", "broker"), [("leader", 1), ("follower", 2)])
+def test_a_throttled_replica_is_overtaken_until_the_throttle_is_lifted(cluster, side, broker):
+    slow, fast = f"slow-{side}", f"fast-{side}"
+    cluster.create_topic(slow, [[1]], **{f"{side}.replication.throttled.replicas": f"0:{broker}"})
+    cluster.create_topic(fast, [[1]])
+    assert not any(cluster.produce(topic, [b"x" * 60_000]) for topic in (slow, fast) * 10)
+    set_rate(cluster, broker, side, "1000")
+    cluster.reassign(slow, [1, 2], wait=False)
+    cluster.reassign(fast, [1, 2])
+    assert len(cluster[2].batches(slow)) < 10
+    set_rate(cluster, broker, side, None)
+    cluster.wait_for_isr(slow, [1, 2])
+    assert len(stored(cluster, slow)) == 10
+
+
+@pytest.mark.corelog
+def test_a_followers_session_keeps_a_bounded_number_of_unknown_partitions(cluster):
+    cores, each = 2, 11_000
+    topics = [{"TopicId": uuid.UUID(int=777), "Partitions": [{"Partition": index} for index in range(cores * each)]}]
+    errors = lambda response: [p["ErrorCode"] for topic in response["Responses"] for p in topic["Partitions"]]
+    with Connection(cluster[1].address, timeout=60) as connection:
+        first = connection.ask(1, 13, ReplicaId=9, SessionEpoch=0, Topics=topics)
+        assert errors(first) == [UNKNOWN_TOPIC_ID] * cores * each
+        second = connection.ask(1, 13, ReplicaId=9, SessionId=first["SessionId"], SessionEpoch=1)
+        assert cores * 10_000 <= len(errors(second)) < cores * each
