@@ -110,7 +110,7 @@ mod tests {
     }
 
     fn poll_once(activity: &Activity) {
-        let task = activity.counted(module_path!(), async {});
+        let task = activity.counted("quick", async {});
         let mut task = std::pin::pin!(task);
         assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }
@@ -152,7 +152,7 @@ mod tests {
         let (turns, activity) = (Turns::default(), Activity::default());
         activity.watch(true);
         turns.ended(crate::ring::clock::mono(), &activity);
-        let slow = activity.counted(module_path!(), async { std::thread::sleep(STALL * 2) });
+        let slow = activity.counted("a_watched_poll", async { std::thread::sleep(STALL * 2) });
         let mut slow = std::pin::pin!(slow);
         assert!(slow.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready());
         poll_once(&activity);
