@@ -1,7 +1,8 @@
 //! A machine's file system, in memory.
 //!
-//! A power cut keeps a random prefix of each file's writes since its last sync, the last of them torn, independently of
-//! other files. It also keeps a random prefix of the changes of names since any directory was synced, as a journal does.
+//! A power cut keeps a random prefix of each file's writes since its last sync, independently of other files. The last
+//! of them may be torn at the end of a sector. It also keeps a random prefix of the changes of names since any
+//! directory was synced, as a journal does.
 
 use super::machine::{Machine, Process};
 use super::{random, world};
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 /// Of a sync, or of a job of the blocking pool.
 const LATENCY: Duration = Duration::from_millis(3);
+const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Entry {
@@ -92,8 +94,11 @@ impl FileSystem {
     pub(super) fn cut_power(&mut self) {
         for inode in self.inodes.iter_mut().filter(|inode| !inode.unsynced.is_empty()) {
             inode.unsynced.truncate(survivors(inode.unsynced.len()));
-            if let Some(Write::At(_, torn)) = inode.unsynced.last_mut() {
-                torn.truncate(survivors(torn.len()));
+            if let Some(Write::At(position, torn)) = inode.unsynced.last_mut()
+                && let boundary = (*position + 1).next_multiple_of(SECTOR_BYTES)
+                && random(2) == 0
+            {
+                torn.truncate(boundary - *position);
             }
             inode.sync();
             inode.cached = inode.durable.clone();

@@ -68,14 +68,14 @@ fn outcomes(crash: Crash, write: fn(&Path) -> std::io::Result<()>) -> Vec<String
         machine.crash_after_disk_operations(random(10), crash);
         runtime::sleep(MINUTE).await;
         machine.crash(crash);
-        String::from_utf8(machine.with_disk(|| fs::read(path)).unwrap()).unwrap()
+        String::from_utf8(machine.with_disk(|| fs::read(path)).unwrap()).unwrap().replace('\0', "")
     };
     (0..1000).map(|seed| run(seed, outcome())).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 #[test]
 fn only_a_power_cut_loses_writes_and_only_unsynced_ones() {
-    let append = |path: &Path| File::open(path, OpenMode::ReadWrite)?.write_at(b"er", 3);
+    let append = |path: &Path| File::open(path, OpenMode::ReadWrite)?.write_at(b"er", 511);
     assert_eq!(outcomes(Crash::Kill, append), ["old", "older"]);
     assert_eq!(outcomes(Crash::PowerCut, append), ["old", "olde", "older"]);
     assert_eq!(outcomes(Crash::PowerCut, |path| fs::write_atomic(path, b"n")), ["n", "old"]);

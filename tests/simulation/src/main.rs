@@ -1,0 +1,76 @@
+//! Whole brokers under faults, in virtual time (`corelog::ring::sim`). See tests/simulation/README.md.
+
+mod campaign;
+mod cluster;
+mod controller;
+mod coverage;
+mod faults;
+mod history;
+mod random;
+mod replica_log;
+mod scenario;
+mod wire;
+mod workload;
+
+use clap::Parser;
+use corelog::ring::sim;
+use nix::sys::resource::{Resource, setrlimit};
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tracing_subscriber::fmt::format::Writer;
+
+/// Ends a seed in which a task spins.
+const CPU_SECONDS_MAX: u64 = 60;
+
+/// Runs simulated clusters under faults and checks their invariants.
+#[derive(Parser)]
+struct Arguments {
+    /// Run only this seed, in this process.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Print the faults and the logs of all nodes from this level up (info, debug).
+    #[arg(long, requires = "seed")]
+    log: Option<tracing::Level>,
+    #[command(flatten)]
+    campaign: campaign::Options,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let Some(seed) = arguments.seed else { return campaign::run(&arguments.campaign) };
+    HASH_SEED.store(seed, Ordering::Relaxed);
+    let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
+    if let Some(level) = arguments.log {
+        let prefix: fn(&mut Writer<'_>) -> std::fmt::Result =
+            |line| write!(line, "{:8.4} {:11}", sim::elapsed().as_secs_f64(), sim::Machine::current().address());
+        tracing_subscriber::fmt().with_max_level(level).with_target(false).with_timer(prefix).init();
+    }
+    // A violated invariant is a panic, like an assertion in a broker. Exiting avoids a core dump.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::exit(1);
+    }));
+    // A new thread draws new keys for its hash maps.
+    let simulate = move || {
+        let trace = sim::run(seed, scenario::run(seed));
+        println!("trace {trace:016x}\n{}", coverage::report());
+    };
+    std::thread::spawn(simulate).join().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+static HASH_SEED: AtomicU64 = AtomicU64::new(0);
+
+/// Replaces libc's function, from which `std` takes the keys of `HashMap`: iteration order then depends on the seed alone.
+///
+/// # Safety
+/// `buffer` must be writable for `len` bytes.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn getrandom(buffer: *mut u8, len: usize, _flags: u32) -> isize {
+    let seed = HASH_SEED.load(Ordering::Relaxed).to_le_bytes();
+    for index in 0..len {
+        // SAFETY: within the caller's buffer.
+        unsafe { buffer.add(index).write(seed[index % seed.len()]) };
+    }
+    len as isize
+}

@@ -1,0 +1,57 @@
+//! One seed: start a cluster, run clients under faults, let it recover, verify.
+
+use crate::cluster::Cluster;
+use crate::random::{pause, pick};
+use crate::{coverage, faults, workload};
+use corelog::peer::before;
+use corelog::ring::{clock, runtime, sim};
+use std::rc::Rc;
+use std::time::Duration;
+
+const STANDALONE_EVERY: u64 = 20;
+const FAULTS_FOR: Duration = Duration::from_secs(12);
+/// For each step that runs without faults.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns the trace hash.
+pub async fn run(seed: u64) -> u64 {
+    let cluster = Cluster::start(if seed.is_multiple_of(STANDALONE_EVERY) { 1 } else { pick(&[3, 3, 4]) });
+    converge(&cluster).await;
+    step("creating the topic", workload::create_topic(&cluster)).await;
+    let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
+    let clients = workload::start(&cluster);
+    step("stopping a broker", faults::inject(&cluster, FAULTS_FOR)).await;
+    tracing::info!("the faults are over");
+    cluster.healed.set(true);
+    for (name, client) in clients {
+        step(name, client).await;
+    }
+    converge(&cluster).await;
+    step("reading all records", workload::verify_records(&cluster)).await;
+    step("reading all committed offsets", workload::verify_offsets(&cluster)).await;
+    if !(0..workload::PARTITIONS).all(|partition| cluster.is_durable(workload::TOPIC, partition)) {
+        coverage::count("seeds in which an unclean election excused a loss");
+    }
+    sim::trace_hash()
+}
+
+async fn step(name: &str, work: impl Future<Output = ()>) {
+    let finished = before(clock::mono().plus(STEP_TIMEOUT), work).await;
+    assert!(finished.is_some(), "{name} did not finish within {STEP_TIMEOUT:?}");
+}
+
+async fn converge(cluster: &Cluster) {
+    let deadline = sim::elapsed() + STEP_TIMEOUT;
+    while let Err(why) = cluster.converged() {
+        assert!(sim::elapsed() < deadline, "the cluster does not converge: {why}");
+        pause(300..400).await;
+    }
+}
+
+async fn check_after_each_change(cluster: Rc<Cluster>) {
+    let Some(quorum) = &cluster.quorum else { return };
+    loop {
+        quorum.changed.listen().await;
+        (0..workload::PARTITIONS).for_each(|partition| cluster.check_leader_candidates(partition));
+    }
+}

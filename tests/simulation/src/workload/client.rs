@@ -1,0 +1,173 @@
+//! What all model clients share: connections, cached metadata, retries.
+
+use super::TOPIC;
+use crate::cluster::{Cluster, PORT};
+use crate::history::PartitionHistory;
+use crate::random::{pause, pick};
+use crate::wire::{Connection, encode, status};
+use corelog::base::{BrokerId, ErrorCode, Uuid};
+use corelog::peer::before;
+use corelog::protocol::messages::*;
+use corelog::protocol::{ApiKey, Decoder, Message, Request};
+use corelog::ring::{clock, net};
+use std::cell::RefMut;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// What a client has to expect from a cluster under these faults. Lost connections count as `NetworkException`.
+const RETRIABLE: &[ErrorCode] = &[
+    ErrorCode::ConcurrentTransactions,
+    ErrorCode::CoordinatorLoadInProgress,
+    ErrorCode::CoordinatorNotAvailable,
+    ErrorCode::FencedLeaderEpoch,
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::NetworkException,
+    ErrorCode::NotCoordinator,
+    ErrorCode::NotEnoughReplicas,
+    ErrorCode::NotEnoughReplicasAfterAppend,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::OffsetNotAvailable,
+    ErrorCode::RequestTimedOut,
+    ErrorCode::UnknownLeaderEpoch,
+    ErrorCode::UnknownTopicId,
+    ErrorCode::UnknownTopicOrPartition,
+];
+
+pub struct Client {
+    pub cluster: Rc<Cluster>,
+    pub timeout_ms: i32,
+    connections: BTreeMap<BrokerId, Connection>,
+    /// Kept until an error, so a deposed leader goes on getting requests.
+    topic: Option<metadata_response::MetadataResponseTopic>,
+    coordinator: Option<BrokerId>,
+    correlation_id: i32,
+}
+
+#[derive(Clone, Copy)]
+pub struct Route {
+    pub topic_id: Uuid,
+    pub leader: BrokerId,
+    pub leader_epoch: i32,
+    pub any_replica: BrokerId,
+}
+
+#[derive(Clone, Copy)]
+pub enum Coordinator {
+    Group = 0,
+    Transaction = 1,
+}
+
+impl Client {
+    pub fn new(cluster: &Rc<Cluster>) -> Self {
+        let (cluster, timeout_ms) = (cluster.clone(), pick(&[1000, 2000, 5000]));
+        Self { cluster, timeout_ms, connections: BTreeMap::new(), topic: None, coordinator: None, correlation_id: 0 }
+    }
+
+    pub fn history(&self, partition: usize) -> RefMut<'_, PartitionHistory> {
+        RefMut::map(self.cluster.history.borrow_mut(), |history| &mut history.partitions[partition])
+    }
+
+    /// Pauses. False once the cluster has healed.
+    pub async fn next_round(&self, pause_ms_max: u64) -> bool {
+        let goes_on = !self.cluster.healed.get();
+        if goes_on {
+            pause(0..pause_ms_max).await;
+        }
+        goes_on
+    }
+
+    pub async fn send<R: Request>(&mut self, broker: BrokerId, request: &R) -> Result<R::Response, ErrorCode> {
+        let response = before(clock::mono().plus_ms(self.timeout_ms.into()), self.exchange(broker, request)).await;
+        tracing::debug!("broker {broker}: {request:?} -> {response:?}");
+        let response = response.flatten().ok_or(ErrorCode::NetworkException)?;
+        status(R::error_code(&response)).map(|()| response)
+    }
+
+    async fn exchange<R: Request>(&mut self, broker: BrokerId, request: &R) -> Option<R::Response> {
+        let address = self.cluster.broker(broker).machine.address();
+        let mut connection = match self.connections.remove(&broker) {
+            Some(connection) => connection,
+            None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),
+        };
+        let version = match R::API {
+            ApiKey::InitProducerId => 5,
+            ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
+            _ => *R::VERSIONS.end(),
+        };
+        self.correlation_id += 1;
+        let correlation_id = self.correlation_id;
+        let header =
+            RequestHeader { request_api_key: R::KEY, request_api_version: version, correlation_id, client_id: None };
+        connection.send([encode(&header, R::API.request_header_version(version)), encode(request, version)]).await?;
+        let frame = &mut Decoder::new(connection.receive().await?);
+        let header = ResponseHeader::decode(frame, R::API.response_header_version(version));
+        assert_eq!(header, Ok(ResponseHeader { correlation_id }));
+        self.connections.insert(broker, connection);
+        Some(R::Response::decode(frame, version).expect("a well-formed response"))
+    }
+
+    pub async fn send_to_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ErrorCode> {
+        self.send(self.cluster.any_broker().id, request).await
+    }
+
+    /// The internal topics have one partition, so all keys have the same coordinator.
+    pub async fn send_to_coordinator<R: Request>(
+        &mut self,
+        kind: Coordinator,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        if let Some(coordinator) = self.coordinator {
+            return self.send(coordinator, request).await;
+        }
+        let find =
+            FindCoordinatorRequest { key_type: kind as i8, coordinator_keys: vec!["any".into()], ..Default::default() };
+        let found = self.send_to_any(&find).await?.coordinators.remove(0);
+        status(found.error_code)?;
+        self.coordinator = Some(BrokerId(found.node_id));
+        self.send(BrokerId(found.node_id), request).await
+    }
+
+    pub async fn route(&mut self, partition: usize) -> Result<Route, ErrorCode> {
+        let topic = match self.topic.take() {
+            Some(topic) => topic,
+            None => {
+                let topic = metadata_request::MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
+                let request = MetadataRequest {
+                    topics: Some(vec![topic]),
+                    allow_auto_topic_creation: false,
+                    ..Default::default()
+                };
+                self.send_to_any(&request).await?.topics.remove(0)
+            }
+        };
+        status(topic.error_code)?;
+        let state = topic.partitions.iter().find(|p| p.partition_index == partition as i32).expect("all partitions");
+        status(state.error_code)?;
+        let route = Route {
+            topic_id: topic.topic_id,
+            leader: BrokerId(state.leader_id),
+            leader_epoch: state.leader_epoch,
+            any_replica: BrokerId(pick(&state.replica_nodes)),
+        };
+        self.topic = Some(topic);
+        Ok(route)
+    }
+
+    /// Repeats `attempt` until it succeeds or its error is not retriable.
+    pub async fn retry<T>(
+        &mut self,
+        mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, ErrorCode>,
+    ) -> Result<T, ErrorCode> {
+        loop {
+            match attempt(self).await {
+                Err(error) if RETRIABLE.contains(&error) => self.back_off().await,
+                result => return result,
+            }
+        }
+    }
+
+    pub async fn back_off(&mut self) {
+        (self.topic, self.coordinator) = (None, None);
+        pause(0..pick(&[20, 400, 800])).await;
+    }
+}

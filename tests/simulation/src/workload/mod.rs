@@ -1,0 +1,89 @@
+//! Model clients. They find leaders and coordinators over the wire, and record what they are told in the history.
+
+mod client;
+mod consumer;
+mod offsets;
+mod producer;
+mod transactions;
+
+pub use consumer::verify_records;
+pub use offsets::verify_offsets;
+
+use crate::cluster::Cluster;
+use crate::coverage::count;
+use crate::random::{one_in, pause, pick};
+use crate::wire::status;
+use client::Client;
+use corelog::protocol::messages::*;
+use corelog::ring::runtime::{Task, spawn};
+use std::rc::Rc;
+
+pub const TOPIC: &str = "events";
+pub const PARTITIONS: usize = 3;
+/// Only this partition has records deleted. That may drop a producer's state, after which a retry is a duplicate.
+const TRIMMED_PARTITION: usize = 0;
+
+pub fn partition_name(partition: usize) -> String {
+    format!("{TOPIC}-{partition}")
+}
+
+pub async fn create_topic(cluster: &Rc<Cluster>) {
+    let mut configs = vec![("segment.ms", pick(&["1500", "5000", "604800000"]))];
+    configs.extend(one_in(6).then_some(("flush.messages", "1")));
+    tracing::info!("creating the topic with {configs:?}");
+    let configs = configs.into_iter().map(|(name, value)| create_topics_request::CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    });
+    let topic = create_topics_request::CreatableTopic {
+        name: TOPIC.into(),
+        num_partitions: PARTITIONS as i32,
+        replication_factor: cluster.brokers.len().min(3) as i16,
+        configs: configs.collect(),
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let create = async |client: &mut Client| status(client.send_to_any(&request).await?.topics[0].error_code);
+    Client::new(cluster).retry(create).await.expect("a new topic");
+}
+
+/// Starts this seed's clients. They end once the cluster has healed.
+pub fn start(cluster: &Rc<Cluster>) -> Vec<(&'static str, Task<()>)> {
+    let client = || Client::new(cluster);
+    let mut clients = Vec::new();
+    for partition in 0..PARTITIONS {
+        // Busy partitions and nearly idle ones fail in different ways.
+        let pause_ms_max = pick(&[150, 600, 3000]);
+        clients.push(("an idempotent producer", spawn(producer::idempotent(client(), partition, pause_ms_max))));
+        clients.push(("a consumer", spawn(consumer::consume(client(), partition))));
+        if one_in(2) {
+            clients
+                .push(("an acks=1 producer", spawn(producer::leader_only(client(), partition, pause_ms_max.max(400)))));
+        }
+    }
+    clients.extend(one_in(2).then(|| ("committing offsets", spawn(offsets::commit(client())))));
+    clients.extend(one_in(3).then(|| ("a transactional producer", spawn(transactions::produce(client())))));
+    clients.extend(one_in(3).then(|| ("deleting records", spawn(delete_records(client())))));
+    clients
+}
+
+async fn delete_records(mut client: Client) {
+    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+    while client.next_round(4000).await {
+        let Ok(route) = client.route(TRIMMED_PARTITION).await else { continue };
+        let Some(last) = client.history(TRIMMED_PARTITION).last() else { continue };
+        let offset = pick(&[last.offset, last.end_offset - 1, last.end_offset]);
+        client.history(TRIMMED_PARTITION).deleted_before = last.end_offset;
+        let partitions = vec![DeleteRecordsPartition { partition_index: TRIMMED_PARTITION as i32, offset }];
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }],
+            timeout_ms: 700,
+        };
+        tracing::info!("deleting the records of {} before {offset}", partition_name(TRIMMED_PARTITION));
+        match client.send(route.leader, &request).await.and_then(|r| status(r.topics[0].partitions[0].error_code)) {
+            Ok(()) => count("records deleted"),
+            Err(_) => client.back_off().await,
+        }
+        pause(0..1000).await;
+    }
+}

@@ -1,0 +1,101 @@
+//! Producers. Every batch has a unique id as the key of its records.
+
+use super::client::Client;
+use super::{TOPIC, TRIMMED_PARTITION, partition_name};
+use crate::coverage::count;
+use crate::random::one_in;
+use crate::replica_log::Batch;
+use crate::wire::status;
+use bytes::Bytes;
+use corelog::base::{ErrorCode, Offset, ProducerEpoch, ProducerId};
+use corelog::protocol::messages::*;
+use corelog::record::{BatchBuilder, BatchView};
+use corelog::ring::{clock, sim};
+
+pub const TRANSACTIONAL_ID: &str = "transactions";
+const ACKS_ALL: i16 = -1;
+
+pub struct NewBatch {
+    pub id: u64,
+    records: i32,
+    bytes: Bytes,
+}
+
+impl NewBatch {
+    pub fn new(mut builder: BatchBuilder) -> Self {
+        let (id, records) = (sim::random(u64::MAX), 1 + sim::random(3) as i32);
+        let value = vec![b'x'; sim::random(if one_in(300) { 40_000 } else { 30 }) as usize];
+        for _ in 0..records {
+            builder.append(clock::now().wall, Some(&id.to_be_bytes()), Some(&value), &[]);
+        }
+        Self { id, records, bytes: builder.build() }
+    }
+}
+
+pub fn id_of(batch: &BatchView<'_>) -> u64 {
+    let record = batch.records().next().and_then(Result::ok).expect("a record");
+    u64::from_be_bytes(record.key.and_then(|key| key.try_into().ok()).expect("an id"))
+}
+
+/// acks=all; sends each batch until it is acknowledged.
+pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64) {
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    let producer = client.retry(async |client| client.send_to_any(&request).await).await.expect("a producer id");
+    let (id, mut epoch, mut sequence) = (ProducerId(producer.producer_id), producer.producer_epoch, 0);
+    let mut goes_on = true;
+    // The last batch proves that the healed cluster takes writes.
+    while goes_on {
+        goes_on = client.next_round(pause_ms_max).await;
+        let batch = NewBatch::new(BatchBuilder::new(Offset::ZERO).producer(id, ProducerEpoch(epoch), sequence));
+        match deliver(&mut client, partition, &batch).await {
+            Ok(()) => sequence += batch.records,
+            Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
+                if partition == TRIMMED_PARTITION || !client.cluster.is_durable(TOPIC, partition) =>
+            {
+                (epoch, sequence) = (epoch + 1, 0);
+            }
+            Err(error) => panic!("{}: {error} for sequence {sequence} of producer {id}", partition_name(partition)),
+        }
+    }
+}
+
+/// acks=1 without retries. Its batches may be lost: they are the tails that deposed leaders must truncate.
+pub async fn leader_only(mut client: Client, partition: usize, pause_ms_max: u64) {
+    while client.next_round(pause_ms_max).await {
+        if send(&mut client, partition, &NewBatch::new(BatchBuilder::new(Offset::ZERO)), 1).await.is_err() {
+            client.back_off().await;
+        }
+    }
+}
+
+/// Sends with acks=all and retries.
+pub async fn deliver(client: &mut Client, partition: usize, batch: &NewBatch) -> Result<(), ErrorCode> {
+    let stored = client.retry(async |client| send(client, partition, batch, ACKS_ALL).await).await?;
+    count("batches acknowledged");
+    client.cluster.committed(partition, stored);
+    Ok(())
+}
+
+async fn send(client: &mut Client, partition: usize, batch: &NewBatch, acks: i16) -> Result<Batch, ErrorCode> {
+    use produce_request::{PartitionProduceData, TopicProduceData};
+    let header = BatchView::parse(&batch.bytes).expect("a batch").header();
+    let route = client.route(partition).await?;
+    let data = PartitionProduceData { index: partition as i32, records: Some(batch.bytes.clone().into()) };
+    let topic = TopicProduceData { topic_id: route.topic_id, partition_data: vec![data].into(), ..Default::default() };
+    let request = ProduceRequest {
+        transactional_id: header.is_transactional().then(|| TRANSACTIONAL_ID.into()),
+        acks,
+        timeout_ms: client.timeout_ms * 3 / 4,
+        topic_data: vec![topic].into(),
+    };
+    let response = client.send(route.leader, &request).await?.responses.remove(0).partition_responses.remove(0);
+    match status(response.error_code) {
+        // A deposed leader has not seen the producer's latest batches.
+        Err(ErrorCode::OutOfOrderSequenceNumber) if client.cluster.has_newer_leader(partition, route.leader_epoch) => {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        status => status?,
+    }
+    let offset = response.base_offset;
+    Ok(Batch { offset, end_offset: offset + i64::from(batch.records), crc: header.crc() })
+}
