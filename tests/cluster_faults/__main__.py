@@ -21,7 +21,7 @@ from . import faults, history
 from .network import Network
 
 #: events that have to occur again after every fault
-PROGRESS = ("acked", "seen", "committed", "accepted", "copied classic", "copied consumer")
+PROGRESS = ("acked", "seen", "committed t0", "committed t1", "committed t2", "accepted", "copied classic", "copied consumer")
 #: seconds; some clients notice a fault only by their own timeouts
 RECOVERY = 150
 

@@ -226,6 +226,7 @@ def test_lag_counts_partitions_of_other_brokers(cluster):
 def test_a_commit_that_timed_out_is_hidden_until_it_is_replicated_and_then_counts(cluster):
     cluster.create_topic("late", [[1]])
     cluster.move_leader(OFFSETS, 1)
+    cluster.wait_for_isr(OFFSETS)
     # With all three required, the high watermark waits for the frozen broker even if that is fenced.
     min_isr = lambda count: [{"ResourceType": 2, "ResourceName": OFFSETS, "Configs": [{"Name": "min.insync.replicas", "Value": count}]}]
     assert not errors(cluster.ask(44, 1, Resources=min_isr("3")))
@@ -260,4 +261,8 @@ def test_markers_reach_the_successor_of_a_killed_leader_and_group_coordinator(cl
     cluster[2].kill()
     producer.end(True)
     assert visible(cluster, "killed") == [["kept"]] * 3
+    assert committed(cluster, "killed") == 7
+    # The offset lies beyond what broker 2 finds after its crash. Only a standalone node may cut it back for that.
+    cluster.start()
+    cluster.move_leader(OFFSETS, 2)
     assert committed(cluster, "killed") == 7

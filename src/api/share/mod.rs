@@ -5,7 +5,6 @@ pub(super) mod delete_share_group_offsets;
 pub(super) mod delete_share_group_state;
 pub(super) mod describe_share_group_offsets;
 pub(super) mod initialize_share_group_state;
-mod leader_hints;
 pub(super) mod read_share_group_state;
 pub(super) mod read_share_group_state_summary;
 pub(super) mod share_acknowledge;

@@ -2,7 +2,6 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::api::share::leader_hints::LeaderHints;
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error, told};
 use crate::base::ErrorCode;
 use crate::protocol::messages::share_acknowledge_response::{
@@ -47,16 +46,18 @@ pub async fn handle(ctx: &RequestContext, request: ShareAcknowledgeRequest) -> R
 }
 
 fn name_leaders(ctx: &RequestContext, response: &mut ShareAcknowledgeResponse) {
-    let mut hints = LeaderHints::default();
+    let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for data in &mut topic.partitions {
-            let leader = hints.leader(ctx, topic.topic_id, data.partition_index, data.error_code);
-            if let Some((leader_id, leader_epoch)) = leader {
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            let id = share_member::partition(topic.topic_id, data.partition_index);
+            if let Some((leader, epoch)) = share_member::current_leader(ctx, id, &[data.error_code]) {
+                data.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
+                leaders.push(leader);
             }
         }
     }
-    response.node_endpoints = hints.endpoints(|node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+    response.node_endpoints =
+        ctx.leader_endpoints(leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }
 
 /// Steps the session on; it comes back where this request is its last.

@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::base::local::join_all;
-use crate::base::{ErrorCode, Offset, TopicIdPartition, Uuid};
+use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use crate::metadata::MetadataImage;
 use crate::metadata::features::{SHARE_VERSION, SHARE_VERSION_GROUPS};
 use crate::protocol::Str;
@@ -168,6 +168,19 @@ pub fn told(outcome: Result<(), ShareError>) -> (i16, Option<Str>) {
         Ok(()) => (0, None),
         Err(error) => (error.error.code(), error.message.map(Str::from)),
     }
+}
+
+/// The partition's leader and epoch, if one of `error_codes` says that the client has the wrong ones (KIP-951).
+pub fn current_leader(
+    ctx: &RequestContext,
+    id: TopicIdPartition,
+    error_codes: &[i16],
+) -> Option<(BrokerId, LeaderEpoch)> {
+    let stale = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
+    stale.iter().any(|error| error_codes.contains(&error.code())).then(|| {
+        let leader = ctx.shard.with_image(|image| image.partition(&id).map(|it| (it.leader, it.leader_epoch)));
+        leader.unwrap_or((BrokerId::NONE, LeaderEpoch::UNKNOWN))
+    })
 }
 
 /// A partition by the numbers of a request.

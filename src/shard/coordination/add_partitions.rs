@@ -3,7 +3,7 @@
 
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
-use super::{CoordinationChannels, PartitionErrors, by_topic, error_of};
+use super::{CoordinationChannels, PartitionErrors, by_topic};
 use crate::base::topic::TRANSACTION_STATE_TOPIC;
 use crate::base::{ErrorCode, TopicIdPartition, TopicPartition, java_hash};
 use crate::coordinator::transaction::{Add, AddKind, Answer, Request, Transactions};
@@ -75,7 +75,7 @@ impl Call for Add {
         let transactions = calls.iter().map(transaction).collect();
         let response = to.send(&AddPartitionsToTxnRequest { transactions, ..Default::default() }, timeout).await?;
         if response.error_code != 0 {
-            let (broker, error) = (to.node().id.0, error_of(response.error_code));
+            let (broker, error) = (to.node().id.0, ErrorCode::from_wire(response.error_code));
             tracing::error!(broker, %error, "the transaction coordinator refused this broker's AddPartitionsToTxn");
         }
         Ok(calls.iter().map(|add| reply(add, &response)).collect())
@@ -94,7 +94,7 @@ fn transaction(add: &Add) -> AddPartitionsToTxnTransaction {
 }
 
 fn reply(add: &Add, response: &AddPartitionsToTxnResponse) -> PartitionErrors {
-    match error_of(response.error_code) {
+    match ErrorCode::from_wire(response.error_code) {
         ErrorCode::None => {}
         // It is this broker that lacks the permission, not the client.
         ErrorCode::ClusterAuthorizationFailed => return add.all(ErrorCode::InvalidTxnState),
@@ -104,7 +104,10 @@ fn reply(add: &Add, response: &AddPartitionsToTxnResponse) -> PartitionErrors {
     let results = response.results_by_transaction.iter().filter(|r| *r.transactional_id == *add.transactional_id);
     for topic in results.flat_map(|result| &result.topic_results) {
         for partition in &topic.results_by_partition {
-            errors.insert((&*topic.name, partition.partition_index), error_of(partition.partition_error_code));
+            errors.insert(
+                (&*topic.name, partition.partition_index),
+                ErrorCode::from_wire(partition.partition_error_code),
+            );
         }
     }
     let error = |partition: &TopicPartition| match errors.get(&(&*partition.topic, partition.partition)) {

@@ -2,9 +2,9 @@
 
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
-use super::{CoordinationChannels, PartitionErrors, by_topic, error_of};
+use super::{CoordinationChannels, PartitionErrors, by_topic};
 use crate::base::local::join_all;
-use crate::base::{BrokerId, TopicPartition};
+use crate::base::{BrokerId, ErrorCode, TopicPartition};
 use crate::coordinator::transaction::MarkerWork;
 use crate::peer::{Connection, PeerError};
 use crate::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -72,7 +72,7 @@ fn reply(work: &MarkerWork, response: &WriteTxnMarkersResponse) -> PartitionErro
     for topic in results.flat_map(|result| &result.topics) {
         for partition in &topic.partitions {
             let asked = work.partitions.get(&TopicPartition::new(&*topic.name, partition.partition_index));
-            errors.extend(asked.map(|asked| (asked.clone(), error_of(partition.error_code))));
+            errors.extend(asked.map(|asked| (asked.clone(), ErrorCode::from_wire(partition.error_code))));
         }
     }
     errors

@@ -49,10 +49,6 @@ pub(super) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) 
     peer::before(clock::mono().plus(timeout), work).await
 }
 
-fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 fn by_topic(partitions: &BTreeSet<TopicPartition>) -> impl Iterator<Item = (Str, Vec<i32>)> {
     let mut topics: Vec<(Str, Vec<i32>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {

@@ -2,7 +2,7 @@
 
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
-use super::{CoordinationChannels, error_of, within};
+use super::{CoordinationChannels, within};
 use crate::base::{ErrorCode, Offset, Uuid};
 use crate::coordinator::share::{Answer, Key, Request, Summary};
 use crate::peer::{Connection, PeerError};
@@ -107,7 +107,7 @@ impl Call for Request {
                 let topics = by_topic_id(calls, $partition).into_iter().map(topic).collect();
                 for topic in to.send(&$module::$request { group_id, topics }, timeout).await?.results {
                     for result in &topic.partitions {
-                        let answer = match error_of(result.error_code) {
+                        let answer = match ErrorCode::from_wire(result.error_code) {
                             ErrorCode::None => $answer(result),
                             error => Answer::Refused(error.into()),
                         };

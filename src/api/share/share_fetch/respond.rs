@@ -2,8 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
-use crate::api::share::leader_hints::LeaderHints;
-use crate::api::share::share_member::told;
+use crate::api::share::share_member::{self, told};
 use crate::base::{ErrorCode, TopicIdPartition};
 use crate::protocol::Records;
 use crate::protocol::messages::ShareFetchResponse;
@@ -95,16 +94,18 @@ fn push(responses: &mut Vec<ShareFetchableTopicResponse>, id: TopicIdPartition, 
 }
 
 fn name_leaders(ctx: &RequestContext, response: &mut ShareFetchResponse) {
-    let mut hints = LeaderHints::default();
+    let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for data in &mut topic.partitions {
-            let leader = [data.error_code, data.acknowledge_error_code]
-                .into_iter()
-                .find_map(|code| hints.leader(ctx, topic.topic_id, data.partition_index, code));
-            if let Some((leader_id, leader_epoch)) = leader {
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            let id = share_member::partition(topic.topic_id, data.partition_index);
+            if let Some((leader, epoch)) =
+                share_member::current_leader(ctx, id, &[data.error_code, data.acknowledge_error_code])
+            {
+                data.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
+                leaders.push(leader);
             }
         }
     }
-    response.node_endpoints = hints.endpoints(|node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+    response.node_endpoints =
+        ctx.leader_endpoints(leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }
