@@ -103,7 +103,8 @@ fn dump(arguments: &DumpArguments) -> ExitCode {
 fn examine(arguments: DoctorArguments) -> ExitCode {
     match load(arguments.config, Vec::new()) {
         Ok(config) => {
-            let report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
+            let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
+            commands::examine_member(&mut report, &config);
             print(&if arguments.json { report.json() } else { report.text() }, ExitCode::from(report.exit_code()))
         }
         Err(error) => {
