@@ -22,6 +22,8 @@ const ENCRYPTED_AT_ONCE_BYTES: usize = 128 << 10;
 const SENT_BY_RING_BYTES_MAX: usize = 8 << 10;
 /// One receive stops decrypting here, so that little of a large frame is copied twice.
 const DECRYPTED_AT_ONCE_BYTES: usize = 8 << 10;
+/// RFC 8446, section 5.1.
+const RECORD_PLAINTEXT_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
     /// Signing takes up to milliseconds. Handshakes take turns, and requests are served between any two.
@@ -172,7 +174,9 @@ impl TlsStream {
             if !is_open {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            let received = self.stream.recv_for(&frame).await?;
+            // The session holds at most one incomplete record, and no record is shorter than its plaintext.
+            let owed = frame.missing().saturating_sub(RECORD_PLAINTEXT_BYTES_MAX);
+            let received = self.stream.recv_for(&frame, owed).await?;
             self.encrypted.replace(received);
         }
     }

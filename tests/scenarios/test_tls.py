@@ -300,3 +300,20 @@ def test_a_connection_takes_its_session_and_principal_to_another_core(make_broke
         else:
             pytest.fail("the connection did not move")
         assert connection.ask(CREATE_TOKEN, 2, Renewers=[], MaxLifetimeMs=-1)["PrincipalName"] == "CN=ada"
+
+
+def test_large_requests_are_answered_however_they_are_cut_into_records(make_broker, ca, seed):
+    """The broker waits for many bytes at once, and must never wait for more than the client will send."""
+    broker = with_listeners(make_broker(), tls=ca.issue("broker").key_store()).start()
+    for version in (TLS12, TLS13):
+        with connect(broker, "tls", ca, version=version) as connection:
+
+            def send_in_pieces(data, send=connection.socket.sendall):
+                step = seed.choice([300, 5000, 16384, 1 << 20])
+                for at in range(0, len(data), step):
+                    send(data[at : at + step])
+
+            connection.socket.sendall = send_in_pieces
+            for size in [seed.randrange(30_000, 700_000) for _ in range(30)]:
+                data = [dict(Name="absent", PartitionData=[dict(Records=bytes(size))])]
+                assert connection.ask(PRODUCE, 9, Acks=1, TopicData=data) and connection.ask(API_VERSIONS, 0), size

@@ -11,6 +11,7 @@ use io_uring::{opcode, types};
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -20,6 +21,10 @@ const ROOM_AT_ONCE_BYTES_MAX: usize = 4 << 20;
 /// While a large frame arrives, the core is woken only for so much of it (or its end): a peer on this machine, or a fast
 /// network, would else wake it for each 64 KiB.
 const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
+/// An encrypted frame is received in pieces of this size, which stay in the CPU's cache until they are decrypted ...
+const ENCRYPTED_PIECE_BYTES_MAX: usize = 256 << 10;
+/// ... while at least this much of it is owed. For less, stopping the multishot receive costs more than it saves.
+const ENCRYPTED_PIECE_BYTES_MIN: usize = 64 << 10;
 /// `IORING_RECVSEND_POLL_FIRST`.
 const POLL_FIRST: u16 = 1;
 
@@ -63,11 +68,15 @@ impl LargeFrame {
 }
 
 impl Stream {
-    /// The next bytes received, once the budget has room for more of `frame`.
+    /// The next bytes received, once the budget has room for more of `frame`. The peer has to send at least `owed`
+    /// further bytes, so the core is not woken for a small part of them.
     ///
     /// # Errors
     /// As [`Self::recv_exact`].
-    pub async fn recv_for(&self, frame: &LargeFrame) -> io::Result<Bytes> {
+    pub async fn recv_for(&self, frame: &LargeFrame, owed: usize) -> io::Result<Bytes> {
+        if owed >= ENCRYPTED_PIECE_BYTES_MIN && self.simulated().is_none() {
+            return self.recv_piece(frame, owed).await;
+        }
         if poll_fn(|cx| Poll::Ready(frame.ticket.poll_piece(cx).is_pending())).await {
             // A frame that waits must not hold the ring's buffers: the one that may go on needs them.
             self.receive().disarm().await;
@@ -81,6 +90,21 @@ impl Stream {
             None => self.unless_stalled(self.recv(), Core::with(|core| core.config.large_frame_stalls_after)).await??,
         };
         if chunk.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(chunk) }
+    }
+
+    async fn recv_piece(&self, frame: &LargeFrame, owed: usize) -> io::Result<Bytes> {
+        self.receive().disarm().await;
+        if let Some(chunk) = self.try_recv() {
+            return Ok(chunk);
+        }
+        let want = poll_fn(|cx| frame.ticket.poll_piece(cx)).await.min(ENCRYPTED_PIECE_BYTES_MAX);
+        let (core, mut piece) = (Core::with(Clone::clone), Buffer::with_capacity(want));
+        while piece.is_empty() {
+            // Not beyond the frame: the rest would keep this buffer while the connection is paused.
+            piece = self.recv_into(&core, piece, want.min(frame.missing()), want.min(owed)).await?;
+        }
+        self.socket().readable_from(1);
+        Ok(piece.freeze())
     }
 
     /// A frame of `len` bytes in one buffer. `already` is what of it has been received so far, in order; the rest
@@ -113,28 +137,31 @@ impl Stream {
             if !buffer.make_room(len) {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
-            let (room, spare) = buffer.spare();
-            let want = piece.min(spare).min(len - buffer.len());
-            let fd = types::Fd(self.socket().fd());
-            // The receive begins when that much is there, and takes what is there then: it never waits for more than the
-            // frame still has.
-            self.socket().readable_from(want.min(WOKEN_FOR_BYTES_MAX));
-            let entry = opcode::Recv::new(fd, room, want as u32).ioprio(POLL_FIRST).build();
-            let owner = Owner::socket(self.socket().clone());
-            let receive = Op::new(&core, entry, Keep::Buffer(buffer), owner);
-            let (result, keep) = self.unless_stalled(receive, core.config.large_frame_stalls_after).await?;
-            let Keep::Buffer(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
-            buffer = returned;
-            match errno::of(result) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                // SAFETY: the kernel wrote `n` bytes into the spare room it was given.
-                Ok(n) => unsafe { buffer.filled(n) },
-                Err(e) if errno::is_passing(&e) => {}
-                Err(e) => return Err(e),
-            }
+            let want = piece.min(buffer.spare().1).min(len - buffer.len());
+            buffer = self.recv_into(&core, buffer, want, want.min(WOKEN_FOR_BYTES_MAX)).await?;
         }
         self.socket().readable_from(1);
         Ok(buffer.freeze())
+    }
+
+    /// One receive of up to `want` bytes, which begins when `awaited` are there. The peer must still owe that many, and
+    /// the caller sets the socket's threshold back afterwards.
+    async fn recv_into(&self, core: &Rc<Core>, mut buffer: Buffer, want: usize, awaited: usize) -> io::Result<Buffer> {
+        let (room, spare) = buffer.spare();
+        self.socket().readable_from(awaited);
+        let entry =
+            opcode::Recv::new(types::Fd(self.socket().fd()), room, want.min(spare) as u32).ioprio(POLL_FIRST).build();
+        let receive = Op::new(core, entry, Keep::Buffer(buffer), Owner::socket(self.socket().clone()));
+        let (result, keep) = self.unless_stalled(receive, core.config.large_frame_stalls_after).await?;
+        let Keep::Buffer(mut buffer) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
+        match errno::of(result) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            // SAFETY: the kernel wrote `n` bytes into the spare room it was given.
+            Ok(n) => unsafe { buffer.filled(n) },
+            Err(e) if errno::is_passing(&e) => {}
+            Err(e) => return Err(e),
+        }
+        Ok(buffer)
     }
 
     async fn recv_exact_by_copying(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
