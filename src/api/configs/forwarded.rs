@@ -33,10 +33,9 @@ pub async fn alter(
     for (alteration, outcome) in forwarded.into_iter().zip(open) {
         *outcome = match responses.remove(&(alteration.resource_type, alteration.resource_name.clone())) {
             Some((0, _)) => Ok(()),
-            Some((code, message)) => Err(Refusal {
-                code: ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError),
-                message: message.as_deref().map(str::to_owned),
-            }),
+            Some((code, message)) => {
+                Err(Refusal { code: ErrorCode::from_wire(code), message: message.as_deref().map(str::to_owned) })
+            }
             None => Err(ErrorCode::UnknownServerError.into()),
         };
     }

@@ -6,7 +6,7 @@ use crate::ring::sim;
 use futures_lite::future;
 use nix::errno::Errno;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::os::fd::AsRawFd;
@@ -18,7 +18,13 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_secs(1);
 /// A lookup cannot be cancelled, so a silent name server would otherwise occupy the whole blocking pool.
 const LOOKUPS_MAX: usize = crate::ring::pool::THREADS_MAX / 2;
 const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(5);
+/// After this the name's previous addresses are used. A name server that is slower than the callers' deadlines would
+/// otherwise prevent every connection.
+const SLOW_LOOKUP_AFTER: Duration = Duration::from_millis(250);
+const REMEMBERED_NAMES_MAX: usize = 1024;
 
+/// What the last lookup of each name found.
+static RESOLVED: Mutex<BTreeMap<String, Vec<IpAddr>>> = Mutex::new(BTreeMap::new());
 /// The names being resolved. Process-wide, like the pool.
 static LOOKUPS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -70,12 +76,23 @@ async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    loop {
-        match Lookup::begin(host) {
-            Some(lookup) => return blocking(move || lookup.run(port)).await,
-            None => sleep(LOOKUP_RETRY_INTERVAL).await,
+    let fresh = async {
+        loop {
+            match Lookup::begin(host) {
+                Some(lookup) => return blocking(move || lookup.run(port)).await,
+                None => sleep(LOOKUP_RETRY_INTERVAL).await,
+            }
         }
-    }
+    };
+    let previous = async {
+        loop {
+            sleep(SLOW_LOOKUP_AFTER).await;
+            if let Some(known) = RESOLVED.lock().unwrap_or_else(PoisonError::into_inner).get(host) {
+                return Ok(known.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
+            }
+        }
+    };
+    future::or(fresh, previous).await
 }
 
 /// The right to resolve a name: one thread per name.
@@ -88,7 +105,15 @@ impl Lookup {
     }
 
     fn run(self, port: u16) -> io::Result<Vec<SocketAddr>> {
-        Ok((self.0.as_str(), port).to_socket_addrs()?.collect())
+        let found = (self.0.as_str(), port).to_socket_addrs().map(Vec::from_iter);
+        let mut resolved = RESOLVED.lock().unwrap_or_else(PoisonError::into_inner);
+        resolved.remove(&self.0);
+        let found = found?;
+        if resolved.len() >= REMEMBERED_NAMES_MAX {
+            resolved.pop_first();
+        }
+        resolved.insert(self.0.clone(), found.iter().map(SocketAddr::ip).collect());
+        Ok(found)
     }
 }
 
@@ -110,5 +135,18 @@ mod tests {
         assert!(others.len() < LOOKUPS_MAX);
         drop((first, others));
         assert!(Lookup::begin("name").is_some());
+    }
+
+    #[test]
+    fn a_slow_lookup_falls_back_to_the_previous_addresses_of_a_limited_number_of_names() {
+        // Short forms of loopback addresses go through the resolver without asking a name server.
+        for n in 1..=REMEMBERED_NAMES_MAX + 1 {
+            Lookup(format!("127.{n}")).run(1).unwrap();
+        }
+        assert!(RESOLVED.lock().unwrap().len() <= REMEMBERED_NAMES_MAX);
+        LOOKUPS.lock().unwrap().insert("127.9".into());
+        let _stuck = Lookup("127.9".into());
+        let found = crate::ring::runtime::block_on_test(lookup("127.9", 2)).unwrap();
+        assert_eq!(found, [SocketAddr::from(([127, 0, 0, 9], 2))]);
     }
 }

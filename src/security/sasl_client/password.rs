@@ -1,7 +1,9 @@
 //! The name and password of PLAIN and SCRAM.
 
+use super::scram::SaltedPassword;
 use crate::config::SecuritySettings;
 use crate::security::jaas::LoginModule;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 pub struct Password {
@@ -9,6 +11,7 @@ pub struct Password {
     pub password: Zeroizing<String>,
     /// The name is a delegation token's id and the password its HMAC.
     pub is_token: bool,
+    pub salted: Arc<SaltedPassword>,
 }
 
 impl Password {
@@ -20,7 +23,7 @@ impl Password {
             Err(why) => settings.text("sasl.jaas.config").and_then(|line| find_option(line, name)).ok_or(why.clone()),
         };
         let is_token = option("tokenauth").is_ok_and(|value| value.eq_ignore_ascii_case("true"));
-        Ok(Self { name: option("username")?, password: option("password")?.into(), is_token })
+        Ok(Self { name: option("username")?, password: option("password")?.into(), is_token, salted: Arc::default() })
     }
 }
 

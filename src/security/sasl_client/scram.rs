@@ -5,12 +5,28 @@ use crate::base::scram::{ITERATIONS_MIN, Mechanism};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use std::sync::{Arc, Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 /// Bounds the work that a server can demand.
 const ITERATIONS_MAX: i32 = 1 << 20;
 
+type Secret = Zeroizing<Vec<u8>>;
+
+/// The last salt and iteration count, and the password hashed with them: a broker logs in on many connections.
+#[derive(Default)]
+pub struct SaltedPassword(Mutex<Option<(Vec<u8>, i32, Secret)>>);
+
+impl SaltedPassword {
+    fn get(&self, salt: &[u8], iterations: i32, hash: impl FnOnce() -> Vec<u8>) -> Secret {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(last_salt, last_iterations, _)| last_salt != salt || *last_iterations != iterations);
+        last.get_or_insert_with(|| (salt.to_vec(), iterations, hash().into())).2.clone()
+    }
+}
+
 pub struct ScramExchange {
+    salted: Arc<SaltedPassword>,
     mechanism: Mechanism,
     password: Zeroizing<String>,
     nonce: String,
@@ -24,7 +40,8 @@ impl ScramExchange {
         let extension = if user.is_token { ",tokenauth=true" } else { "" };
         let first_bare = format!("n={},r={nonce}{extension}", user.name.replace('=', "=3D").replace(',', "=2C"));
         let message = format!("n,,{first_bare}").into_bytes();
-        (Self { mechanism, password: user.password.clone(), nonce, first_bare, server_final: None }, message)
+        let (salted, password) = (user.salted.clone(), user.password.clone());
+        (Self { salted, mechanism, password, nonce, first_bare, server_final: None }, message)
     }
 
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
@@ -43,7 +60,8 @@ impl ScramExchange {
         if !server_nonce.starts_with(&self.nonce) || !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations) {
             return None;
         }
-        let salted = Zeroizing::new(mechanism.salted(self.password.as_bytes(), &salt, iterations));
+        let salted =
+            self.salted.get(&salt, iterations, || mechanism.salted(self.password.as_bytes(), &salt, iterations));
         let [client_key, server_key] =
             [b"Client Key", b"Server Key"].map(|name| Zeroizing::new(mechanism.hmac(&salted, name)));
         let without_proof = format!("c=biws,r={server_nonce}");
@@ -60,8 +78,23 @@ mod tests {
     use super::*;
 
     fn exchange(nonce: &str) -> ScramExchange {
-        let user = Password { name: "user".into(), password: "pencil".to_owned().into(), is_token: false };
+        let user = Password {
+            name: "user".into(),
+            password: "pencil".to_owned().into(),
+            is_token: false,
+            salted: Arc::default(),
+        };
         ScramExchange::start(Mechanism::Sha256, &user, nonce.into()).0
+    }
+
+    #[test]
+    fn the_password_is_hashed_again_only_for_another_salt_or_iteration_count() {
+        let salted = SaltedPassword::default();
+        let calls = [(b"a", 1, 10), (b"a", 1, 20), (b"b", 1, 30), (b"b", 2, 40)];
+        assert_eq!(
+            calls.map(|(salt, iterations, hash)| salted.get(salt, iterations, || vec![hash])[0]),
+            [10, 10, 30, 40]
+        );
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl Shard {
         let wrapped = envelope::wrap(origin, request, version).map_err(|e| failed(e.into()))?;
         let sent = self.send_to_controller(ControllerChannel::Forwarding, &wrapped, FORWARDING_TIMEOUT).await;
         let response = sent.map_err(|e| self.forwarding_failed(R::NAME, &e))?;
-        match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None => {
                 envelope::open::<R>(response.response_data.unwrap_or_default(), version).map_err(|e| failed(e.into()))
             }

@@ -71,7 +71,7 @@ impl Shard {
         let sent = self.send_to_controller(ControllerChannel::ProducerIds, &request, REQUEST_TIMEOUT).await;
         let response = sent.map_err(|e| e.to_string())?;
         if response.error_code != 0 {
-            return Err(ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError).to_string());
+            return Err(ErrorCode::from_wire(response.error_code).to_string());
         }
         let (start, len) = (response.producer_id_start, response.producer_id_len);
         let end = start.checked_add(len.into()).filter(|_| start >= 0 && len > 0);
