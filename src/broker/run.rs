@@ -233,16 +233,16 @@ fn start_cores(
 /// The first core leads: metadata, the others' partitions, listening, the wait, the stop.
 async fn first_core(shard: Rc<Shard>, signals: Signals, startup: Startup) -> Result<Stopped, Failure> {
     let asking = shard.clone();
-    runtime::spawn(async move {
+    let signal = runtime::spawn(async move {
         signals.recv().await;
         asking.shared.log_dirs.interrupt();
         asking.end(Ending::Asked);
-    })
-    .detach();
+    });
     let (ending, epoch) = match shard.shared.config.member.clone() {
         Some(config) => member::run(&shard, config, startup).await,
         None => (standalone::run(&shard, startup).await, None),
     };
+    signal.cancel().await;
     let incarnation_id = shard.shared.identity.incarnation_id;
     match ending {
         Ending::Asked => Ok(Stopped::Exit),

@@ -8,9 +8,9 @@ use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::log::files::read_partition_metadata;
 use crate::log::names;
-use crate::metadata::MetadataImage;
 use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
 use crate::metadata::store::{METADATA_PARTITION_DIR, StoreError};
+use crate::metadata::{MetadataImage, ResourceType};
 use crate::ring::fs;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -40,6 +40,7 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     takeover::check_acls(config, image)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     check_several_dirs(config.log_dirs.len(), image)?;
     let node = BrokerId(config.node.node_id);
+    check_no_remote_tier(node, image)?;
     let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
     let mut on_disk = dirs.on_disk();
     on_disk.sort();
@@ -99,6 +100,22 @@ pub(super) fn check_several_dirs(count: usize, image: &MetadataImage) -> Result<
     }
 }
 
+/// As leader of a tiered partition corelog would announce its local log start, below which Java brokers delete remote segments.
+pub fn check_no_remote_tier(node: BrokerId, image: &MetadataImage) -> Result<(), String> {
+    const KEY: &str = "remote.storage.enable";
+    let is_tiered =
+        |name: &&str| image.topic_overrides(name).any(|(key, on)| key == KEY && on.trim().eq_ignore_ascii_case("true"));
+    let mut tiered =
+        image.configured(ResourceType::Topic).filter(is_tiered).filter_map(|name| image.topic_by_name(name));
+    match tiered.find(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&node))) {
+        Some(topic) => Err(format!(
+            "topic {} has {KEY}=true and a replica on this broker, but corelog has no tiered storage: reassign it to Java brokers",
+            topic.name
+        )),
+        None => Ok(()),
+    }
+}
+
 /// What to do about a local metadata log that cannot be opened.
 pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
     if matches!(error, StoreError::MetadataVersion(_) | StoreError::Io(..)) {
@@ -109,4 +126,30 @@ pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
         "{error}. A broker's metadata log is a copy: remove {} to fetch it from the controllers again",
         dir.display()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::loader::Loader;
+    use crate::protocol::messages::{ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord};
+
+    #[test]
+    fn tiered_replicas_and_unrecorded_directories_are_refused_by_key() {
+        let (topic_id, key) = (Uuid([7; 16]), "remote.storage.enable");
+        let records = [
+            FeatureLevelRecord { name: "metadata.version".into(), feature_level: METADATA_VERSION_DIRECTORIES - 1 }
+                .into(),
+            TopicRecord { name: "t".into(), topic_id }.into(),
+            PartitionRecord { topic_id, replicas: vec![1], ..Default::default() }.into(),
+            ConfigRecord { resource_type: 2, resource_name: "t".into(), name: key.into(), value: Some("TRUE".into()) }
+                .into(),
+        ];
+        let mut loader = Loader::default();
+        loader.apply(&records, Default::default()).unwrap();
+        let image = loader.image();
+        assert!(check_no_remote_tier(BrokerId(1), image).unwrap_err().contains(key));
+        assert!(check_several_dirs(2, image).unwrap_err().contains("log.dirs"));
+        assert_eq!((check_no_remote_tier(BrokerId(2), image), check_several_dirs(1, image)), (Ok(()), Ok(())));
+    }
 }

@@ -6,7 +6,7 @@ use crate::peer::{Connection, Node};
 use crate::raft::QuorumHost;
 use crate::shard::Ending;
 use crate::shard::membership::BrokerState;
-use crate::storage::takeover;
+use crate::storage::{self, takeover};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -48,6 +48,11 @@ pub async fn run(member: Rc<Member>) {
     while let Some(image) = member.until(next).await {
         if let Some(why) = member.replaced_in(&image) {
             // The leaderships in this image are the other process's.
+            return member.shard.end(Ending::Failed(why));
+        }
+        if !image.shares_content_with(&member.shard.image())
+            && let Err(why) = storage::member::check_no_remote_tier(member.shard.shared.identity.node_id, &image)
+        {
             return member.shard.end(Ending::Failed(why));
         }
         if member.shard.image().acls().is_empty()

@@ -13,8 +13,9 @@ use crate::storage::member::check_several_dirs;
 use std::collections::BTreeSet;
 
 /// What comes first for a node that is broker and controller of a cluster.
-pub const SPLIT_ROLES: &str = "First move the quorum to nodes with process.roles=controller (kafka-metadata-quorum.sh \
-     add-controller and remove-controller), then take this node over with process.roles=broker";
+pub const SPLIT_ROLES: &str = "Controllers stay Apache Kafka. If this node is also a broker, first move the quorum to \
+     nodes with process.roles=controller (kafka-metadata-quorum.sh add-controller and remove-controller), then take it over \
+     with process.roles=broker";
 
 /// What comes first for a cluster under ZooKeeper.
 pub const MIGRATE_FIRST: &str = "a cluster of several brokers under ZooKeeper is first upgraded to Apache Kafka 3.9, migrated \
