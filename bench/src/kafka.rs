@@ -105,7 +105,7 @@ pub fn create_topic_with(address: SocketAddr, name: &str, partitions: i32, own: 
         there = partitions.min(there + PARTITIONS_AT_ONCE);
         more_partitions(address, name, there)?;
     }
-    await_leaders(address, name, partitions)
+    await_leaders(address, name, 0..partitions)
 }
 
 /// Raises the number of a topic's partitions.
@@ -120,8 +120,9 @@ fn more_partitions(address: SocketAddr, name: &str, count: i32) -> io::Result<()
     }
 }
 
-fn await_leaders(address: SocketAddr, name: &str, partitions: i32) -> io::Result<()> {
-    let asked = (0..partitions).map(|partition_index| list_offsets_request::ListOffsetsPartition {
+/// Returns when the broker leads these partitions.
+pub fn await_leaders(address: SocketAddr, name: &str, partitions: impl Iterator<Item = i32>) -> io::Result<()> {
+    let asked = partitions.map(|partition_index| list_offsets_request::ListOffsetsPartition {
         partition_index,
         timestamp: -1,
         ..Default::default()

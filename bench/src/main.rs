@@ -22,6 +22,7 @@ mod progress;
 mod ratios;
 mod ready;
 mod recovery;
+mod replication;
 mod ring_echo;
 mod schedule;
 mod security;
@@ -72,6 +73,8 @@ enum Command {
     Compressed(compressed::Args),
     /// Heartbeats, commits, rebalances and loading of groups: the campaign `campaigns/groups.toml`.
     Groups(campaign::GroupsArgs),
+    /// Three replicas on corelog and on Apache Kafka: CPU, latency, catching up, pauses, idle partitions.
+    Replication(replication::Args),
     /// Drives shares of loads for other machines (`--nodes` of a workload or a campaign), until it is ended.
     Node(node::Args),
     /// One of the bare loops (started by the commands above as their own process).
@@ -103,6 +106,7 @@ fn main() {
         Command::Recovery(args) => recovery::run(&args),
         Command::Compressed(args) => compressed::run(&args),
         Command::Groups(args) => campaign::groups(&args),
+        Command::Replication(args) => replication::run(&args),
         Command::Node(args) => node::run(&args),
         Command::Serve(args) => child::serve(&args),
     });

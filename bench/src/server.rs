@@ -206,7 +206,7 @@ impl Drop for Server {
 }
 
 /// Kafka's own heap and collector settings.
-fn java(libs: &Path) -> impl Fn(&[&str]) -> Command + use<> {
+pub fn java(libs: &Path) -> impl Fn(&[&str]) -> Command + use<> {
     let class_path = format!("{}/*", libs.display());
     move |arguments| {
         let mut command = Command::new("java");

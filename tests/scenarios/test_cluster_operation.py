@@ -84,8 +84,7 @@ def filled(cluster, topic, assignment, **configs):
 def test_a_throttled_reassignment_is_cancelled_and_then_completed(cluster, kafka, tmp_path, whose):
     by, topic = ours if whose == "corelog" else kafka.run, f"moved-by-{whose}"
     cluster.create_topic(topic, [[1]])
-    for _ in range(12):
-        assert cluster.produce(topic, [bytes(600_000)]) == 0
+    clients.kcat_produce(cluster, topic, [(None, "x" * 600_000)] * 12)
     written = cluster[1].batches(topic)
     (tmp_path / "topics.json").write_text(json.dumps({"version": 1, "topics": [{"topic": topic}]}))
     plan = Plan(cluster, "--topics-to-move-json-file", tmp_path / "topics.json", "--broker-list", 2, by=by)

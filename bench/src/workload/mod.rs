@@ -6,6 +6,9 @@ mod member;
 mod paced;
 mod tail;
 
+pub use batches::NoGate;
+pub use idle::pause;
+
 use crate::floor::Floor;
 use crate::how::With;
 use crate::load::{self, Gate};

@@ -1,0 +1,152 @@
+//! `replication`: three brokers under an Apache Kafka controller, first corelog's, then Apache Kafka's, in one table.
+
+mod cluster;
+mod producer;
+mod rows;
+
+use crate::server::Kind;
+use crate::{cpu, interrupt};
+use cluster::Cluster;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Arguments of `replication`.
+#[derive(clap::Args)]
+pub struct Args {
+    /// corelog.
+    #[arg(long, default_value = "target/release/corelog")]
+    binary: PathBuf,
+    /// Jars of Apache Kafka, for the controller and for the brokers that are compared.
+    #[arg(long)]
+    kafka_libs: PathBuf,
+    /// Where the log dirs are created.
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+    /// What to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "cpu,latency,catch-up,pause,idle")]
+    rows: Vec<Row>,
+    /// Leaves Apache Kafka's brokers out.
+    #[arg(long)]
+    only_corelog: bool,
+    /// Smaller defaults; pauses and the catch-up are measured once, and the rolling restart ends after one broker.
+    #[arg(long)]
+    quick: bool,
+    /// MB that a run replicates, and that the follower is behind (200 with --quick).
+    #[arg(long, default_value_t = 1000, default_value_if("quick", "true", "200"))]
+    #[arg(value_parser = clap::value_parser!(u64).range(10..=1_000_000))]
+    mb: u64,
+    /// Seconds of a run of latency or idle (3 with --quick).
+    #[arg(long, default_value_t = 10, default_value_if("quick", "true", "3"))]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+    /// Runs of which the median is shown.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    runs: u32,
+    /// Requests a second of the row latency.
+    #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: u64,
+    /// Partitions of the row idle.
+    #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(u16).range(1..=9000))]
+    partitions: u16,
+    /// A property of all nodes.
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
+}
+
+/// In the order in which they run: restarts leave a JVM cold, and the idle partitions are not deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+enum Row {
+    /// CPU of the leader and of a follower for batches of 1 MiB and 16 KiB, acks=all.
+    Cpu,
+    /// Latency of single records, acks=all.
+    Latency,
+    /// A producer's latency, and the brokers' memory, while a follower catches up.
+    CatchUp,
+    /// A producer's longest pause in a rolling restart, in `corelog restart`, and after kill -9 of a leader.
+    Pause,
+    /// CPU and memory with many idle partitions.
+    Idle,
+}
+
+impl Args {
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+
+    /// Runs of the rows that take long.
+    fn slow_runs(&self) -> u32 {
+        if self.quick { 1 } else { self.runs }
+    }
+}
+
+/// The values of each figure, one per run, in the order in which the figures were first measured.
+#[derive(Default)]
+struct Figures(Vec<(String, Vec<f64>)>);
+
+impl Figures {
+    fn add(&mut self, name: &str, value: f64) {
+        match self.0.iter_mut().find(|(known, _)| known == name) {
+            Some((_, values)) => values.push(value),
+            None => self.0.push((name.to_owned(), vec![value])),
+        }
+    }
+
+    fn median(&self, name: &str) -> Option<f64> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, values)| cpu::median(&mut values.clone()))
+    }
+}
+
+/// `replication`. What was measured is printed also after an error or Ctrl-C.
+pub fn run(args: &Args) -> io::Result<()> {
+    interrupt::watch()?;
+    let (mut corelog, mut kafka) = (Figures::default(), Figures::default());
+    let mut outcome = measure(Kind::Corelog(args.binary.clone()), args, &mut corelog);
+    if outcome.is_ok() && !args.only_corelog {
+        outcome = measure(Kind::Kafka(args.kafka_libs.clone()), args, &mut kafka);
+    }
+    print!("{}", table(&corelog, &kafka));
+    interrupt::check().and(outcome)
+}
+
+fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
+    let (name, began) = (kind.name(), Instant::now());
+    let mut cluster = Cluster::start(kind, args)?;
+    for row in args.rows.iter().collect::<std::collections::BTreeSet<_>>() {
+        eprintln!("{name}, after {} s: {row:?}", began.elapsed().as_secs());
+        let outcome = match row {
+            Row::Cpu => rows::cpu(&cluster, args, figures),
+            Row::Latency => rows::latency(&cluster, args, figures),
+            Row::CatchUp => rows::catch_up(&cluster, args, figures),
+            Row::Pause => rows::pauses(&mut cluster, args, figures),
+            Row::Idle => rows::idle(&cluster, args, figures),
+        };
+        outcome.map_err(|error| io::Error::other(format!("{name}, {row:?}: {error}{}", cluster.log_tails())))?;
+    }
+    Ok(())
+}
+
+fn table(corelog: &Figures, kafka: &Figures) -> String {
+    let mut text = "| median | corelog | Kafka | corelog / Kafka |\n|---|---|---|---|\n".to_owned();
+    for (name, _) in &corelog.0 {
+        let (ours, theirs) = (corelog.median(name), kafka.median(name));
+        let ratio = ours.zip(theirs).map(|(ours, theirs)| ours / theirs).filter(|ratio| ratio.is_finite());
+        let cells = [ours, theirs, ratio].map(|cell| cell.map_or("-".to_owned(), |value| format!("{value:.2}")));
+        text += &format!("| {name} | {} |\n", cells.join(" | "));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_has_medians_and_ratios_and_marks_what_kafka_lacks() {
+        let (mut corelog, mut kafka) = (Figures::default(), Figures::default());
+        [9.0, 1.0, 2.0].into_iter().for_each(|value| corelog.add("both", value));
+        corelog.add("alone", 5.0);
+        kafka.add("both", 8.0);
+        assert!(table(&corelog, &kafka).ends_with("| both | 2.00 | 8.00 | 0.25 |\n| alone | 5.00 | - | - |\n"));
+    }
+}
