@@ -27,6 +27,32 @@ const ONLY_IN_RING: &[&str] = &[
     "OpenOptions",
 ];
 
+/// The folders of a module, from the bottom up.
+const FOLDERS: &[(&str, &[&str])] = &[
+    (
+        "api",
+        &[
+            "topics",
+            "configs",
+            "cluster",
+            "security",
+            "transactions",
+            "data",
+            "share",
+            "groups",
+            "authorization",
+            "audit",
+        ],
+    ),
+    ("coordinator", &["share", "transaction", "group"]),
+    ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
+    ("metadata", &["image", "store"]),
+    ("shard", &["security", "cluster", "maintenance", "placement", "replication", "coordination", "share"]),
+];
+
+/// Modules that take time and randomness as arguments, and do no I/O.
+const PURE: &[&str] = &["record", "protocol", "quota", "replication", "share", "controller", "telemetry"];
+
 struct Source {
     path: PathBuf,
     text: String,
@@ -177,9 +203,13 @@ fn item_length(code: &str) -> usize {
 
 /// The first names of the paths that begin with `crate::`, also those of `crate::{a::x, b}`.
 fn imports(code: &str) -> Vec<&str> {
+    names_after(code, "crate::")
+}
+
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     let mut found = Vec::new();
-    for (at, _) in code.match_indices("crate::") {
-        let rest = &code[at + "crate::".len()..];
+    for (at, _) in code.match_indices(prefix) {
+        let rest = &code[at + prefix.len()..];
         match rest.strip_prefix('{') {
             None => found.extend(first_name(rest)),
             Some(group) => {
@@ -248,6 +278,26 @@ fn imports_that_point_up(sources: &[Source], layers: &[String]) -> Vec<String> {
     wrong
 }
 
+/// `path: what` for each import of a later folder of `parent`, and for each folder that `order` lacks.
+fn folder_imports_that_point_up(sources: &[Source], parent: &str, order: &[&str]) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for source in sources {
+        let below = source.path.strip_prefix(Path::new("src").join(parent)).ok();
+        let Some(folder) = below.and_then(|path| path.parent()?.iter().next()) else { continue };
+        let Some(own) = order.iter().position(|name| *name == folder) else {
+            wrong.push(format!("{}: its folder is not listed", source.path.display()));
+            continue;
+        };
+        let depth = below.map_or(0, |path| path.iter().count() - usize::from(path.ends_with("mod.rs")));
+        let code = source.code();
+        for prefix in [format!("crate::{}::", parent.replace('/', "::")), "super::".repeat(depth)] {
+            let upward = names_after(&code, &prefix).into_iter().filter(|name| order[own + 1..].contains(name));
+            wrong.extend(upward.map(|name| format!("{}: {name}", source.path.display())));
+        }
+    }
+    wrong
+}
+
 /// `path:line: what` for each use of something that only `ring` may name.
 fn uses_outside_ring(sources: &[Source], words: &[&str]) -> Vec<String> {
     let mut wrong = Vec::new();
@@ -277,6 +327,21 @@ fn the_map_in_lib_rs_names_every_module() {
 fn imports_point_down() {
     let wrong = imports_that_point_up(&sources(), &layers());
     assert!(wrong.is_empty(), "imports that point up:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn imports_between_the_folders_of_a_module_point_down() {
+    let sources = sources();
+    let wrong: Vec<_> =
+        FOLDERS.iter().flat_map(|(parent, order)| folder_imports_that_point_up(&sources, parent, order)).collect();
+    assert!(wrong.is_empty(), "imports that point up:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn pure_modules_do_not_use_the_ring() {
+    for source in sources().iter().filter(|source| PURE.contains(&source.module().as_str())) {
+        assert!(!imports(&source.code()).contains(&"ring"), "{}", source.path.display());
+    }
 }
 
 #[test]
@@ -329,6 +394,16 @@ fn planted_violations_are_found_and_look_alikes_are_not() {
         ),
     ];
     assert_eq!(imports_that_point_up(&up, &layers), ["src/log/segment.rs: crate::api", "src/base/mod.rs: crate::log"]);
+
+    let folders = [
+        source("src/api/a/mod.rs", "use super::b::X;"),
+        source("src/api/a/x.rs", "use crate::api::{b::X, table}; use super::b;"),
+        source("src/api/b/x.rs", "use crate::api::a::X;"),
+    ];
+    assert_eq!(
+        folder_imports_that_point_up(&folders, "api", &["a", "b"]),
+        ["src/api/a/mod.rs: b", "src/api/a/x.rs: b"]
+    );
 
     let calls = [
         source("src/log/mod.rs", "let a = 'x'; let q = '\"'; fn f<'a>() {}\nlet t = std::time::Instant::now();"),

@@ -2,7 +2,7 @@
 
 use crate::base::Now;
 use crate::shard::Shard;
-use crate::shard::membership::{BrokerState, MembershipFacts};
+use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use std::time::Duration;
 
 /// Whether clients should be sent to this member.

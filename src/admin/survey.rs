@@ -12,7 +12,7 @@ use crate::partition::{PartitionFacts, ReplicationFacts};
 use crate::protocol::ApiKey;
 use crate::ring::runtime;
 use crate::ring::stats::{self, CoreStats};
-use crate::shard::authentication::AuthenticationCounts;
+use crate::shard::security::authentication::AuthenticationCounts;
 use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
 use crate::shard::{Fetches, Shard, ShardIndex};
 use crate::telemetry::ClientSeries;

@@ -19,7 +19,7 @@ use crate::security::jaas::JavaOptions;
 use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
-use crate::shard::connection_limits::{Bounds, ConnectionLimits};
+use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{
     CONTROLLER, Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots,
     open_files_budget, quota_registry,

@@ -96,7 +96,7 @@ impl Startup {
         for core in (0..shard.shard_count()).map(ShardIndex) {
             shard.post(core, |shard| shard.resume_moves());
         }
-        shard.hire_cleaners();
+        shard.start_cleaners();
         Ok(())
     }
 

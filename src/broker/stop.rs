@@ -17,7 +17,7 @@ pub async fn stop_serving(shard: &Rc<Shard>) {
     for core in cores(shard) {
         let _ = shard.call(core, |shard| async move { shard.stop_serving() }).await;
     }
-    shard.until_all_have_a_place().await;
+    shard.until_relocation_ends().await;
     tell_served(shard).await;
 }
 

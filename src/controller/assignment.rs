@@ -6,7 +6,7 @@ use crate::metadata::{BrokerRegistration, LeaderRecoveryState, MetadataImage, Pa
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// PartitionLocations the replicas of new partitions. Counts what it placed, so that one request spreads over directories too.
+/// Places the replicas of new partitions. Counts what it placed, so that one request spreads over directories too.
 pub struct Placer<'a> {
     image: &'a MetadataImage,
     brokers: Vec<&'a Arc<BrokerRegistration>>,
@@ -22,7 +22,7 @@ impl<'a> Placer<'a> {
         Self { image, brokers, load: None, next: start }
     }
 
-    /// PartitionLocations one partition on `factor` brokers, in a round; the reason in words where there are too few.
+    /// Places one partition on `factor` brokers, in a round; the reason in words where there are too few.
     pub fn place(&mut self, factor: i16) -> Result<PartitionRegistration, Refusal> {
         let refused = |why: String| {
             let text = format!("Unable to replicate the partition {factor} time(s): {why}");
@@ -51,7 +51,7 @@ impl<'a> Placer<'a> {
         self.register(replicas).ok_or_else(|| refused("All chosen brokers are fenced.".into()))
     }
 
-    /// PartitionLocations one partition where the request says; `factor` is how many replicas the topic's other partitions have.
+    /// Places one partition where the request says; `factor` is how many replicas the topic's other partitions have.
     pub fn place_manually(
         &mut self,
         replicas: &[i32],

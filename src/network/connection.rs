@@ -11,7 +11,7 @@ use crate::protocol::ApiKey;
 use crate::ring::clock;
 use crate::ring::net::FetchPath;
 use crate::ring::runtime;
-use crate::shard::placement::stay::{CONNECTION_PATIENCE, Stay};
+use crate::shard::placement::affinity::{CONNECTION_MOVE_THRESHOLD, CoreAffinity};
 use crate::shard::{Shard, ShardIndex};
 use crate::transport::frame::{Assembler, SIZE_BYTES, Step};
 use crate::transport::{DetachedTransport, Transport};
@@ -46,7 +46,7 @@ pub struct Connection {
     /// What its requests are told of it.
     pub info: Rc<ConnectionInfo>,
     stream: Transport,
-    stay: Stay,
+    stay: CoreAffinity,
     pending: Pending,
     last_active: Cell<Instant>,
     /// After so many requests for one core's partitions a better place is looked for.
@@ -65,9 +65,9 @@ enum End {
 
 impl Connection {
     /// Wraps an accepted socket.
-    pub fn new(stream: Transport, info: ConnectionInfo, stay: Stay, now: Instant) -> Rc<Self> {
+    pub fn new(stream: Transport, info: ConnectionInfo, stay: CoreAffinity, now: Instant) -> Rc<Self> {
         let (info, pending) = (Rc::new(info), Pending::default());
-        let look_again_at = Cell::new(CONNECTION_PATIENCE);
+        let look_again_at = Cell::new(CONNECTION_MOVE_THRESHOLD);
         Rc::new(Self { info, stream, stay, pending, last_active: Cell::new(now), look_again_at })
     }
 
@@ -143,9 +143,9 @@ impl Connection {
         let (owner, requests) = self.info.traffic.owner()?;
         let look_at = self.look_again_at.get();
         if requests < look_at {
-            if requests + CONNECTION_PATIENCE < look_at {
+            if requests + CONNECTION_MOVE_THRESHOLD < look_at {
                 // They are counted anew, being for another core's partitions.
-                self.look_again_at.set(CONNECTION_PATIENCE);
+                self.look_again_at.set(CONNECTION_MOVE_THRESHOLD);
             }
             return None;
         }
@@ -155,7 +155,7 @@ impl Connection {
         }
         let to = self.stay.next(owner, requests, |core| runtime::load_of(core.0));
         // One that waits for its answers is asked again soon.
-        let pause = if to.is_some() { 1 } else { CONNECTION_PATIENCE };
+        let pause = if to.is_some() { 1 } else { CONNECTION_MOVE_THRESHOLD };
         self.look_again_at.set(requests.saturating_add(pause));
         to
     }

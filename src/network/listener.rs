@@ -12,9 +12,9 @@ use crate::ring::runtime;
 use crate::security::Principal;
 use crate::security::sasl::{Failure, Session};
 use crate::shard::Shard;
-use crate::shard::authentication::{AuthenticationEvent, FailedAuthentication};
-use crate::shard::connection_limits::{Acceptor, Admission, Permit};
-use crate::shard::placement::stay::Stay;
+use crate::shard::placement::affinity::CoreAffinity;
+use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication};
+use crate::shard::security::connection_limits::{Acceptor, Admission, Permit};
 use crate::transport::{TlsStream, Transport};
 use futures_lite::future;
 use std::cell::RefCell;
@@ -187,7 +187,7 @@ impl Served {
             recent_commit: Default::default(),
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
-        let stay = Stay::connection(shard.index);
+        let stay = CoreAffinity::connection(shard.index);
         if !security_protocol.uses_tls() {
             return self.go_on(Transport::Plain(stream), info, stay, permit, probation);
         }
@@ -246,7 +246,7 @@ impl Served {
         &self,
         stream: Transport,
         info: ConnectionInfo,
-        stay: Stay,
+        stay: CoreAffinity,
         permit: Permit,
         probation: Option<Rc<Probation>>,
     ) {

@@ -5,9 +5,9 @@ use crate::api::Traffic;
 use crate::config::SecurityProtocol;
 use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::security::{Principal, sasl};
-use crate::shard::connection_limits::Permit;
 use crate::shard::fetch_session::Session;
-use crate::shard::placement::stay::Stay;
+use crate::shard::placement::affinity::CoreAffinity;
+use crate::shard::security::connection_limits::Permit;
 use crate::shard::{Shard, ShardIndex};
 use crate::transport::DetachedTransport;
 use std::cell::RefCell;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// What travels.
 pub struct Moved {
     pub(super) detached: DetachedTransport,
-    pub(super) stay: Stay,
+    pub(super) stay: CoreAffinity,
     pub(super) permit: Permit,
     listener: Arc<str>,
     peer: SocketAddr,
@@ -49,7 +49,7 @@ impl Moved {
         shard: &Shard,
         info: &ConnectionInfo,
         detached: DetachedTransport,
-        stay: Stay,
+        stay: CoreAffinity,
         permit: Permit,
     ) -> Self {
         let session = info.traffic.session();
@@ -69,7 +69,7 @@ impl Moved {
     }
 
     /// What its requests are told of it on `shard`, where it arrives.
-    pub fn arrive(self, shard: &Shard) -> (DetachedTransport, ConnectionInfo, Stay, Permit) {
+    pub fn arrive(self, shard: &Shard) -> (DetachedTransport, ConnectionInfo, CoreAffinity, Permit) {
         // Where the id is taken the client is told so at its next fetch and opens another.
         let put = |(id, session)| shard.fetch_sessions.borrow_mut().put(id, session).then_some(id);
         let session = self.session.and_then(put);

@@ -7,7 +7,7 @@ use crate::protocol::ApiKey;
 use crate::ring::clock;
 use crate::security::sasl::{Admission, Failure};
 use crate::shard::Shard;
-use crate::shard::authentication::AuthenticationEvent;
+use crate::shard::security::authentication::AuthenticationEvent;
 use crate::transport::frame::{Assembler, SIZE_BYTES};
 use bytes::Bytes;
 use std::rc::Rc;

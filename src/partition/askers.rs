@@ -1,9 +1,9 @@
-//! From which core a partition is asked: many requests in a row from another core say that it had better be there.
+//! From which core a partition is asked: many requests in a row from another core say that it should be there.
 
 use std::cell::Cell;
 
-/// Patience grows to so many times what it was at first: a partition that was busy for long leaves all the same.
-const MORE_PATIENT_MAX: u32 = 64;
+/// The threshold grows to so many times what it was at first: a partition that was busy for long leaves all the same.
+const THRESHOLD_FACTOR_MAX: u32 = 64;
 
 /// Whose connections read from a partition and write to it.
 #[derive(Debug)]
@@ -11,22 +11,22 @@ pub struct Askers {
     core: Cell<usize>,
     requests: Cell<u32>,
     look_at: Cell<u32>,
-    patience: Cell<u32>,
-    patience_max: u32,
+    threshold: Cell<u32>,
+    threshold_max: u32,
     /// How often the partition has changed its core since it was opened.
     pub moves: u32,
 }
 
 impl Askers {
-    /// Nobody asked yet, on the core where the partition came to after so many `moves`. After `patience` requests in a row
+    /// Nobody asked yet, on the core where the partition came to after so many `moves`. After `threshold` requests in a row
     /// from one core it is worth a look where they come from.
-    pub const fn new(moves: u32, patience: u32) -> Self {
+    pub const fn new(moves: u32, threshold: u32) -> Self {
         Self {
             core: Cell::new(0),
             requests: Cell::new(0),
-            look_at: Cell::new(patience),
-            patience: Cell::new(patience),
-            patience_max: patience.saturating_mul(MORE_PATIENT_MAX),
+            look_at: Cell::new(threshold),
+            threshold: Cell::new(threshold),
+            threshold_max: threshold.saturating_mul(THRESHOLD_FACTOR_MAX),
             moves,
         }
     }
@@ -35,7 +35,7 @@ impl Askers {
     pub fn asked_from(&self, core: usize) -> Option<u32> {
         if self.core.replace(core) != core {
             self.requests.set(1);
-            self.look_at.set(self.patience.get());
+            self.look_at.set(self.threshold.get());
             return None;
         }
         let requests = self.requests.get().saturating_add(1);
@@ -44,9 +44,9 @@ impl Askers {
     }
 
     /// It could not leave: from now on twice as many requests in a row are asked for, up to a bound.
-    pub fn be_more_patient(&self) {
-        self.patience.set(self.patience.get().saturating_mul(2).min(self.patience_max));
-        self.look_again_in(self.patience.get());
+    pub fn raise_threshold(&self) {
+        self.threshold.set(self.threshold.get().saturating_mul(2).min(self.threshold_max));
+        self.look_again_in(self.threshold.get());
     }
 
     /// The next look is due `requests` later.
@@ -68,7 +68,7 @@ mod tests {
         askers.look_again_in(2);
         assert!(ask(&[1]).is_empty());
         assert_eq!(ask(&[1, 1]), [5, 6]);
-        askers.be_more_patient();
+        askers.raise_threshold();
         assert!(ask(&[1; 5]).is_empty());
         assert_eq!(ask(&[1]), [12]);
         assert!(ask(&[0; 5]).is_empty());
@@ -76,9 +76,9 @@ mod tests {
     }
 
     #[test]
-    fn patience_has_a_bound() {
+    fn threshold_has_a_bound() {
         let askers = Askers::new(0, 3);
-        (0..40).for_each(|_| askers.be_more_patient());
+        (0..40).for_each(|_| askers.raise_threshold());
         let look = (0..).find(|_| askers.asked_from(1).is_some());
         assert_eq!(look, Some(3 * 64 - 1));
     }

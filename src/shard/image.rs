@@ -59,7 +59,7 @@ impl Shard {
         self.reconfigure(delta, resettled).await;
         self.remove_replicas(deleted.iter().map(|(id, _)| *id), ErrorCode::UnknownTopicOrPartition).await;
         self.remove_replicas(reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
-        self.forget_places(&gone);
+        self.forget_locations(&gone);
         self.follow_leadership();
         self.tell_coordinators(delta);
         self.image_taken.notify();

@@ -3,49 +3,40 @@
 //! A [`Shard`] is an `Rc` that never leaves its thread. Other cores reach it by mail only: a job
 //! that runs here and an answer that goes home. Everything a handler needs hangs off it.
 
-pub mod authentication;
 mod auto_create;
 mod calls;
-mod certificates;
 mod changes;
 pub mod cluster;
-pub mod connection_limits;
 mod coordination;
-mod coordinator_log;
-mod coordinators;
 mod failure;
 pub mod fetch_session;
 mod image;
 mod maintenance;
-pub mod membership;
 mod opening;
 mod partitions;
 pub mod placement;
 mod producer_ids;
-mod quotas;
 pub mod replication;
 mod requester;
+pub mod security;
 mod services;
 mod settings;
 pub mod share;
-mod signing_keys;
 mod slots;
 mod stats;
 mod stop;
-mod streams_topics;
-mod transactions;
 mod waits;
 
 pub use calls::{CallFuture, Job, ShardStopped};
 pub use changes::{CONTROLLER, Circumstances};
 pub use cluster::ControllerChannel;
-pub use coordinators::Hosted;
+pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
-pub use quotas::quota_registry;
 pub use requester::Requester;
+pub use security::quotas::quota_registry;
 pub use services::{Endpoint, Identity, LogLimits, SharedServices};
 pub use share::ShareFacts;
 pub use slots::Slots;
@@ -86,7 +77,7 @@ pub struct Shard {
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
     cluster: cluster::Cluster,
-    authentication: authentication::Authentication,
+    authentication: security::authentication::Authentication,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<HashMap<TopicIdPartition, Rc<Partition>>>,
@@ -96,7 +87,7 @@ pub struct Shard {
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
     waits: waits::Waits,
-    coordinators: coordinators::Coordinators,
+    coordinators: coordination::coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.
     pub share_queues: share::ShareQueues,
     /// Incremental fetch sessions opened on this core.
@@ -104,10 +95,10 @@ pub struct Shard {
     /// The client instances this core remembers.
     pub telemetry: RefCell<Telemetry>,
     /// A member's standing in its cluster.
-    pub membership: membership::Membership,
+    pub membership: cluster::membership::Membership,
     writer: changes::Writer,
     auto_create: auto_create::AutoCreate,
-    streams_topics: streams_topics::StreamsTopics,
+    streams_topics: coordination::streams_topics::StreamsTopics,
     producer_ids: producer_ids::ProducerIds,
     /// The `request_percentage` bucket of the request that runs at this moment.
     request_time: RefCell<Option<Arc<Bucket>>>,
@@ -137,7 +128,7 @@ impl Shard {
             peers,
             calls: calls::Calls::default(),
             cluster: cluster::Cluster::default(),
-            authentication: authentication::Authentication::default(),
+            authentication: security::authentication::Authentication::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
             partitions: RefCell::default(),
@@ -146,14 +137,14 @@ impl Shard {
             maintenance: maintenance::Maintenance::default(),
             replication: replication::Replication::default(),
             waits: waits::Waits::default(),
-            coordinators: coordinators::Coordinators::default(),
+            coordinators: coordination::coordinators::Coordinators::default(),
             share_queues: share::ShareQueues::new(index, share_sessions),
             fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions)),
             telemetry: RefCell::new(Telemetry::new(telemetry)),
-            membership: membership::Membership::default(),
+            membership: cluster::membership::Membership::default(),
             writer: changes::Writer::default(),
             auto_create: auto_create::AutoCreate::default(),
-            streams_topics: streams_topics::StreamsTopics::default(),
+            streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
             request_time: RefCell::default(),
             image_taken: Event::default(),

@@ -9,7 +9,7 @@ use crate::log::dirs::Wanted;
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
 use crate::partition::{Askers, Counts, Partition};
 use crate::ring::{errno, runtime};
-use crate::shard::placement::stay::PARTITION_PATIENCE;
+use crate::shard::placement::affinity::PARTITION_MOVE_THRESHOLD;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ impl Shard {
 
     fn insert(&self, gained: Gained, settings: &TopicConfig, log: Log) {
         let counts = Counts::new(log.end_offset());
-        self.insert_counted(gained, settings, log, (counts, Askers::new(0, PARTITION_PATIENCE)));
+        self.insert_counted(gained, settings, log, (counts, Askers::new(0, PARTITION_MOVE_THRESHOLD)));
     }
 
     fn insert_counted(

@@ -1,6 +1,6 @@
 //! What the cores share (read-only) and what single cores hold.
 
-use super::connection_limits::ConnectionLimits;
+use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
 use crate::audit::AuditLog;
 use crate::base::{BrokerId, Instant, Uuid};

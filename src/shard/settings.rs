@@ -1,6 +1,6 @@
 //! The settings in force: the broker's, a topic's, and what a log runs by.
 
-use super::connection_limits::Bounds;
+use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
 use crate::config::{LiveSettings, TopicConfig, topic};
 use crate::log::{LogConfig, TimestampType};

@@ -1,4 +1,4 @@
-//! PartitionLocations that the cores share, such as those for sessions: one is taken when a session begins and given back when it
+//! Slots that the cores share, such as those for sessions: one is taken when a session begins and given back when it
 //! ends, never per request.
 
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
-use crate::shard::authentication::AuthenticationEvent::{
+use crate::shard::security::authentication::AuthenticationEvent::{
     self, Expired, Failed, Reauthenticated, ReauthenticationFailed, Succeeded,
 };
 use std::collections::BTreeMap;

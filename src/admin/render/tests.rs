@@ -8,7 +8,7 @@ use crate::coordinator::transaction::TransactionFacts;
 use crate::partition::PartitionFacts;
 use crate::protocol::ApiKey;
 use crate::ring::stats::{CoreStats, Stall};
-use crate::shard::authentication::AuthenticationEvent;
+use crate::shard::security::authentication::AuthenticationEvent;
 use crate::shard::share::stats::ShareRequests;
 use crate::shard::{Fetches, ShareFacts};
 use std::collections::HashSet;

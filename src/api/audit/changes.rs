@@ -28,7 +28,7 @@ impl<'a> Changes<'a> {
     pub fn add(&mut self, resource_type: &str, name: &str, error_code: i16, details: Value) {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         let resource = Some((resource_type, name));
-        match ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(error_code) {
             ErrorCode::None => self.record(Entry { event: Event::Changed, resource, result: "OK", details }),
             // These have their `denied` line.
             ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed => {}

@@ -105,7 +105,7 @@ async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usi
         let answer = match partition {
             Some(partition) => {
                 let answer = partition.list_offset(item.ask).await;
-                shard.mend_if_damaged(&partition);
+                shard.repair_damaged_indexes(&partition);
                 answer
             }
             None => OffsetAnswer::failed(shard.why_absent(&item.id)),

@@ -4,7 +4,7 @@ use crate::api::ConnectionInfo;
 use crate::ring::{process, runtime};
 use crate::security::sasl::{Exchange, Failure, Identity, Session, Step, StepContext};
 use crate::shard::Shard;
-use crate::shard::authentication::{AuthenticationEvent, FailedAuthentication};
+use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication};
 use std::cell::RefCell;
 use std::rc::Rc;
 use zeroize::Zeroizing;

@@ -20,7 +20,7 @@ use crate::metadata::store::{ObservedLog, Peeked, StoreConfig};
 use crate::raft::{Driver, ObserverConfig};
 use crate::ring::clock;
 use crate::ring::runtime::{self, Task};
-use crate::shard::membership::{BrokerState, MembershipFacts};
+use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::{Ending, Shard, ShardIndex};
 use crate::storage;
 use lifecycle::Lifecycle;

@@ -5,7 +5,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::peer::{Connection, Node};
 use crate::raft::QuorumHost;
 use crate::shard::Ending;
-use crate::shard::membership::BrokerState;
+use crate::shard::cluster::membership::BrokerState;
 use crate::storage::{self, takeover};
 use std::rc::Rc;
 use std::sync::Arc;

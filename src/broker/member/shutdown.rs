@@ -4,7 +4,7 @@ use super::{Member, Tasks};
 use crate::base::local::join_all;
 use crate::broker::stop;
 use crate::ring::{clock, runtime};
-use crate::shard::membership::BrokerState;
+use crate::shard::cluster::membership::BrokerState;
 use crate::shard::{Ending, ShardIndex};
 use futures_lite::future::or;
 use std::time::Duration;

@@ -4,9 +4,9 @@
 //! log order. So a failed append needs no rollback: nothing of it was applied. What is decided about a group counts
 //! at once; such an append is about its group, and what was decided on it fails with it.
 
-use super::consumer::Write;
 use super::effects::{Append, AppendId, Batch, Effects, Record, Subject, Token};
 use super::request::{Answer, Request, TxnEnd};
+use super::write::Write;
 use super::{Groups, Step};
 use crate::base::{ErrorCode, Offset, ProducerId};
 use crate::coordinator::group::classic::member::Member;

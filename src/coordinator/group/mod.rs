@@ -23,6 +23,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod write;
 
 pub use config::{GroupConfig, ShareGroups};
 pub use effects::{Append, AppendId, Batch, Effects, Record, Step, Token};
@@ -35,7 +36,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::Str;
 use crate::security::acl::Requester;
 use classic::group::ClassicGroup;
-use consumer::{ConsumerGroup, Deferred, RegexScan, TopicHashes};
+use consumer::{ConsumerGroup, RegexScan, TopicHashes};
 use in_flight::Then;
 use offsets::committed::Offsets;
 use share::ShareGroup;
@@ -43,6 +44,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use streams::StreamsGroup;
 use timers::{Timer, Timers};
+use write::Deferred;
 
 /// The groups and offsets of one partition. Owned by the partition's shard.
 pub struct Groups {

@@ -2,6 +2,7 @@
 
 mod connections;
 mod forwarding;
+pub mod membership;
 mod producer_ids;
 
 pub use connections::ControllerChannel;

@@ -1,11 +1,15 @@
-//! What coordinators and partition leaders ask of each other when they are on different brokers.
+//! A core's coordinators: their start and end with a leader epoch, and what they and partition leaders ask of each other.
 
 mod add_partitions;
 mod batch_queue;
 mod channel;
+pub(super) mod coordinator_log;
+pub(super) mod coordinators;
 mod end_offsets;
 mod markers;
 mod share_state;
+pub(super) mod streams_topics;
+pub(super) mod transactions;
 
 use super::Shard;
 use crate::base::{BrokerId, ErrorCode, TopicIdPartition, TopicPartition};

@@ -53,14 +53,14 @@ impl Shard {
             self.post(CONTROLLER, |first| {
                 first.maintenance.cleaner.pending.set(true);
                 first.maintenance.cleaner.woken.notify();
-                first.hire_cleaners();
+                first.start_cleaners();
             });
         }
     }
 
     /// On the first core, once the partitions are open and whenever settings may have changed: as many cleaning tasks
     /// as `log.cleaner.threads` says. What is too many ends by itself.
-    pub fn hire_cleaners(self: &Rc<Self>) {
+    pub fn start_cleaners(self: &Rc<Self>) {
         let wanted = self.live().cleaner.clone();
         while wanted.enable && self.maintenance.cleaner.workers.get() < wanted.threads && !self.is_stopping() {
             let worker = self.maintenance.cleaner.workers.get();
@@ -128,7 +128,7 @@ impl Shard {
         let mut survey = Survey { dirtiest: None, look_again: None };
         let ids: Vec<_> = self.open_partitions().iter().map(|p| p.id).collect();
         for id in ids {
-            let Some(partition) = self.partition(&id).filter(|_| !self.is_left_alone(&id)) else { continue };
+            let Some(partition) = self.partition(&id).filter(|_| !self.is_cleaning_paused(&id)) else { continue };
             let due = match self.cleanable(&partition).await {
                 Ok(Some(due)) => due,
                 Ok(None) => continue,
@@ -148,12 +148,12 @@ impl Shard {
     }
 
     /// Keeps a log from being cleaned; false while it is being cleaned.
-    pub(in crate::shard) fn keep_from_cleaner(&self, id: TopicIdPartition) -> bool {
+    pub(in crate::shard) fn pause_cleaning(&self, id: TopicIdPartition) -> bool {
         self.maintenance.cleaner.busy.borrow_mut().insert(id)
     }
 
     /// Lets it be cleaned again.
-    pub(in crate::shard) fn leave_to_cleaner(&self, id: TopicIdPartition) {
+    pub(in crate::shard) fn resume_cleaning(&self, id: TopicIdPartition) {
         self.maintenance.cleaner.busy.borrow_mut().remove(&id);
         self.wake_cleaner();
     }
@@ -163,7 +163,7 @@ impl Shard {
         self.maintenance.cleaner.uncleanable.borrow().len()
     }
 
-    pub(in crate::shard) fn is_left_alone(&self, id: &TopicIdPartition) -> bool {
+    pub(in crate::shard) fn is_cleaning_paused(&self, id: &TopicIdPartition) -> bool {
         self.maintenance.cleaner.busy.borrow().contains(id)
             || self.maintenance.cleaner.uncleanable.borrow().contains(id)
     }

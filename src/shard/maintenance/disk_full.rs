@@ -18,10 +18,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Shard {
     /// After a write: sees to the directory, if the write found no space in it.
-    pub(in crate::shard) fn care_if_full(self: &Rc<Self>, partition: &Partition) {
+    pub(in crate::shard) fn handle_disk_full(self: &Rc<Self>, partition: &Partition) {
         let full = partition.with_log(|log| log.health().takes_care().then(|| log.shared_dir()));
         if let Some(dir) = full.as_deref().and_then(Path::parent) {
-            self.care(dir);
+            self.recover_space(dir);
         }
     }
 
@@ -32,7 +32,7 @@ impl Shard {
         if let Some(health) = known.map(|one| one.health()) {
             health.set_full();
             if health.takes_care() {
-                self.care(dir);
+                self.recover_space(dir);
             }
         }
     }
@@ -42,7 +42,7 @@ impl Shard {
         self.maintenance.without_space.borrow_mut().insert(id);
         dir.health().set_full();
         if dir.health().takes_care() {
-            self.care(dir.path());
+            self.recover_space(dir.path());
         }
     }
 
@@ -55,7 +55,7 @@ impl Shard {
         reopened.into_iter().all(|done| done.unwrap_or(false))
     }
 
-    fn care(self: &Rc<Self>, dir: &Path) {
+    fn recover_space(self: &Rc<Self>, dir: &Path) {
         tracing::error!("log dir {} is full: writes are refused until there is space", dir.display());
         let (shard, dir) = (self.clone(), dir.to_path_buf());
         runtime::spawn_background(async move {

@@ -61,7 +61,7 @@ impl Shard {
                 shard.disk_failed(&partition, &e);
             } else {
                 shard.flush_as_asked(&partition);
-                shard.care_if_full(&partition);
+                shard.handle_disk_full(&partition);
                 if partition.has_waiting_acks() {
                     shard.sweep_acks();
                 }

@@ -70,7 +70,7 @@ impl Shard {
 
     async fn delete_old_segments(self: &Rc<Self>, partition: &Rc<Partition>) {
         let looked = self.look_at_ages(partition).await;
-        self.tell_if_held_up(partition);
+        self.warn_of_future_timestamp(partition);
         let deleted = match looked {
             Ok(()) => self.delete_expired(partition).await,
             // The files were replaced while we looked, or there was no descriptor: the next check finds them in order.
@@ -83,7 +83,7 @@ impl Shard {
     }
 
     /// A record dated in the future is never deleted for it: whoever sees the disk fill up learns the reason.
-    fn tell_if_held_up(&self, partition: &Partition) {
+    fn warn_of_future_timestamp(&self, partition: &Partition) {
         let now = self.now();
         if let Some(until) = partition.note_held_up(now) {
             let days = (until.0 - now.wall.0) / MS_PER_DAY;
@@ -112,7 +112,7 @@ impl Shard {
             partition.with_log(|log| log.roll(now));
             partition.clone().write_accepted().await?;
             self.flush_as_asked(partition);
-            self.care_if_full(partition);
+            self.handle_disk_full(partition);
         }
         let Some(expired) = partition.expired(now) else { return Ok(()) };
         let (dir, bases, delay) = partition.with_log(|log| {

@@ -1,11 +1,11 @@
 //! Where things are: which core has a partition, which log directory its log, and how both move while the broker serves.
 
+pub mod affinity;
 pub(super) mod cordon;
 pub(super) mod log_dirs;
 pub(super) mod move_limits;
 pub(super) mod mover;
 pub(super) mod relocation;
-pub mod stay;
 
 /// What one core knows of it.
 #[derive(Default)]

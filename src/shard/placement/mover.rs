@@ -129,15 +129,15 @@ impl Shard {
     }
 
     async fn run_move(self: Rc<Self>, id: TopicIdPartition, partition: Weak<Partition>, one: Rc<Move>) {
-        if !self.take_place(&one).await {
+        if !self.acquire_move_slot(&one).await {
             return self.finish_move(id, &partition, &one);
         }
-        while !self.keep_from_cleaner(id) && !self.is_stopping() {
+        while !self.pause_cleaning(id) && !self.is_stopping() {
             runtime::sleep(CLEANER_PAUSE).await;
         }
         let ended = self.copy_and_swap(id, &partition, &one).await;
-        self.leave_to_cleaner(id);
-        self.give_place_back();
+        self.resume_cleaning(id);
+        self.release_move_slot();
         self.finish_move(id, &partition, &one);
         let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
         match ended {
@@ -152,7 +152,7 @@ impl Shard {
     }
 
     /// Waits until fewer moves run than may. False: it is not to run any more.
-    async fn take_place(&self, one: &Move) -> bool {
+    async fn acquire_move_slot(&self, one: &Move) -> bool {
         loop {
             let freed = self.placement.mover.freed.listen();
             if one.cancelled.get() || self.is_stopping() {
@@ -165,7 +165,7 @@ impl Shard {
         }
     }
 
-    fn give_place_back(&self) {
+    fn release_move_slot(&self) {
         self.shared.moves.end();
         for core in (0..self.shard_count()).map(ShardIndex) {
             self.post(core, |shard| shard.placement.mover.freed.notify());

@@ -1,6 +1,6 @@
 //! Partitions go to the core whose connections ask them.
 //!
-//! The owner sees from which core a partition is asked ([`Askers`]) and asks the first core for a move; [`crate::shard::placement::stay`] says
+//! The owner sees from which core a partition is asked ([`Askers`]) and asks the first core for a move; [`crate::shard::placement::affinity`] says
 //! when one is worth it. The first core lets one partition move at a time and no metadata change meanwhile:
 //!
 //! 1. Every core closes its gate: no connection begins a request. When all have said so, whatever had begun has sent what it
@@ -21,7 +21,7 @@ use crate::log::Log;
 use crate::partition::{Askers, Counts, Partition, Watches};
 use crate::ring::runtime;
 use crate::shard::failure::dir_of;
-use crate::shard::placement::stay::{PARTITION_PATIENCE, Stay};
+use crate::shard::placement::affinity::{CoreAffinity, PARTITION_MOVE_THRESHOLD};
 use crate::shard::{CONTROLLER, Shard, ShardIndex};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -29,7 +29,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Requests after which it is asked again whether a partition had better move.
+/// Requests after which it is asked again whether a partition should move.
 const LOOK_AGAIN: u32 = 32;
 /// Between two looks at a partition that is still used while the gates are closed.
 const PAUSE: Duration = Duration::from_micros(100);
@@ -40,7 +40,7 @@ const QUIET_PAUSE: Duration = Duration::from_micros(500);
 const QUIET_PAUSE_MAX: Duration = Duration::from_millis(16);
 /// After a move the next one is not begun for so long.
 const BETWEEN_MOVES: Duration = Duration::from_millis(10);
-/// Doubled so often at most, where moves are in vain: a broker that has no time for them waits a second.
+/// Doubled so often at most, where moves fail: a broker that has no time for them waits a second.
 const PAUSE_DOUBLINGS_MAX: u32 = 7;
 
 /// Where this core believes partitions to be, and whether requests may begin.
@@ -54,8 +54,8 @@ pub(in crate::shard) struct PartitionLocations {
     given: RefCell<Option<(TopicIdPartition, Watches)>>,
     /// On the first core: a partition is moving, or one has just moved.
     busy: Cell<bool>,
-    /// On the first core: moves in a row for which all waited in vain.
-    in_vain: Cell<u32>,
+    /// On the first core: moves in a row that paused requests and then failed.
+    failed_in_a_row: Cell<u32>,
     /// On the first core: those for whom partitions stay where they are.
     held: Cell<u32>,
 }
@@ -121,15 +121,15 @@ impl Shard {
     /// A connection of core `from` asked `partition`, which is on this core.
     pub fn note_asked(&self, partition: &Partition, from: ShardIndex) {
         if let Some(requests) = partition.askers.asked_from(from.0) {
-            self.look_for_place(partition, from, requests);
+            self.consider_relocation(partition, from, requests);
         }
     }
 
     #[cold]
-    fn look_for_place(&self, partition: &Partition, from: ShardIndex, requests: u32) {
+    fn consider_relocation(&self, partition: &Partition, from: ShardIndex, requests: u32) {
         partition.askers.look_again_in(LOOK_AGAIN);
         let (id, here) = (partition.id, self.index);
-        let stay = Stay::partition(self.home_of(&id), here, partition.askers.moves);
+        let stay = CoreAffinity::partition(self.home_of(&id), here, partition.askers.moves);
         // Most are asked from the core they are on: nothing else is looked at.
         let Some(to) = stay.next(from, requests, |core| runtime::load_of(core.0)) else { return };
         // In a cluster a partition stays on the core that its id says, where the same core of its followers finds it.
@@ -141,7 +141,7 @@ impl Shard {
     /// Whether nothing binds a partition to this core.
     fn may_leave(&self, partition: &Partition) -> bool {
         let id = &partition.id;
-        let bound = self.move_of(id).is_some() || self.has_share_queue(id) || self.is_left_alone(id);
+        let bound = self.move_of(id).is_some() || self.has_share_queue(id) || self.is_cleaning_paused(id);
         let waits_for_device = partition.with_log(|log| log.config().flush_messages < i64::MAX);
         !bound && !waits_for_device && !is_internal(&partition.name.topic) && !self.is_stopping()
     }
@@ -163,7 +163,7 @@ impl Shard {
             if first.until_quiet(id, from).await {
                 first.clone().relocate_in_turn(id, from, to).await;
             }
-            let doublings = first.placement.locations.in_vain.get().min(PAUSE_DOUBLINGS_MAX);
+            let doublings = first.placement.locations.failed_in_a_row.get().min(PAUSE_DOUBLINGS_MAX);
             runtime::sleep(BETWEEN_MOVES * (1 << doublings)).await;
             first.placement.locations.busy.set(false);
         })
@@ -214,7 +214,7 @@ impl Shard {
         };
         let closed = or(closing, too_long).await;
         let leaving = match closed {
-            true => self.call(from, move |owner| async move { owner.give_away(id, until).await }).await,
+            true => self.call(from, move |owner| async move { owner.hand_over(id, until).await }).await,
             false => {
                 tracing::debug!(?id, "a partition does not move: a core was late to close its gate");
                 Ok(None)
@@ -222,20 +222,23 @@ impl Shard {
         };
         let moved = match leaving {
             Ok(Some(leaving)) => {
-                let taken = self.call(to, move |owner| async move { owner.take_in(id, leaving) });
+                let taken = self.call(to, move |owner| async move { owner.attach_partition(id, leaving) });
                 taken.await.unwrap_or(false)
             }
             _ => false,
         };
         if moved {
-            self.placement.locations.in_vain.set(0);
+            self.placement.locations.failed_in_a_row.set(0);
         } else {
-            self.placement.locations.in_vain.set(self.placement.locations.in_vain.get().saturating_add(1));
+            self.placement
+                .locations
+                .failed_in_a_row
+                .set(self.placement.locations.failed_in_a_row.get().saturating_add(1));
             self.stats.moves_in_vain.set(self.stats.moves_in_vain.get() + 1);
         }
         self.on_all_cores(move |core| {
             if moved {
-                core.settle_at(id, to);
+                core.set_location(id, to);
             }
             let given = core.placement.locations.given.take();
             core.placement.locations.closed.set(false);
@@ -254,7 +257,7 @@ impl Shard {
     }
 
     /// On the owner: the partition's log, once nobody uses it; `None` where it is still used at `until`.
-    async fn give_away(self: Rc<Self>, id: TopicIdPartition, until: Instant) -> Option<Leaving> {
+    async fn hand_over(self: Rc<Self>, id: TopicIdPartition, until: Instant) -> Option<Leaving> {
         loop {
             // What came before the gates closed is a task of this core: it has its turn first, and who writes it after it.
             runtime::yield_now().await;
@@ -264,7 +267,7 @@ impl Shard {
             if partition.is_at_rest() && Rc::strong_count(&partition) == 2 {
                 self.partitions.borrow_mut().remove(&id);
                 match Rc::try_unwrap(partition) {
-                    Ok(alone) => return Some(self.part_with(alone)),
+                    Ok(alone) => return Some(self.detach_partition(alone)),
                     Err(used) => drop(self.partitions.borrow_mut().insert(id, used)),
                 }
             } else {
@@ -278,11 +281,11 @@ impl Shard {
         // All connections have waited for it: it is not tried again soon.
         let partition = self.partition(&id)?;
         tracing::debug!(partition = %partition.name, users = Rc::strong_count(&partition) - 2, "it is in use and does not move");
-        partition.askers.be_more_patient();
+        partition.askers.raise_threshold();
         None
     }
 
-    fn part_with(&self, partition: Partition) -> Leaving {
+    fn detach_partition(&self, partition: Partition) -> Leaving {
         let (id, name, moves) = (partition.id, partition.name.clone(), partition.askers.moves);
         let flush_at = partition.timed_flush();
         let (log, counts, waiting) = partition.into_parts();
@@ -291,10 +294,10 @@ impl Shard {
     }
 
     /// On the core it comes to: opens the partition on its log.
-    fn take_in(self: &Rc<Self>, id: TopicIdPartition, leaving: Leaving) -> bool {
+    fn attach_partition(self: &Rc<Self>, id: TopicIdPartition, leaving: Leaving) -> bool {
         let Leaving { log, name, counts, moves, flush_at } = leaving;
         let health = log.health().clone();
-        let askers = Askers::new(moves.saturating_add(1), PARTITION_PATIENCE);
+        let askers = Askers::new(moves.saturating_add(1), PARTITION_MOVE_THRESHOLD);
         let Some(partition) = self.insert_moved(id, log, (counts, askers)) else {
             // No metadata change is under way, so it is there; were it not, nobody closes this log.
             self.shared.log_dirs.of_partition(&name).into_iter().for_each(|dir| dir.leave_unclean());
@@ -317,7 +320,7 @@ impl Shard {
     }
 
     /// From here on `id` is asked on core `at`.
-    fn settle_at(&self, id: TopicIdPartition, at: ShardIndex) {
+    fn set_location(&self, id: TopicIdPartition, at: ShardIndex) {
         let mut away = self.placement.locations.away.borrow_mut();
         if at == self.home_of(&id) {
             away.remove(&id);
@@ -327,12 +330,12 @@ impl Shard {
     }
 
     /// Deleted topics have no place.
-    pub(in crate::shard) fn forget_places(&self, topics: &[Uuid]) {
+    pub(in crate::shard) fn forget_locations(&self, topics: &[Uuid]) {
         self.placement.locations.away.borrow_mut().retain(|id, _| !topics.contains(&id.topic_id));
     }
 
     /// Waits until no partition is between two cores. The broker has begun to stop: none will be.
-    pub async fn until_all_have_a_place(&self) {
+    pub async fn until_relocation_ends(&self) {
         drop(self.writer.turn.lock().await);
     }
 }

@@ -250,7 +250,7 @@ impl Shard {
         if fetched.records.is_some() {
             self.record_replicated(Side::Leader, &entry.id, fetched.len() as usize);
             self.holds_files(partition);
-            self.mend_if_damaged(partition);
+            self.repair_damaged_indexes(partition);
         }
         let is_complete = offset == partition.written_offset() && offset.0 == fetched.high_watermark;
         entry.pending = !in_sync || !is_complete || fetched.is_urgent();

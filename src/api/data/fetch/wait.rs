@@ -199,7 +199,7 @@ async fn read_here(
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.holds_files(&partition);
-        shard.mend_if_damaged(&partition);
+        shard.repair_damaged_indexes(&partition);
         if shard.files_are_scarce() {
             // Ranges hold their files until they are sent: what comes behind waits for the client's next fetch.
             left = 0;

@@ -106,7 +106,13 @@ impl Groups {
         classic.commits_in_flight = group.commits_in_flight;
         let mut written: Vec<_> = group.end().iter().map(|entry| entry.record(id)).collect();
         written.push(records::empty_group(&classic));
-        self.replace(id, super::write::Before::Consumer(Box::new(group)), classic.into(), written, step.fx);
+        self.replace(
+            id,
+            crate::coordinator::group::write::Before::Consumer(Box::new(group)),
+            classic.into(),
+            written,
+            step.fx,
+        );
     }
 
     fn join_beside(

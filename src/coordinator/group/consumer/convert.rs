@@ -7,13 +7,13 @@ use super::classic_member::{assignment_bytes, read_assignment, read_subscription
 use super::entry::{Entry, GroupEpoch, TargetEpoch};
 use super::member::{ClassicMetadata, ConsumerMember};
 use super::partitions::{self, Partitions};
-use super::write::{After, Before};
 use crate::base::{ErrorCode, Now};
 use crate::coordinator::group::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
 use crate::coordinator::group::classic::member::Member;
 use crate::coordinator::group::classic::state::State;
 use crate::coordinator::group::effects::{Record, Step};
 use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::write::{After, Before};
 use crate::coordinator::group::{Groups, records};
 use bytes::Bytes;
 use std::rc::Rc;

@@ -22,7 +22,6 @@ mod regex;
 mod subscription;
 mod target;
 mod timers;
-mod write;
 
 pub use advance::Refusal;
 pub use entry::{Entry, GroupEpoch, Resolved, TargetEpoch};
@@ -37,7 +36,6 @@ pub use partitions::{Owned, Partitions};
 pub use reconcile::Reconcile;
 pub use regex::RegexScan;
 pub use subscription::{Count, SubscriptionType};
-pub use write::{After, Before, Deferred, Done, Write};
 
 use crate::base::{Now, Uuid};
 use crate::coordinator::group::refresh::Refresh;
@@ -90,7 +88,7 @@ pub struct ConsumerGroup {
     classic_protocols: HashMap<Arc<str>, usize>,
     /// Who holds a partition, told by its member's epoch.
     partition_epochs: HashMap<Uuid, HashMap<i32, i32>>,
-    refresh: Option<Refresh>,
+    pub(super) refresh: Option<Refresh>,
     /// Commits accepted but not yet in the log; the group is not deleted below them.
     pub commits_in_flight: usize,
 }

@@ -4,9 +4,9 @@
 use super::{Entry, StreamsGroup};
 use crate::base::Now;
 use crate::coordinator::group::Groups;
-use crate::coordinator::group::consumer::Done;
 use crate::coordinator::group::effects::Effects;
 use crate::coordinator::group::in_flight::Then;
+use crate::coordinator::group::write::Done;
 use std::borrow::Cow;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Where a listener's JWKS comes from, and the keys last read from there. `shard::signing_keys` decides when to read.
+//! Where a listener's JWKS comes from, and the keys last read from there. `shard::security::signing_keys` decides when to read.
 
 use super::jwks::KeySet;
 use super::jwt::Jwt;

@@ -2,12 +2,12 @@
 //! waits: the heartbeat is told that they are missing, the next ones why, should that not change
 //! (`AutoTopicCreationManager.createStreamsInternalTopics`).
 
-use super::auto_create::AutoCreate;
-use super::{Requester, Shard};
 use crate::base::{ErrorCode, Instant};
 use crate::protocol::Str;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::ring::runtime;
+use crate::shard::auto_create::AutoCreate;
+use crate::shard::{Requester, Shard};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;

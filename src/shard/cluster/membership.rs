@@ -1,8 +1,8 @@
 //! What a member's lifecycle shares with the rest of the broker. Lives on the first core.
 
-use super::{CONTROLLER, Shard};
 use crate::base::local::Event;
 use crate::base::{BrokerId, Instant, Offset, TimestampMs, TopicIdPartition};
+use crate::shard::{CONTROLLER, Shard};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
 //! Authentication as a core takes part in it: counters, the report of failures, and work that would block it.
 
-use super::{Shard, ShardIndex, ShardStopped};
 use crate::base::local::Lock;
 use crate::ring::runtime;
 use crate::security::sasl::Failure;
+use crate::shard::{Shard, ShardIndex, ShardStopped};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -53,12 +53,12 @@ pub struct FailedAuthentication<'a> {
 }
 
 #[derive(Default)]
-pub(super) struct Authentication {
+pub(in crate::shard) struct Authentication {
     counts: RefCell<AuthenticationCounts>,
     login_thread: Lock,
     /// Each clone is one slot in use.
     large_frames: Rc<()>,
-    pub(super) key_readers: super::signing_keys::KeyReaders,
+    pub(in crate::shard) key_readers: crate::shard::security::signing_keys::KeyReaders,
 }
 
 impl Shard {

@@ -1,13 +1,13 @@
 //! A partition as its coordinator sees it, in one leader epoch.
 
-use super::Shard;
-use super::coordination::within;
 use crate::base::local::Event;
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 use crate::coordinator::machine::Batch;
 use crate::coordinator::{CoordinatorLog, Pending};
 use crate::log::{AppendOrigin, Verification};
 use crate::partition::{Partition, ReadAsk, Reader, Watch};
+use crate::shard::Shard;
+use crate::shard::coordination::within;
 use bytes::Bytes;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 type Reload = fn(&Rc<Shard>, &Rc<Partition>, LeaderEpoch);
 
 /// See the module.
-pub(super) struct PartitionLog {
+pub(in crate::shard) struct PartitionLog {
     shard: Weak<Shard>,
     /// Weak: a partition that is closed must not be kept by its coordinator.
     partition: Weak<Partition>,
@@ -51,8 +51,7 @@ async fn until_committed(partition: &Weak<Partition>, epoch: LeaderEpoch) -> Res
             return Ok(partition);
         }
         let changed = Rc::new(Event::default());
-        let notifier = changed.clone();
-        let watch = Watch::new(move || notifier.notify());
+        let watch = Watch::notifying(changed.clone());
         partition.watches.add(&watch, 0);
         drop(partition);
         within(RECHECK_INTERVAL, changed.listen()).await;

@@ -1,4 +1,4 @@
-//! Entries on their way into the log.
+//! Records of consumer and streams groups on their way into the log.
 //!
 //! Unlike offsets, a consumer group changes when its entries are handed to the log, as in Kafka: the next member's step
 //! builds on them, and only the answers wait. A failed write is taken back, with all that the group has on its way
@@ -7,15 +7,15 @@
 //! What turns a group into one of the other kind, or ends it, goes alone: nothing else of the group may be on its
 //! way, and requests wait until it is done.
 
-use super::{ConsumerGroup, Entry, Undo};
+use super::Groups;
+use super::classic::group::ClassicGroup;
+use super::consumer::{ConsumerGroup, Entry, Undo};
+use super::effects::{Effects, Record, Step, Token};
+use super::in_flight::Then;
+use super::replay::answer_parked;
+use super::request::Request;
+use super::streams::{self, StreamsGroup};
 use crate::base::{ErrorCode, Now};
-use crate::coordinator::group::Groups;
-use crate::coordinator::group::classic::group::ClassicGroup;
-use crate::coordinator::group::effects::{Effects, Record, Step, Token};
-use crate::coordinator::group::in_flight::Then;
-use crate::coordinator::group::replay::answer_parked;
-use crate::coordinator::group::request::Request;
-use crate::coordinator::group::streams::{self, StreamsGroup};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ pub struct Deferred {
 
 impl Groups {
     /// Applies `entries` to the consumer group `id`, which comes into being if need be, and writes them.
-    pub(in crate::coordinator::group) fn change(&mut self, id: &Arc<str>, entries: Vec<Entry>, fx: &mut Effects) {
+    pub(super) fn change(&mut self, id: &Arc<str>, entries: Vec<Entry>, fx: &mut Effects) {
         if entries.is_empty() {
             return;
         }
@@ -114,7 +114,7 @@ impl Groups {
     }
 
     /// Puts `after` in the place of `before`, alone: [`is_writing`](Self::is_writing) must say no.
-    pub(in crate::coordinator::group) fn replace(
+    pub(super) fn replace(
         &mut self,
         id: &Arc<str>,
         before: Before,
@@ -133,18 +133,12 @@ impl Groups {
     }
 
     /// The group cannot be asked until its writes are done.
-    pub(in crate::coordinator::group) fn make_busy(&mut self, id: &Arc<str>) {
+    pub(super) fn make_busy(&mut self, id: &Arc<str>) {
         self.busy.entry(id.clone()).or_default();
     }
 
     /// Has the records of a change written.
-    pub(in crate::coordinator::group) fn write(
-        &mut self,
-        id: &Arc<str>,
-        records: Vec<Record>,
-        done: Done,
-        fx: &mut Effects,
-    ) {
+    pub(super) fn write(&mut self, id: &Arc<str>, records: Vec<Record>, done: Done, fx: &mut Effects) {
         let next = self.next_append();
         let (count, newest) = self.writing.entry(id.clone()).or_default();
         (*count, *newest) = (*count + 1, next);
@@ -152,12 +146,12 @@ impl Groups {
     }
 
     /// True while something of the group is on its way into the log.
-    pub(in crate::coordinator::group) fn is_writing(&self, id: &str) -> bool {
+    pub(super) fn is_writing(&self, id: &str) -> bool {
         self.writing.contains_key(id)
     }
 
     /// The group as the log has it: what is on its way is taken back, in a copy. `None` where the log has none.
-    pub(in crate::coordinator::group) fn committed_consumer(&self, id: &str) -> Option<Cow<'_, ConsumerGroup>> {
+    pub(super) fn committed_consumer(&self, id: &str) -> Option<Cow<'_, ConsumerGroup>> {
         let now = self.consumers.get(id);
         if !self.is_writing(id) {
             return now.map(Cow::Borrowed);
@@ -183,28 +177,23 @@ impl Groups {
     }
 
     /// True while the group cannot be asked.
-    pub(in crate::coordinator::group) fn is_busy(&self, id: &str) -> bool {
+    pub(super) fn is_busy(&self, id: &str) -> bool {
         self.busy.contains_key(id)
     }
 
     /// The id of a group that cannot be asked.
-    pub(in crate::coordinator::group) fn busy_id(&self, id: &str) -> Option<Arc<str>> {
+    pub(super) fn busy_id(&self, id: &str) -> Option<Arc<str>> {
         self.busy.get_key_value(id).map(|(id, _)| id.clone())
     }
 
     /// The request waits until nothing of its group is on its way.
-    pub(in crate::coordinator::group) fn defer(&mut self, id: &Arc<str>, request: Request, step: &Step) {
+    pub(super) fn defer(&mut self, id: &Arc<str>, request: Request, step: &Step) {
         let deferred = Deferred { token: step.token, random: step.random, request };
         self.busy.entry(id.clone()).or_default().push_back(deferred);
     }
 
     /// The outcome of a write.
-    pub(in crate::coordinator::group) fn write_done(
-        &mut self,
-        write: Write,
-        outcome: Result<(), ErrorCode>,
-        step: &mut Step,
-    ) {
+    pub(super) fn write_done(&mut self, write: Write, outcome: Result<(), ErrorCode>, step: &mut Step) {
         let id = write.group;
         let count = self.writing.get_mut(&id).map_or(0, |(count, _)| {
             *count = count.saturating_sub(1);
@@ -271,19 +260,14 @@ impl Groups {
     }
 
     /// Refuses whoever waits for its group.
-    pub(in crate::coordinator::group) fn refuse_deferred(&mut self, error: ErrorCode, fx: &mut Effects) {
+    pub(super) fn refuse_deferred(&mut self, error: ErrorCode, fx: &mut Effects) {
         for waiting in std::mem::take(&mut self.busy).into_values() {
             waiting.into_iter().for_each(|waiting| fx.answer(waiting.token, waiting.request.refuse(error)));
         }
     }
 
     /// The request of `token` waits no longer; false when it is not among those that wait.
-    pub(in crate::coordinator::group) fn give_up_deferred(
-        &mut self,
-        token: Token,
-        error: ErrorCode,
-        fx: &mut Effects,
-    ) -> bool {
+    pub(super) fn give_up_deferred(&mut self, token: Token, error: ErrorCode, fx: &mut Effects) -> bool {
         for waiting in self.busy.values_mut() {
             if let Some(at) = waiting.iter().position(|waiting| waiting.token == token)
                 && let Some(waiting) = waiting.remove(at)

@@ -1,18 +1,18 @@
 //! When the JWKS of OAUTHBEARER listeners are read: at the start, in the background, and for a login that asks.
 //! The first core reads, one read at a time for each source.
 
-use super::{CONTROLLER, Shard};
 use crate::base::Instant;
 use crate::base::local::Lock;
 use crate::ring::{clock, runtime};
 use crate::security::sasl::KeySource;
+use crate::shard::{CONTROLLER, Shard};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// Empty on all cores but the first.
 #[derive(Default)]
-pub(super) struct KeyReaders(RefCell<Vec<Rc<KeyReader>>>);
+pub(in crate::shard) struct KeyReaders(RefCell<Vec<Rc<KeyReader>>>);
 
 struct KeyReader {
     source: Arc<KeySource>,

@@ -1,10 +1,10 @@
 //! A core's part in quotas: following the metadata, and measuring the time that a request takes of it.
 
-use super::{CONTROLLER, Shard};
 use crate::config::Config;
 use crate::metadata::MetadataImage;
 use crate::quota::{Bucket, QuotaRegistry, QuotaRules, QuotaWindow};
 use crate::ring::clock;
+use crate::shard::{CONTROLLER, Shard};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub fn quota_registry(config: &Config) -> QuotaRegistry {
 
 impl Shard {
     /// Puts the quotas of the next image in force. One core does it for all.
-    pub(super) fn take_quotas(&self, next: &MetadataImage) {
+    pub(in crate::shard) fn take_quotas(&self, next: &MetadataImage) {
         if self.index != CONTROLLER || self.image().client_quotas().eq(next.client_quotas()) {
             return;
         }

@@ -1,9 +1,9 @@
 //! Loading the listeners' certificates, renewing them while the broker runs, and warning before they expire.
 
-use super::Shard;
 use crate::config::LiveSettings;
 use crate::ring::runtime;
 use crate::security::tls::{ServerTls, TlsListeners};
+use crate::shard::Shard;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Shard {
         !self.shared.tls.all().is_empty() || self.shared.outbound.controllers.tls().is_some()
     }
 
-    pub(super) fn configure_tls(self: &Rc<Self>, live: &LiveSettings) {
+    pub(in crate::shard) fn configure_tls(self: &Rc<Self>, live: &LiveSettings) {
         self.shared.tls.configure(TlsListeners::settings(&self.shared.config.listeners, live));
         self.shared.outbound.configure(&self.shared.config, live);
         // A member learns of the change from the metadata log, possibly after the request was answered.

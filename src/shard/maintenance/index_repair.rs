@@ -9,19 +9,19 @@ use std::rc::Rc;
 
 impl Shard {
     /// After a look-up: sees to indexes that it found wrong.
-    pub fn mend_if_damaged(self: &Rc<Self>, partition: &Rc<Partition>) {
-        if partition.with_log(|log| log.has_suspects()) && self.keep_from_cleaner(partition.id) {
-            runtime::spawn_background(self.clone().mend(partition.id)).detach();
+    pub fn repair_damaged_indexes(self: &Rc<Self>, partition: &Rc<Partition>) {
+        if partition.with_log(|log| log.has_suspects()) && self.pause_cleaning(partition.id) {
+            runtime::spawn_background(self.clone().repair_indexes(partition.id)).detach();
         }
     }
 
-    async fn mend(self: Rc<Self>, id: TopicIdPartition) {
-        while self.mend_one(id).await {}
-        self.leave_to_cleaner(id);
+    async fn repair_indexes(self: Rc<Self>, id: TopicIdPartition) {
+        while self.repair_segment(id).await {}
+        self.resume_cleaning(id);
     }
 
     /// Writes one segment's indexes anew. True when there may be more to do.
-    async fn mend_one(self: &Rc<Self>, id: TopicIdPartition) -> bool {
+    async fn repair_segment(self: &Rc<Self>, id: TopicIdPartition) -> bool {
         let open = || self.partition(&id).filter(|_| !self.is_stopping());
         let Some(job) = open().and_then(|partition| partition.with_log(|log| log.begin_mend())) else { return false };
         // The partition is not held meanwhile: it may be closed or deleted.

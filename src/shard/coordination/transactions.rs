@@ -1,9 +1,6 @@
 //! Transactions on their cores: hosting the coordinators, and writing markers to the partitions of all cores and
 //! brokers.
 
-use super::coordination::within;
-use super::coordinators::{Coordinators, Family, Hosted, random};
-use super::{Shard, ShardIndex};
 use crate::base::local::join_all;
 use crate::base::topic::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::base::{BrokerId, ErrorCode, Instant, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
@@ -14,6 +11,9 @@ use crate::log::{AppendOrigin, Guard, Seen, Verification};
 use crate::metadata::features::TRANSACTION_VERSION;
 use crate::record::{BatchBuilder, Compression};
 use crate::ring::runtime;
+use crate::shard::coordination::coordinators::{Coordinators, Family, Hosted, random};
+use crate::shard::coordination::within;
+use crate::shard::{Shard, ShardIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
@@ -64,7 +64,7 @@ impl Shard {
         self.live().settings.flag("transaction.partition.verification.enable")
     }
 
-    pub(super) fn transaction_numbers(&self) -> TransactionNumbers {
+    pub(in crate::shard) fn transaction_numbers(&self) -> TransactionNumbers {
         let settings = &self.shared.config.transactions;
         let mut numbers = TransactionNumbers {
             timeout_ms_max: settings.max_timeout_ms,

@@ -1,9 +1,6 @@
 //! The coordinators of this core: one for each partition of an internal topic it leads. They start and stop with the
 //! leadership and load from the partition's log. Each kind of machine that a core can host is one [`Hosted`].
 
-use super::Shard;
-use super::coordination::CoordinationChannels;
-use super::coordinator_log::PartitionLog;
 use crate::base::local::{self, Receiver};
 use crate::base::topic::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
 use crate::base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
@@ -15,6 +12,9 @@ use crate::metadata::MetadataDelta;
 use crate::partition::Partition;
 use crate::record::Compression;
 use crate::ring::{process, runtime};
+use crate::shard::Shard;
+use crate::shard::coordination::CoordinationChannels;
+use crate::shard::coordination::coordinator_log::PartitionLog;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -36,8 +36,8 @@ impl<M: Machine> Default for Family<M> {
 pub struct Coordinators {
     groups: Family<Groups>,
     share: Family<ShareStates>,
-    pub(super) transactions: Family<Transactions>,
-    pub(super) channels: CoordinationChannels,
+    pub(in crate::shard) transactions: Family<Transactions>,
+    pub(in crate::shard) channels: CoordinationChannels,
 }
 
 /// A machine that cores host: where its state lies and what it is started with.
@@ -106,7 +106,7 @@ impl Hosted for ShareStates {
 impl Shard {
     /// Starts the coordinators of partitions this core has come to lead, stops those of partitions
     /// it leads no longer or under another epoch.
-    pub(super) fn follow_leadership(self: &Rc<Self>) {
+    pub(in crate::shard) fn follow_leadership(self: &Rc<Self>) {
         self.follow_leadership_of::<Groups>();
         self.follow_leadership_of::<ShareStates>();
         self.follow_share_partitions();
@@ -180,7 +180,7 @@ impl Shard {
     }
 
     /// Tells the coordinators what has changed, and which topics are gone.
-    pub(super) fn tell_coordinators(&self, delta: &MetadataDelta) {
+    pub(in crate::shard) fn tell_coordinators(&self, delta: &MetadataDelta) {
         let image = self.image();
         for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
             coordinator.take_image(&image, delta);
@@ -218,7 +218,7 @@ impl Shard {
     }
 
     /// The broker's settings have changed: groups go by them from their next step on.
-    pub(super) fn configure_groups(&self) {
+    pub(in crate::shard) fn configure_groups(&self) {
         let numbers = self.group_numbers();
         for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
             coordinator.configure(numbers.clone());
@@ -226,7 +226,7 @@ impl Shard {
     }
 
     /// What transactions may do follows the finalized features.
-    pub(super) fn configure_transactions(&self) {
+    pub(in crate::shard) fn configure_transactions(&self) {
         let numbers = self.transaction_numbers();
         for (_, coordinator) in self.coordinators.transactions.running.borrow().values() {
             coordinator.configure(numbers.clone());
@@ -266,7 +266,7 @@ impl Shard {
 }
 
 /// Random bytes for the ids that coordinators make.
-pub(super) fn random() -> [u8; 16] {
+pub(in crate::shard) fn random() -> [u8; 16] {
     let mut bytes = [0; 16];
     process::random_bytes(&mut bytes);
     bytes
