@@ -3,10 +3,25 @@
 use super::state::Role;
 use super::{Fetched, Partition, ReadAsk, read};
 use crate::base::{BrokerId, ErrorCode, Instant, Offset};
+use crate::record::BatchHeader;
 use crate::replication::{FollowerFetch, Isr};
 use std::time::Duration;
 
+/// How long after an election a batch may arrive that was sent before its producer learned of an earlier one's refusal.
+const IN_FLIGHT_FOR: Duration = Duration::from_secs(2);
+
 impl Partition {
+    /// True where the first batch of this one's producer may have been refused just before the election. An unknown
+    /// producer may begin with any sequence number, and the retry of the first batch would then be out of order for ever.
+    pub fn may_overtake_first_batch(&self, records: &[u8], now: Instant) -> bool {
+        let state = self.state.borrow();
+        let is_new_leader = state.isr().is_some() && now.since(state.elected_at) < IN_FLIGHT_FOR;
+        let header = BatchHeader::of(records).filter(|_| is_new_leader && !self.has_queued_appends());
+        header.is_some_and(|it| {
+            it.has_producer() && it.base_sequence() > 0 && state.log.producers().get(it.producer_id()).is_none()
+        })
+    }
+
     /// Looks at the ISR; `None` where this broker does not lead.
     pub fn with_isr<R>(&self, look: impl FnOnce(&Isr) -> R) -> Option<R> {
         self.state.borrow().isr().map(look)

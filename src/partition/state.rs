@@ -28,6 +28,8 @@ pub struct State {
     /// Producers waiting for their acknowledgement.
     pub acks: Acks,
     pub role: Role,
+    /// When this node last became the leader.
+    pub elected_at: Instant,
     /// A truncation is under way.
     pub truncating: bool,
     pub truncations: u64,
@@ -48,6 +50,7 @@ impl State {
             min_isr,
             acks: Acks::default(),
             role: Role::None,
+            elected_at: Instant(0),
             truncating: false,
             truncations: 0,
             deferred: None,
@@ -80,6 +83,9 @@ impl State {
             self.acks.fail_all(ErrorCode::NotLeaderOrFollower);
             self.role = if registration.leader == BrokerId::NONE { Role::None } else { Role::Follower(None) };
             return;
+        }
+        if self.isr().is_none() {
+            self.elected_at = now;
         }
         let end = self.log.end_offset();
         self.log.note_epoch(registration.leader_epoch, end);

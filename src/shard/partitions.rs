@@ -31,6 +31,9 @@ impl Shard {
         let Some(partition) = self.partition(id) else {
             return Appending::failed(AppendOutcome::failed(self.why_absent(id)));
         };
+        if self.is_member() && partition.may_overtake_first_batch(&ask.records, now.mono) {
+            return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+        }
         self.note_asked(&partition, from);
         let bytes = ask.records.len();
         let appending = partition.append(ask, now);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::base::{ProducerEpoch, ProducerId};
+use crate::log::tests::support::idempotent;
 use crate::log::{AppendOrigin, EpochEnd, Truncation};
 use crate::partition::{FollowerError, LeaderOffsets};
 use crate::record::control::EndTxnMarker;
@@ -145,5 +146,19 @@ fn a_transaction_is_forgotten_once_its_marker_is_committed() {
         assert_eq!(remembered(), Some(Offset(0)));
         partition.clone().write_accepted().await.unwrap();
         assert_eq!(remembered(), None);
+    });
+}
+
+#[test]
+fn a_new_leader_waits_briefly_for_the_first_batch_of_an_unknown_producer() {
+    with_follower(i64::MAX, async |partition| {
+        replicate(&partition, idempotent(7, 0, 0, 1), 1).await.unwrap();
+        elect(&partition, 1, 6);
+        for (producer, sequence, after_ms, waits) in
+            [(8, 1, 0, true), (8, 0, 0, false), (7, 1, 0, false), (8, 1, 2_000, false)]
+        {
+            let batch = idempotent(producer, 0, sequence, 1);
+            assert_eq!(partition.may_overtake_first_batch(&batch, now().mono.plus_ms(after_ms)), waits);
+        }
     });
 }

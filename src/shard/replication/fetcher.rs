@@ -12,7 +12,7 @@ use crate::protocol::messages::fetch_request::{
 use crate::replication::{FetchPosition, FetchSession, NextFetch};
 use crate::ring::runtime;
 use crate::shard::Shard;
-use futures_lite::future::{or, pending};
+use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,6 +22,8 @@ use std::time::Duration;
 /// after this time, and polls stay this short for [`SHORT_POLLS_FOR`], since more partitions tend to follow.
 const SHORT_POLL: Duration = Duration::from_millis(20);
 const SHORT_POLLS_FOR: Duration = Duration::from_secs(1);
+/// A new partition waits no longer for a short poll: the connection may date from before the leader crashed.
+const DEAD_AFTER: Duration = Duration::from_secs(5);
 /// Each failed request in a row adds this to the back-off: a leader that restarts in place is soon back.
 const BACKOFF_STEP: Duration = Duration::from_millis(10);
 /// A throttle that is lifted takes effect within this time.
@@ -130,12 +132,8 @@ impl Shard {
         let wait = until_retry.into_iter().chain(is_short.then_some(SHORT_POLL)).fold(wait_max, Duration::min);
         let request = self.fetch_request(&next, wait, version);
         let abandoned = async {
-            if is_short {
-                pending().await
-            } else {
-                added.await
-            }
-            runtime::sleep(SHORT_POLL).await;
+            added.await;
+            runtime::sleep(if is_short { DEAD_AFTER } else { SHORT_POLL }).await;
             None
         };
         let response = or(async { Some(connection.send(&request, timeout).await) }, abandoned).await;
