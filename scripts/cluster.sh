@@ -6,6 +6,8 @@
 #     --override KEY=VALUE  a property of all nodes
 # The controller needs Java 17 or newer, and the jars of Apache Kafka 4 in $KAFKA_HOME/libs. Without them Maven fetches
 # them once, into ~/.cache/corelog. KAFKA_JVM_PERFORMANCE_OPTS replaces the controller's JVM options.
+
+# shellcheck disable=SC2317,SC2015 # functions are called by await and by the trap
 set -euo pipefail
 here=$(dirname "$(readlink -f "$0")")
 # shellcheck source=scripts/corelog-env.sh
@@ -20,7 +22,7 @@ runs() { kill -0 "${pids[$1]}" 2>/dev/null; }
 read_arguments() {
   while [ $# -gt 0 ]; do
     case $1 in
-      -h | --help) sed -n '2,/^set /s/^# //p' "$0"; exit ;;
+      -h | --help) sed -n '2,/^$/s/^# //p' "$0"; exit ;;
       --dir | --port | --override) [ -n "${2:-}" ] || fail "$1 needs a value" ;;&
       --dir) dir=$(realpath -m -- "$2"); [[ $dir != *[,\\]* ]] || fail "--dir cannot contain a comma or a backslash" ;;
       --port) port=$2; [[ $port =~ ^[1-9][0-9]{0,4}$ && $port -le 65529 ]] || fail "--port takes 1 to 65529, not $port" ;;
@@ -81,7 +83,7 @@ healthy() ( # BROKER
 await() { # NODE COMMAND...
   local end=$((SECONDS + start_seconds))
   until "${@:2}"; do
-    runs "$1" && [ $SECONDS -lt $end ] || fail "node $1 did not start:"$'\n'"$(tail -n 10 "$dir/node-$1/log")"
+    runs "$1" && [ "$SECONDS" -lt "$end" ] || fail "node $1 did not start:"$'\n'"$(tail -n 10 "$dir/node-$1/log")"
     sleep 0.2
   done
 }
@@ -91,7 +93,7 @@ stop_nodes() { # NODE...
   for node; do [ -z "${pids[node]:-}" ] || kill "${pids[node]}" 2>/dev/null || true; done
   for node; do
     while [ -n "${pids[node]:-}" ] && runs "$node"; do
-      [ $SECONDS -lt $end ] || kill -KILL "${pids[node]}" || true
+      [ "$SECONDS" -lt "$end" ] || kill -KILL "${pids[node]}" || true
       sleep 0.1
     done
   done
