@@ -29,8 +29,8 @@ public class Workload {
         Random random = new Random(Long.parseLong(args[1]));
         AtomicLong numbers = new AtomicLong();
         List<Thread> writers = new ArrayList<>(List.of(start("plain", () -> write(numbers))));
-        // These ids belong to different partitions of __transaction_state.
-        for (String id : List.of("t0", "t1", "t2")) writers.add(start(id, () -> transact(id, numbers, random)));
+        // Three ids in each partition of __transaction_state, so that they share requests between brokers.
+        for (String id : "t0 t1 t2 t3 t4 t5 t6 t7 t8".split(" ")) writers.add(start(id, () -> transact(id, numbers, random)));
         List<Thread> readers = List.of(
             start("reader", Workload::read), start("share", Workload::share),
             start("classic", () -> copy("classic")), start("consumer", () -> copy("consumer")));
@@ -160,6 +160,8 @@ public class Workload {
                 producer.commitTransaction();
                 event("copied", protocol, records.count());
                 if (round % 2 == 0) {
+                    // A coordinator that is cut off answers with old offsets (docs/GROUPS.md). A write finds the current one.
+                    consumer.commitSync(Map.of(new TopicPartition("txn", 0), new OffsetAndMetadata(0)));
                     consumer.committed(records.partitions()).forEach((partition, at) -> consumer.seek(partition, at == null ? 0 : at.offset()));
                 }
                 Thread.sleep(50);

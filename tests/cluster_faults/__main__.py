@@ -12,7 +12,7 @@ from pathlib import Path
 
 from harness import clients
 from harness.cluster import CORELOG, JAVA, Cluster, wait_for
-from harness.coordinators import OFFSETS, SHARE_STATE, TRANSACTIONS, is_stable, share_from_earliest
+from harness.coordinators import OFFSETS, SHARE_STATE, TRANSACTIONS, errors, is_stable, share_from_earliest
 from harness.jvm import java
 from harness.paths import SCRATCH
 from harness.process import Late, Running, run
@@ -21,7 +21,7 @@ from . import faults, history
 from .network import Network
 
 #: events that have to occur again after every fault
-PROGRESS = ("acked", "seen", "committed t0", "committed t1", "committed t2", "accepted", "copied classic", "copied consumer")
+PROGRESS = ("acked", "seen", *(f"committed t{n}" for n in range(9)), "accepted", "copied classic", "copied consumer")
 #: seconds; some clients notice a fault only by their own timeouts
 RECOVERY = 150
 
@@ -32,6 +32,7 @@ def arguments():
     parser.add_argument("--seed", type=int, default=os.environ.get("SEED", random.randrange(1 << 32)))
     parser.add_argument("--java-brokers", type=int, choices=range(4), default=1, help="of three brokers (1)")
     parser.add_argument("--controllers", type=int, choices=(1, 3), default=3, help="(3)")
+    parser.add_argument("--transaction-version", type=int, choices=range(3), default=2, help="(2)")
     parser.add_argument("--faults", nargs="+", choices=faults.KINDS, default=faults.KINDS, metavar="KIND", help=", ".join(faults.KINDS))
     parser.add_argument("--keep", action="store_true", help="keep logs and history of a run without anomalies too")
     return parser.parse_args()
@@ -104,6 +105,9 @@ def campaign(options, directory, cleanup):
     for node in cluster.nodes:
         network.attach(node)
     cluster.start()
+    if options.transaction_version < 2:
+        downgrade = {"Feature": "transaction.version", "MaxVersionLevel": options.transaction_version, "UpgradeType": 2}
+        assert not errors(cluster.ask(57, 1, FeatureUpdates=[downgrade]))
     for topic in history.TOPICS:
         cluster.create_topic(topic, [[1, 2, 3], [2, 3, 1], [3, 1, 2]], min_insync_replicas=2, segment_bytes=1 << 20)
     share_from_earliest(cluster, "share")

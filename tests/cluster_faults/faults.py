@@ -1,5 +1,6 @@
 """The faults. The seed fixes their order, victims and lengths; the timing of real processes is not repeatable."""
 
+import itertools
 import time
 from typing import NamedTuple
 
@@ -17,10 +18,10 @@ class Fault(NamedTuple):
 
 
 def schedule(random, kinds, broker_ids):
-    """Endless; every kind occurs once before any occurs again. Most faults outlast a broker's session of 4 s."""
-    while True:
+    """Endless; every kind occurs once before any occurs again. In the first round each outlasts a broker's session of 4 s."""
+    for round_number in itertools.count():
         for kind in random.sample(kinds, len(kinds)):
-            seconds = random.uniform(5, 10) if random.random() < 0.8 else random.uniform(0, 3)
+            seconds = random.uniform(5, 10) if round_number == 0 or random.random() < 0.6 else random.uniform(0, 3)
             yield Fault(kind, *random.sample(broker_ids, 2), round(seconds, 1))
 
 

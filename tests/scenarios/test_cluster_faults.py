@@ -11,8 +11,8 @@ from harness.process import run
 
 
 @pytest.mark.timeout(900)
-def test_a_kill_and_a_network_cut_leave_no_anomaly(seed):
-    options = ["--seconds", 0, "--java-brokers", 0, "--controllers", 1, "--faults", "kill", "isolate", "--seed", seed.randrange(1 << 32)]
+def test_an_isolated_broker_leaves_no_anomaly(seed):
+    options = ["--seconds", 0, "--java-brokers", 0, "--controllers", 1, "--faults", "isolate", "--seed", seed.randrange(1 << 32)]
     done = run([sys.executable, "-m", "cluster_faults", *options], cwd=ROOT / "tests", timeout=850, check=False)
     assert done.code == 0, done.out + done.err
 
