@@ -68,6 +68,12 @@ impl Partition {
         self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }
 
+    /// True where every replica that could be elected in this leader's place has fetched from it `within` this time.
+    pub fn is_followed(&self, within: Duration, now: Instant) -> bool {
+        let state = self.state.borrow();
+        state.has_min_isr() && state.isr().is_some_and(|isr| isr.all_fetched(within, now))
+    }
+
     /// True while this leader may act on an ISR that its metadata does not show yet.
     pub fn has_unrecorded_isr_change(&self) -> bool {
         let state = self.state.borrow();

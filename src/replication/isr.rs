@@ -188,6 +188,12 @@ impl Isr {
         true
     }
 
+    /// True where every in-sync follower has fetched `within` this time.
+    pub fn all_fetched(&self, within: Duration, now: Instant) -> bool {
+        let mut in_sync = self.followers.iter().filter(|follower| self.committed.contains(&follower.id));
+        in_sync.all(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
+    }
+
     /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.
     pub fn update_eligibility(&mut self, eligible: impl Fn(BrokerId, i64) -> bool) {
         self.followers.iter_mut().for_each(|it| it.joining = it.joining && eligible(it.id, it.broker_epoch));

@@ -160,8 +160,6 @@ public class Workload {
                 producer.commitTransaction();
                 event("copied", protocol, records.count());
                 if (round % 2 == 0) {
-                    // A coordinator that is cut off answers with old offsets (docs/GROUPS.md). A write finds the current one.
-                    consumer.commitSync(Map.of(new TopicPartition("txn", 0), new OffsetAndMetadata(0)));
                     consumer.committed(records.partitions()).forEach((partition, at) -> consumer.seek(partition, at == null ? 0 : at.offset()));
                 }
                 Thread.sleep(50);

@@ -266,3 +266,19 @@ def test_markers_reach_the_successor_of_a_killed_leader_and_group_coordinator(cl
     cluster.start()
     cluster.move_leader(OFFSETS, 2)
     assert committed(cluster, "killed") == 7
+
+
+@pytest.mark.corelog
+def test_a_coordinator_that_may_have_a_successor_serves_no_offsets(cluster):
+    cluster.move_leader(OFFSETS, 1)
+    cluster.wait_for_isr(OFFSETS)
+    fetch = lambda: errors(cluster.ask(9, 7, cluster[1], **fetch_request("cut-off")))
+    try:
+        for node in (100, 2, 3):
+            cluster[node].freeze()
+        wait_for(lambda: fetch() == {NOT_COORDINATOR}, "the isolated coordinator refuses", 60)
+        for node in (2, 3):
+            cluster[node].thaw()
+        wait_for(lambda: not fetch(), "it serves without a controller while its followers fetch", 60)
+    finally:
+        cluster.start()

@@ -106,12 +106,15 @@ impl Sender {
     }
 
     async fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> Result<(), RequestError> {
-        let member = &self.member;
+        let (member, sent) = (&self.member, clock::mono());
         let response = member.shard.send_to_controller(ControllerChannel::Heartbeat, request, self.timeout()).await;
         let response = response.map_err(RequestError::Unreachable)?;
         check(response.error_code)?;
         let now = clock::mono();
         member.lifecycle.borrow_mut().heartbeat_accepted(&response, now);
+        if !response.is_fenced {
+            member.shard.renew_session(sent);
+        }
         member.facts().last_heartbeat = Some(now);
         (self.reported_dirs, self.unreported_since) = (request.offline_log_dirs.len(), None);
         Ok(())

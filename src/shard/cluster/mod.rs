@@ -8,6 +8,7 @@ mod producer_ids;
 pub use connections::ControllerChannel;
 
 use super::{Shard, ShardIndex};
+use crate::base::{Instant, TopicIdPartition};
 use crate::peer::{ActiveController, Node};
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::ring::runtime;
@@ -20,6 +21,8 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Cluster {
     broker_epoch: Cell<Option<i64>>,
+    /// When the last heartbeat was sent that found this broker unfenced.
+    session_renewed: Cell<Instant>,
     controller: Rc<ActiveController>,
     controller_versions: RefCell<Option<Arc<ApiVersionsResponse>>>,
     follows_controller_versions: Cell<bool>,
@@ -41,6 +44,20 @@ impl Shard {
     /// Sets the broker epoch on all cores.
     pub fn set_broker_epoch(&self, epoch: i64) {
         self.update_all_cores(move |cluster| cluster.broker_epoch.set(Some(epoch)));
+    }
+
+    /// Tells all cores that the heartbeat sent at `sent` found this broker unfenced.
+    pub fn renew_session(&self, sent: Instant) {
+        self.update_all_cores(move |cluster| cluster.session_renewed.set(sent));
+    }
+
+    /// True where the controller may have fenced this broker, and the partition's followers do not vouch for it either.
+    pub(super) fn may_be_deposed(&self, id: &TopicIdPartition, now: Instant) -> bool {
+        let Some(timeout) = self.shared.config.member.as_ref().map(|member| member.session_timeout) else {
+            return false;
+        };
+        now.since(self.cluster.session_renewed.get()) >= timeout
+            && !self.partition(id).is_some_and(|partition| partition.is_followed(timeout / 2, now))
     }
 
     /// The leader of the metadata quorum, if one is known.

@@ -4,7 +4,7 @@
 use crate::base::local::{self, Receiver};
 use crate::base::topic::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
 use crate::base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
-use crate::coordinator::group::{GroupConfig, Groups, ShareGroups};
+use crate::coordinator::group::{GroupConfig, Groups, Request, ShareGroups};
 use crate::coordinator::share::{ShareStateConfig, ShareStates, Work as ShareWork};
 use crate::coordinator::transaction::Transactions;
 use crate::coordinator::{Coordinator, CoordinatorConfig, Machine};
@@ -53,6 +53,11 @@ pub trait Hosted: Machine {
 
     /// Does what a coordinator on `shard` wants done outside its log.
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: Self::Work);
+
+    /// Whether clients act on the answer although it waits for no write, so that a deposed coordinator must not give it.
+    fn needs_current_leader(_request: &Self::Request) -> bool {
+        false
+    }
 }
 
 impl Hosted for Groups {
@@ -60,6 +65,10 @@ impl Hosted for Groups {
 
     fn family(all: &Coordinators) -> &Family<Self> {
         &all.groups
+    }
+
+    fn needs_current_leader(request: &Request) -> bool {
+        matches!(request, Request::Fetch(..))
     }
 
     fn config(shard: &Shard, name: String) -> CoordinatorConfig<GroupConfig> {
@@ -256,7 +265,9 @@ impl Shard {
         request: M::Request,
         now: Now,
     ) -> Receiver<M::Answer> {
-        if let Some((_, coordinator)) = M::family(&self.coordinators).running.borrow().get(id) {
+        if let Some((_, coordinator)) = M::family(&self.coordinators).running.borrow().get(id)
+            && !(M::needs_current_leader(&request) && self.may_be_deposed(id, now.mono))
+        {
             return coordinator.ask(request, now);
         }
         let (sender, receiver) = local::oneshot();
