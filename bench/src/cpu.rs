@@ -19,11 +19,9 @@ pub fn allowed_count() -> usize {
     (0..CpuSet::count()).filter(|id| allowed().is_set(*id).unwrap_or(false)).count()
 }
 
-/// CPU time of all threads of `pid`, io_uring's kernel workers included.
+/// CPU time of the process `pid`, including threads that have ended.
 pub fn of_process(pid: u32) -> io::Result<Duration> {
-    let stats = of_tasks(pid, "schedstat")?;
-    let nanoseconds = stats.iter().filter_map(|stat| stat.split(' ').next()?.parse::<u64>().ok());
-    Ok(Duration::from_nanos(nanoseconds.sum()))
+    Ok(nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid as i32))?.now()?.into())
 }
 
 /// One file of each thread of `pid`; a thread may end while we look.

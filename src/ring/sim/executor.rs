@@ -4,6 +4,7 @@
 use super::machine::Process;
 use super::{Socket, world};
 use crate::base::{Instant, local};
+use futures_lite::future::BoxedLocal;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::pin::Pin;
@@ -39,7 +40,7 @@ struct Core {
 
 struct Slot {
     /// `None` while it is polled, and after its end.
-    future: Option<(Pin<Box<dyn Future<Output = ()>>>, Waker)>,
+    future: Option<(BoxedLocal<()>, Waker)>,
     core: usize,
     background: bool,
     queued: bool,
@@ -135,7 +136,7 @@ fn poll(task: usize) {
     world().executor.borrow_mut().current = outer;
 }
 
-fn insert(core: usize, background: bool, future: Pin<Box<dyn Future<Output = ()>>>) -> usize {
+fn insert(core: usize, background: bool, future: BoxedLocal<()>) -> usize {
     let tasks = &mut world().executor.borrow_mut().tasks;
     let id = tasks.len();
     let future = Some((future, Arc::new(TaskWaker(id)).into()));
@@ -173,16 +174,16 @@ pub fn spawn_blocking(job: Box<dyn FnOnce() + Send>) {
 }
 
 /// Starts a task on the calling core. As in glommio it is polled at once, unless a background task starts it.
-pub fn spawn<T: 'static>(future: Pin<Box<dyn Future<Output = T>>>) -> Task<T> {
+pub fn spawn<T: 'static>(future: BoxedLocal<T>) -> Task<T> {
     spawn_task(future, false)
 }
 
 /// Starts a background task on the calling core.
-pub fn spawn_background<T: 'static>(future: Pin<Box<dyn Future<Output = T>>>) -> Task<T> {
+pub fn spawn_background<T: 'static>(future: BoxedLocal<T>) -> Task<T> {
     spawn_task(future, true)
 }
 
-fn spawn_task<T: 'static>(future: Pin<Box<dyn Future<Output = T>>>, background: bool) -> Task<T> {
+fn spawn_task<T: 'static>(future: BoxedLocal<T>, background: bool) -> Task<T> {
     let executor = world().executor.borrow();
     let Slot { core, background: from_background, .. } = executor.tasks[executor.current];
     drop(executor);
