@@ -19,9 +19,9 @@ pub fn allowed_count() -> usize {
     (0..CpuSet::count()).filter(|id| allowed().is_set(*id).unwrap_or(false)).count()
 }
 
-/// CPU time of the process `pid`, including threads that have ended.
+/// CPU time of the process `pid`, including io_uring workers and threads that have ended.
 pub fn of_process(pid: u32) -> io::Result<Duration> {
-    Ok(nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid as i32))?.now()?.into())
+    Ok(nix::time::clock_getcpuclockid(Pid::from_raw(pid as i32))?.now()?.into())
 }
 
 /// One file of each thread of `pid`; a thread may end while we look.

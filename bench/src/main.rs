@@ -1,6 +1,6 @@
 //! bench: load for brokers that speak Kafka's protocol, and the floors (what the machine can do at best) beside them.
 //!
-//! The figure is CPU time of the serving process, per request or per GB, from `/proc/<pid>/task/*/schedstat`:
+//! The figure is CPU time of the serving process, per request or per GB, by its CPU clock:
 //! it survives a noisy machine, as a ratio between two servers measured in turn in one call.
 
 mod bare;
