@@ -148,6 +148,11 @@ impl Machine {
         world().network.borrow_mut().cut_until.insert((self, other), world().now.get().plus(duration));
     }
 
+    /// Delays one direction or both of some of its connections, while the others and new ones work.
+    pub fn stall_connections(self, duration: Duration) {
+        world().network.borrow_mut().stall_some(self, world().now.get().plus(duration));
+    }
+
     /// Resets about half of its connections. Data in flight is lost.
     pub fn reset_connections(self) {
         world().network.borrow_mut().reset_some(self);

@@ -38,6 +38,8 @@ struct End {
     receiver: Option<Waker>,
     descriptors: u32,
     closed: bool,
+    /// Nothing that is sent from now on arrives earlier.
+    next_arrival: Instant,
 }
 
 enum Packet {
@@ -76,9 +78,9 @@ impl Network {
             return;
         }
         let at = self.arrival(self.ends[from].machine, self.ends[to].machine);
-        let incoming = &mut self.ends[to].incoming;
-        let at = incoming.back().map_or(at, |(previous, _)| at.max(*previous));
-        incoming.push_back((at, packet));
+        let at = at.max(self.ends[to].next_arrival);
+        self.ends[to].next_arrival = at;
+        self.ends[to].incoming.push_back((at, packet));
         world().executor.borrow_mut().schedule(at, Event::Arrival(to));
     }
 
@@ -109,6 +111,12 @@ impl Network {
         }
     }
 
+    pub(super) fn stall_some(&mut self, machine: Machine, until: Instant) {
+        for end in self.open_ends(machine).into_iter().flat_map(|end| [end, end ^ 1]).filter(|_| random(3) == 0) {
+            self.ends[end].next_arrival = self.ends[end].next_arrival.max(until);
+        }
+    }
+
     /// Queues a new connection at one of the port's listeners, as SO_REUSEPORT does. Returns the client's end.
     fn establish(&mut self, client: Machine, server: Machine, address: SocketAddr) -> Option<Socket> {
         let listeners = self.listeners.iter_mut().flatten();
@@ -118,8 +126,16 @@ impl Network {
         let end = self.ends.len();
         let client_address = (client.address(), EPHEMERAL_PORTS_FROM | (end / 2) as u16).into();
         for (machine, address) in [(client, client_address), (server, address)] {
-            let incoming = VecDeque::new();
-            self.ends.push(End { machine, address, incoming, receiver: None, descriptors: 1, closed: false });
+            let (incoming, next_arrival) = Default::default();
+            self.ends.push(End {
+                machine,
+                address,
+                incoming,
+                receiver: None,
+                descriptors: 1,
+                closed: false,
+                next_arrival,
+            });
         }
         backlog.connections.push_back(end ^ 1);
         backlog.acceptor.take().into_iter().for_each(Waker::wake);

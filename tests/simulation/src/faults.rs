@@ -20,6 +20,7 @@ enum Fault {
     RestartInPlace,
     Freeze,
     StallDisk,
+    StallConnections,
     ResetConnections,
     /// One direction between two brokers.
     CutLink,
@@ -40,6 +41,7 @@ const FAULTS: &[Fault] = &[
     Fault::RestartInPlace,
     Fault::Freeze,
     Fault::StallDisk,
+    Fault::StallConnections,
     Fault::ResetConnections,
     Fault::CutLink,
     Fault::CutFromBrokers,
@@ -100,6 +102,7 @@ impl Injector {
             (Fault::RestartInPlace, _) => return self.restart(broker, fault, duration / 10).await,
             (Fault::Freeze, _) => machine.freeze(duration),
             (Fault::StallDisk, _) => machine.stall_disk(duration),
+            (Fault::StallConnections, _) => machine.stall_connections(duration),
             (Fault::ResetConnections, _) => return machine.reset_connections(),
             (_, None) => return,
             (Fault::CutLink, _) => machine.cut_link_to(pick(&brokers.collect::<Vec<_>>()), duration),
