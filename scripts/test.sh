@@ -91,6 +91,11 @@ short_campaign() {
   if "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
     --binary "$target/release/corelog" --dir "$tools" >>"$log" 2>&1; then count "short campaign" 1 0; else tail -30 "$log"; count "short campaign" 0 1; fi
 }
+# simulation: 1,000 seeds of whole clusters under faults (tests/simulation/README.md)
+simulation() {
+  local log=$logs/simulation.log; say "simulation"
+  if "$target/release/simulation" >"$log" 2>&1; then tail -1 "$log"; count simulation 1 0; else cat "$log"; count simulation 0 1; fi
+}
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
   local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
@@ -118,7 +123,7 @@ step "packages" packages
 both=(-p corelog -p bench)
 # Beside the release build, since the compiler uses one core for minutes of each.
 ([ "$only" != all ] || cargo build "${both[@]}" --bins --tests) >"$logs/debug-build.log" 2>&1 & debug=$!
-step "release build" cargo build --release "${both[@]}" --bin corelog
+step "release build" cargo build --release "${both[@]}" -p simulation --bin corelog --bin simulation
 step "librdkafka" cargo build --release -p corelog-clients
 step "franz-go" franz_go
 step "python packages" wait "$python"
@@ -126,7 +131,7 @@ step "Apache Kafka tools" wait "$maven"
 { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
 step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
 step "debug build" wait "$debug"
-if [ "$only" = all ]; then rust_tests rust "${both[@]}"; short_campaign; fi
+if [ "$only" = all ]; then rust_tests rust "${both[@]}"; simulation; short_campaign; fi
 step "old clients" wait "$old"
 scenarios clients "$@"
 finish

@@ -1,6 +1,7 @@
 //! The brokers' machines and configurations, and the checks that look at their disks.
 
 use crate::controller::{CLUSTER_ID, Quorum, SESSION_TIMEOUT};
+use crate::coverage::count;
 use crate::history::History;
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch, LOG_DIRS};
@@ -69,6 +70,8 @@ struct Process {
     handle: RefCell<Option<broker::Handle>>,
     /// What a restart in place hands to the next process.
     session: Cell<Option<broker::Session>>,
+    /// It exited because the delayed registration of an earlier process took its node id.
+    replaced: Cell<bool>,
 }
 
 impl Cluster {
@@ -93,6 +96,7 @@ impl Cluster {
         let (id, machine, config, process) = (*id, *machine, config.clone(), process.clone());
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
+        process.replaced.set(false);
         if let Some(quorum) = self.quorum.as_ref().filter(|_| !machine.has_power()) {
             quorum.controller.borrow_mut().note_power_cut(id);
         }
@@ -103,9 +107,18 @@ impl Cluster {
             match running.and_then(broker::Running::wait) {
                 Ok(broker::Stopped::Exit) => {}
                 Ok(broker::Stopped::Restart(session)) => process.session.set(session),
+                Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
                 Err(failure) => assert!(!machine.is_running(), "broker {id} failed: {failure}"),
             }
         });
+    }
+
+    /// Does what a service manager would.
+    pub fn restart_replaced_brokers(&self) {
+        for broker in self.brokers.iter().filter(|broker| broker.process.replaced.get()) {
+            count("exits after a delayed registration");
+            self.start_broker(broker);
+        }
     }
 
     pub fn broker(&self, id: BrokerId) -> &Broker {

@@ -64,7 +64,7 @@ pub async fn inject(cluster: &Rc<Cluster>, duration: Duration) {
     // A seed with few kinds of faults reaches deeper into their combinations than one with all.
     let mut kinds: Vec<_> = (0..pick(&[3, 6, 20])).map(|_| pick(FAULTS)).collect();
     kinds.extend(one_in(10).then_some(Fault::Elect(Election::Unclean)));
-    let interval_ms_max = pick(&[700, 1500, 2500]);
+    let interval_ms_max = pick(&[500, 1000, 1800]);
     sim::set_hiccups(Hiccups { one_in: pick(&[0, 200, 30, 10]), longest: millis(10..800) });
     let injector = Rc::new(Injector { cluster: cluster.clone(), restarting: RefCell::default() });
     let (end, mut faults) = (sim::elapsed() + duration, Vec::new());

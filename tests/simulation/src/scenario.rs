@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const STANDALONE_EVERY: u64 = 20;
-const FAULTS_FOR: Duration = Duration::from_secs(12);
+const FAULTS_FOR: Duration = Duration::from_secs(7);
 /// For each step that runs without faults.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -23,6 +23,7 @@ pub async fn run(seed: u64) -> u64 {
     step("stopping a broker", faults::inject(&cluster, FAULTS_FOR)).await;
     tracing::info!("the faults are over");
     cluster.healed.set(true);
+    let _supervising = runtime::spawn(supervise(cluster.clone()));
     for (name, client) in clients {
         step(name, client).await;
     }
@@ -45,6 +46,13 @@ async fn converge(cluster: &Cluster) {
     while let Err(why) = cluster.converged() {
         assert!(sim::elapsed() < deadline, "the cluster does not converge: {why}");
         pause(300..400).await;
+    }
+}
+
+async fn supervise(cluster: Rc<Cluster>) {
+    loop {
+        cluster.restart_replaced_brokers();
+        runtime::sleep(Duration::from_secs(1)).await;
     }
 }
 

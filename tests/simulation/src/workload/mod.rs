@@ -53,7 +53,7 @@ pub fn start(cluster: &Rc<Cluster>) -> Vec<(&'static str, Task<()>)> {
     let mut clients = Vec::new();
     for partition in 0..PARTITIONS {
         // Busy partitions and nearly idle ones fail in different ways.
-        let pause_ms_max = pick(&[150, 600, 3000]);
+        let pause_ms_max = pick(&[200, 600, 2500]);
         clients.push(("an idempotent producer", spawn(producer::idempotent(client(), partition, pause_ms_max))));
         clients.push(("a consumer", spawn(consumer::consume(client(), partition))));
         if one_in(2) {

@@ -80,7 +80,7 @@ async fn send(client: &mut Client, partition: usize, batch: &NewBatch, acks: i16
     use produce_request::{PartitionProduceData, TopicProduceData};
     let header = BatchView::parse(&batch.bytes).expect("a batch").header();
     let route = client.route(partition).await?;
-    let data = PartitionProduceData { index: partition as i32, records: Some(batch.bytes.clone().into()) };
+    let data = PartitionProduceData { index: partition as i32, records: Some(batch.bytes.clone()) };
     let topic = TopicProduceData { topic_id: route.topic_id, partition_data: vec![data].into(), ..Default::default() };
     let request = ProduceRequest {
         transactional_id: header.is_transactional().then(|| TRANSACTIONAL_ID.into()),

@@ -33,6 +33,8 @@ pub async fn produce(mut client: Client) {
             Ok(next) => Some(next),
             // The transaction timed out, or a delayed InitProducerId fenced this epoch.
             Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => None,
+            // A deposed coordinator has not heard of the producer.
+            Err(ErrorCode::InvalidProducerIdMapping) if client.cluster.quorum.is_some() => None,
             Err(error) => return assert!(!are_durable(&client.cluster), "a transaction failed with {error}"),
         };
     }
