@@ -4,6 +4,7 @@
 use super::core::{Log, Unsynced};
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::flush::{sync_all, unsynced_paths};
+use super::segment::TxnIndexState;
 use super::snapshot;
 use super::write::{write_index_tails, write_snapshot};
 use crate::base::{Offset, Uuid};
@@ -43,6 +44,10 @@ impl Log {
         let (mut written, mut paths) = (Vec::new(), Vec::new());
         for (i, segment) in self.segments.iter_mut().enumerate().filter(|(_, s)| !s.synced) {
             let unchanged = i == last && !dirty && segment.offset_index.tail().is_empty();
+            if unchanged && segment.txn_index != TxnIndexState::Entries(0) {
+                // A flush leaves the active segment's indexes to recovery, but a clean start trusts this one.
+                paths.push(FileKind::TxnIndex.path(&dir, segment.base));
+            }
             if segment.written.size == 0 || unchanged {
                 continue;
             }

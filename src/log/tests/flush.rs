@@ -1,9 +1,11 @@
 //! Durability: what may be acknowledged when, and what a failing disk leaves.
 
 use super::support::*;
-use crate::base::Offset;
+use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::log::health::DirHealth;
-use crate::log::{AppendError, Log, LogConfig, Recovery, WriteError};
+use crate::log::{AppendError, AppendOrigin, Log, LogConfig, Recovery, WriteError};
+use crate::record::BatchBuilder;
+use crate::record::control::EndTxnMarker;
 use crate::ring::fault::{self, Op};
 
 fn sync_after(messages: i64) -> LogConfig {
@@ -191,4 +193,20 @@ fn a_roll_that_finds_no_space_leaves_no_segment_behind() {
         let mut log = open(dir.path(), &small, recovery);
         assert_eq!((log.segment_count(), all(&mut log)), (1, vec![(0, 0), (1, 1)]));
     }
+}
+
+#[test]
+fn closing_a_flushed_log_syncs_its_transaction_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, id, epoch) = (open(dir.path(), &sync_after(1), CLEAN), ProducerId(1), ProducerEpoch(0));
+    let mut data = BatchBuilder::new(Offset(0)).producer(id, epoch, 0).transactional();
+    data.append(now().wall, None, Some(b"value"), &[]);
+    let abort = BatchBuilder::marker(id, epoch, EndTxnMarker { commit: false, coordinator_epoch: 0 }, now().wall);
+    for batch in [data, abort] {
+        log.append_as_leader(batch.build(), AppendOrigin::Coordinator, LeaderEpoch(0), now()).unwrap();
+    }
+    write(&mut log);
+    flush(&mut log);
+    fault::inject(&log.dir().join("00000000000000000000.txnindex"), Op::Sync, libc::EIO, 1);
+    assert!(log.close().is_err(), "the index was not synced");
 }
