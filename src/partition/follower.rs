@@ -29,7 +29,7 @@ pub struct LeaderOffsets {
 pub enum FollowerError {
     /// The log has to be truncated first.
     Truncate(Truncation),
-    /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The empty log has to start
+    /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
     /// at this offset and take the same records: the leader would refuse a fetch from it.
     StartsInsideBatch(Offset),
     /// The records or the disk.
@@ -77,7 +77,7 @@ impl Partition {
         }
         let batches = FetchedBatches::scan(records, end, state.leader_epoch());
         if batches.len > 0 {
-            append(&mut state, records.slice(..batches.len), now)?;
+            append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
         }
         state.has_gaps |= batches.has_gaps;
         if state.has_gaps && batches.len > 0 && state.log.end_offset() >= leader.high_watermark {
@@ -139,14 +139,15 @@ impl Partition {
     }
 }
 
-fn append(state: &mut State, batches: Bytes, now: Now) -> Result<(), FollowerError> {
+fn append(state: &mut State, batches: Bytes, leader_start: Offset, now: Now) -> Result<(), FollowerError> {
     if state.log.health().is_full() {
         return Err(FollowerError::Append(AppendError::DiskFull));
     }
     match state.log.append_as_follower(batches, now) {
         Ok(_) => Ok(()),
+        // The leader cannot tell whether this log diverges below its start offset, so the batches there may not line up.
         Err(AppendError::UnexpectedOffset { first, expected })
-            if expected == state.log.start_offset() && first.0 >= 0 =>
+            if expected <= leader_start.max(state.log.start_offset()) && first.0 >= 0 =>
         {
             Err(FollowerError::StartsInsideBatch(first))
         }

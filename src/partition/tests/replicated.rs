@@ -162,3 +162,17 @@ fn a_new_leader_waits_briefly_for_the_first_batch_of_an_unknown_producer() {
         }
     });
 }
+
+#[test]
+fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 1), (1, 1)]), 0).await.unwrap();
+        let mut batch = BatchBuilder::new(Offset(1)).leader_epoch(LeaderEpoch(5));
+        for _ in 0..2 {
+            batch.append(now().wall, None, Some(b"value"), &[]);
+        }
+        let leader = LeaderOffsets { high_watermark: Offset(3), log_start: Offset(2) };
+        let appended = follower.append_fetched(&batch.build(), leader, now());
+        assert!(matches!(appended, Err(FollowerError::StartsInsideBatch(Offset(1)))), "{appended:?}");
+    });
+}
