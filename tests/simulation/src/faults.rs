@@ -32,6 +32,8 @@ enum Fault {
     MetadataSnapshot,
     Elect(Election),
     Reassign,
+    /// Leaders change in quick succession while the broker cannot replicate, so that leader epochs interleave.
+    LeaderChurn,
 }
 
 const FAULTS: &[Fault] = &[
@@ -51,6 +53,7 @@ const FAULTS: &[Fault] = &[
     Fault::MetadataSnapshot,
     Fault::Elect(Election::Preferred),
     Fault::Reassign,
+    Fault::LeaderChurn,
 ];
 
 struct Injector {
@@ -112,6 +115,14 @@ impl Injector {
             (Fault::ControllerFailover, Some(quorum)) => return quorum.fail_over(duration / 2).await,
             (Fault::MetadataSnapshot, Some(quorum)) => return quorum.operate(Controller::take_snapshot),
             (Fault::Elect(election), Some(quorum)) => return quorum.operate(|active| active.elect_all(election)),
+            (Fault::LeaderChurn, Some(quorum)) => {
+                brokers.for_each(cut);
+                for _ in 0..4 {
+                    quorum.operate(Controller::shuffle_leaders);
+                    sleep(duration / 4).await;
+                }
+                return;
+            }
             (Fault::Reassign, Some(quorum)) => return quorum.operate(Controller::reassign_some),
         }
         sleep(duration).await;

@@ -154,11 +154,17 @@ fn registration_record(request: &BrokerRegistrationRequest, broker_epoch: i64) -
         port: listener.port,
         security_protocol: listener.security_protocol,
     });
+    let features = request.features.iter().map(|feature| register_broker_record::BrokerFeature {
+        name: feature.name.clone(),
+        min_supported_version: feature.min_supported_version,
+        max_supported_version: feature.max_supported_version,
+    });
     RegisterBrokerRecord {
         broker_id: request.broker_id,
         incarnation_id: request.incarnation_id,
         broker_epoch,
         end_points: end_points.collect(),
+        features: features.collect(),
         rack: request.rack.clone(),
         log_dirs: request.log_dirs.clone(),
         ..Default::default()

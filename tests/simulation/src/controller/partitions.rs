@@ -54,6 +54,15 @@ impl Controller {
         Ok(topic_id)
     }
 
+    /// Reorders the replicas of all partitions and elects the preferred ones.
+    pub fn shuffle_leaders(&mut self) {
+        for id in self.partition_ids() {
+            self.change(id, Election::Preferred, |state| {
+                state.replicas = sample(state.replicas.clone(), state.replicas.len());
+            });
+        }
+    }
+
     /// Reassigns about half of the partitions, or cancels their reassignment. Without a spare broker only the
     /// preferred leader changes.
     pub fn reassign_some(&mut self) {
