@@ -156,7 +156,8 @@ fn delete_records_answers_as_kafka() {
         assert_eq!(partition.delete_records(1), Err(ErrorCode::OffsetOutOfRange), "accepted is not committed");
         partition.clone().write_accepted().await.unwrap();
         assert_eq!(partition.delete_records(2), Ok(Offset(2)));
-        assert_eq!(partition.delete_records(1), Ok(Offset(2)), "never back");
+        assert_eq!(partition.delete_records(1), Ok(Offset(1)));
+        assert_eq!(partition.low_watermark(|_| true), Ok(Offset(2)), "never back");
         for wrong in [5, -2, i64::MIN] {
             assert_eq!(partition.delete_records(wrong), Err(ErrorCode::OffsetOutOfRange));
         }

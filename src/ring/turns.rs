@@ -135,7 +135,7 @@ mod tests {
         poll_once(&activity);
         turns.ended(at(1050), &activity);
         let stalls = turns.stalls();
-        assert!(stalls[0].task.contains("turns::tests"), "{stalls:?}");
+        assert_eq!(stalls[0].task, "quick");
         assert_eq!((stalls[0].count, stalls[0].total), (1, Duration::from_millis(50)));
         assert!(activity.take_slowest().is_some(), "polls are timed now");
         turns.pause();
