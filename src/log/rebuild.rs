@@ -15,6 +15,7 @@ use crate::base::{LeaderEpoch, Offset, TimestampMs};
 use crate::record::BatchHeader;
 use crate::ring::file::{File, OpenMode};
 use crate::ring::fs;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -225,6 +226,29 @@ impl Order<'_> {
         self.latest = Some(epoch);
         Ok(())
     }
+}
+
+/// The leader epochs as the batches have them. Of a segment that begins in the same epoch as the next, one batch is read.
+pub(super) fn read_epochs(dir: &Path, segments: &[Segment]) -> io::Result<Epochs> {
+    let mut starts: BTreeMap<LeaderEpoch, Offset> = BTreeMap::new();
+    for segment in segments.iter().rev().filter(|segment| segment.written.size > 0) {
+        let next_begins_in = starts.keys().next().copied();
+        let file = File::open(&segment.path(dir), OpenMode::Read)?;
+        let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
+        while let Some(Ok(batch)) = scanner.next()? {
+            let epoch = batch.header.map_or(LeaderEpoch::UNKNOWN, |header| header.leader_epoch());
+            let start = starts.entry(epoch).or_insert(batch.meta.base);
+            *start = batch.meta.base.min(*start);
+            if Some(epoch) == next_begins_in {
+                break;
+            }
+        }
+    }
+    let mut epochs = Epochs::default();
+    for (epoch, start) in starts {
+        epochs.note(epoch, start);
+    }
+    Ok(epochs)
 }
 
 /// The producers as of `end`: the newest snapshot that can be read, and the batches after it.

@@ -9,7 +9,7 @@ use super::found::{Found, FoundSegment, find};
 use super::health::DirHealth;
 use super::mend::Suspects;
 use super::read::Hints;
-use super::rebuild::{Cut, check_segment, load_active, replay_producers};
+use super::rebuild::{Cut, check_segment, load_active, read_epochs, replay_producers};
 use super::scan::Unsound;
 use super::segment::{Segment, TxnIndexState};
 use super::txn_rebuild;
@@ -87,8 +87,11 @@ impl UnrecoveredLog {
         checked: &dyn Fn(u64) -> io::Result<()>,
     ) -> io::Result<Log> {
         let on_disk = load_epochs(&self.dir);
-        let mut epochs = on_disk.clone();
+        let mut epochs = on_disk.clone().unwrap_or_default();
         let mut segments = self.load_segments(recovery, &mut epochs, now, checked)?;
+        if on_disk.is_none() {
+            epochs = read_epochs(&self.dir, segments.make_contiguous())?;
+        }
         let mut start = recovery.log_start.max(segments.front().map_or(Offset::ZERO, |s| s.base));
         if segments.back().is_some_and(|s| s.written.next < start) {
             tracing::warn!("{}: the log ends before its start offset {start}: it begins anew there", self.partition);
@@ -128,7 +131,7 @@ impl UnrecoveredLog {
             queue: VecDeque::new(),
             writing: false,
             flushing: false,
-            epochs_unwritten: says_otherwise(on_disk, &epochs, end),
+            epochs_unwritten: says_otherwise(on_disk.unwrap_or_default(), &epochs, end),
             epoch_begun: false,
             replacing: false,
             generation: 0,
@@ -260,13 +263,16 @@ fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
     segment
 }
 
-/// The epoch file; empty when there is none or it is malformed (the batches themselves say the epochs then).
-fn load_epochs(dir: &Path) -> Epochs {
-    let Ok(bytes) = fs::read(&dir.join(LEADER_EPOCH_CHECKPOINT)) else { return Epochs::default() };
-    Epochs::decode(&String::from_utf8_lossy(&bytes)).unwrap_or_else(|| {
-        tracing::warn!("{} is malformed and is left aside", dir.join(LEADER_EPOCH_CHECKPOINT).display());
-        Epochs::default()
-    })
+/// The epoch file; empty when there is none. `None` when it is malformed, as after a power cut: it is replaced without a sync.
+fn load_epochs(dir: &Path) -> Option<Epochs> {
+    let path = dir.join(LEADER_EPOCH_CHECKPOINT);
+    let Ok(bytes) = fs::read(&path) else { return Some(Epochs::default()) };
+    let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
+    // Kafka creates it empty.
+    if epochs.is_none() && !bytes.is_empty() {
+        tracing::warn!("{} is malformed: the leader epochs are read from the segments", path.display());
+    }
+    epochs
 }
 
 /// Deletes all files of a segment; its producer snapshot stays, others may need it.

@@ -48,6 +48,7 @@ max.connections.per.ip.overrides=127.0.0.2:3
 message.max.bytes=2000000
 min.insync.replicas=2
 num.recovery.threads.per.data.dir=3
+num.replica.fetchers=2
 producer.id.expiration.ms=70000
 replica.alter.log.dirs.io.max.bytes.per.second=100000
 transaction.partition.verification.enable=false

@@ -70,3 +70,12 @@ fn nothing_is_truncated_while_a_job_is_out() {
     assert!(log.truncate_to(Offset(3)).is_err());
     drop(job);
 }
+
+#[test]
+fn the_epochs_of_flushed_segments_outlive_an_epoch_file_that_a_power_cut_emptied() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, config) = filled(dir.path());
+    std::fs::write(log.dir().join("leader-epoch-checkpoint"), "").unwrap();
+    let recovery = crate::log::Recovery { recovery_point: log.flushed_offset(), ..UNCLEAN };
+    assert_eq!(open(dir.path(), &config, recovery).epochs().encode(), "0\n3\n0 0\n1 30\n2 60\n");
+}
