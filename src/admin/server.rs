@@ -31,7 +31,10 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Serves the listener for as long as the process runs.
 pub(super) async fn run(admin: Rc<Admin>, wanted: AdminListener) {
     if let Err(e) = serve(admin, &wanted).await {
-        tracing::warn!("corelog.admin.listener={wanted}: {e}. /metrics and /health are not served; the broker goes on");
+        tracing::warn!(
+            error = %e,
+            "cannot open corelog.admin.listener={wanted}; the broker runs without /metrics and /health"
+        );
     }
 }
 
@@ -113,7 +116,7 @@ async fn converse(admin: &Rc<Admin>, stream: &Transport, peer: SocketAddr) {
             Ok(Some(request)) => request,
             Ok(None) => return,
             Err(status) => {
-                tracing::debug!("admin listener: {peer}: {status:?}");
+                tracing::debug!(%peer, ?status, "admin listener rejected a request");
                 let _ = within(SEND_TIME, stream.send(http::plain(status, None))).await;
                 return;
             }

@@ -10,7 +10,8 @@ use std::borrow::Cow;
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     if let Some(encoding) = wide_encoding(bytes) {
         return Err(format!(
-            "the text is encoded in {encoding}, and must be UTF-8: save it so, or convert it with iconv -f {encoding} -t UTF-8"
+            "the file is encoded in {encoding} but must be UTF-8: save it as UTF-8, or convert it with iconv -f \
+             {encoding} -t UTF-8"
         ));
     }
     Ok(match std::str::from_utf8(bytes) {

@@ -13,8 +13,8 @@ pub enum VarintError {
 impl std::fmt::Display for VarintError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Truncated => "the bytes end inside a varint",
-            Self::TooLong => "a varint is longer than its width allows",
+            Self::Truncated => "truncated varint",
+            Self::TooLong => "varint is too long for its type",
         })
     }
 }

@@ -26,7 +26,7 @@ pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores
     tracing::info!("cores: {:?}", cores.numbers());
     let quotas = Quotas::get();
     if quotas != Quotas::default() {
-        tracing::info!("the control group allows {quotas}: cores and buffers are chosen by that");
+        tracing::info!("the control group allows {quotas}: the core count and buffer sizes follow these limits");
     }
     if let Some(warning) = &cores.warning {
         tracing::warn!("{warning}");
@@ -43,15 +43,12 @@ pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores
         tracing::info!("log dir {} on {kind}, appends by {}, {how}", path.display(), append.name());
         match residency(path) {
             Some(Residency::Mincore) => {
-                tracing::info!(
-                    "log dir {}: mincore tells what is in the page cache, as cachestat does not",
-                    path.display()
-                );
+                tracing::info!(dir = %path.display(), "cachestat is unavailable; using mincore to detect cached pages");
             }
             Some(Residency::Untold) => tracing::warn!(
-                "log dir {}: nothing tells what is in the page cache: consumers of old records may hold up others while the \
-                 disk is read; allow the system calls cachestat or mincore (seccomp)",
-                path.display()
+                dir = %path.display(),
+                "cannot detect which pages are cached, so consumers of old records may delay other clients during \
+                 disk reads; allow the cachestat or mincore system call in the seccomp profile"
             ),
             _ => {}
         }

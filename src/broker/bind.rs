@@ -22,8 +22,8 @@ pub fn bind(listeners: &[ListenerConfig]) -> Result<Held, Failure> {
         let address = net::resolve(&listener.host, listener.port).map_err(|e| {
             let host = &listener.host;
             Failure(format!(
-                "listeners={listener}: the name {host} cannot be resolved: {e}: enter it in DNS or /etc/hosts, or listen on an \
-                 address"
+                "listeners={listener}: the name {host} cannot be resolved: {e}: add it to DNS or /etc/hosts, or \
+                 listen on an IP address"
             ))
         })?;
         let reservation = net::reserve(address).map_err(|e| Failure(format!("listeners={listener}: {e}")))?;

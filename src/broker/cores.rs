@@ -21,14 +21,14 @@ impl Cores {
             CoreSelection::Count(n) if *n <= available.len() => available[..*n].to_vec(),
             CoreSelection::Count(n) => {
                 return Err(Failure(format!(
-                    "corelog.cores={n}: the process may run on {} cores only",
+                    "corelog.cores={n}: only {} cores are available to the process",
                     available.len()
                 )));
             }
             CoreSelection::List(list) => {
                 if let Some(foreign) = list.iter().find(|cpu| !available.contains(cpu)) {
                     return Err(Failure(format!(
-                        "corelog.cores: the process may not run on core {foreign}, but on {available:?}"
+                        "corelog.cores: core {foreign} is not available to the process; available cores: {available:?}"
                     )));
                 }
                 list.clone()
@@ -36,8 +36,8 @@ impl Cores {
         };
         let warning = quota.filter(|_| numbers.len() > whole_cpus).map(|cpus| {
             format!(
-                "corelog.cores gives {} cores, but the control group only {cpus} CPUs: when that is used up all cores stop \
-                 for a while; use corelog.cores=all, or raise the quota",
+                "corelog.cores selects {} cores, but the control group allows only {cpus} CPUs, so all cores are \
+                 throttled under load; set corelog.cores=all, or raise the CPU quota",
                 numbers.len()
             )
         });

@@ -74,7 +74,7 @@ impl Running {
         }
         let mut first = None;
         for ending in endings {
-            first.get_or_insert(ending.map_err(|e| Failure(format!("a core ended: {e}")))??);
+            first.get_or_insert(ending.map_err(|e| Failure(format!("shard thread exited unexpectedly: {e}")))??);
         }
         Ok(first.unwrap_or(Stopped::Exit))
     }
@@ -96,9 +96,8 @@ pub fn run(config: Config) -> Result<(), Failure> {
 /// were closed cleanly in that broker epoch.
 pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
     probe::check().map_err(Failure)?;
-    let nofile =
-        limits::raise_open_files().map_err(|e| Failure(format!("the limit of open files cannot be read: {e}")))?;
-    let signals = Signals::install().map_err(|e| Failure(format!("signal handlers cannot be set: {e}")))?;
+    let nofile = limits::raise_open_files().map_err(|e| Failure(format!("cannot read the open file limit: {e}")))?;
+    let signals = Signals::install().map_err(|e| Failure(format!("cannot install signal handlers: {e}")))?;
     // Where it is refused the default action stays.
     let _ = signals.ignore_what_java_survives();
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -159,8 +158,8 @@ fn shared(
     };
     let connection_limits = ConnectionLimits::new(Bounds::of(config.connection_limits.clone()));
     let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
-    let log_dirs =
-        LogDirs::new(opened.dirs, opened.offline).map_err(|e| Failure(format!("the log dirs cannot be read: {e}")))?;
+    let log_dirs = LogDirs::new(opened.dirs, opened.offline)
+        .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
     Ok(SharedServices {
         endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
         identity,
@@ -226,7 +225,7 @@ fn start_cores(
         }
     };
     let cores = runtime::run_cores(cores.numbers(), ring, make)
-        .map_err(|e| Failure(format!("a core cannot be started: {e}")))?;
+        .map_err(|e| Failure(format!("cannot start a shard thread: {e}")))?;
     Ok(Running { cores, held, handle })
 }
 

@@ -22,9 +22,10 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
     let clean = stop::close_logs(shard).await && !matches!(ending, Ending::Failed(_));
     let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);
     let metadata_closed = match shard.release_metadata_log().await {
-        Some(log) => {
-            close(shard, log, clean).await.map_err(|e| tracing::error!("closing the metadata log failed: {e}")).is_ok()
-        }
+        Some(log) => close(shard, log, clean)
+            .await
+            .map_err(|e| tracing::error!(error = %e, "closing the metadata log failed"))
+            .is_ok(),
         None => false,
     };
     stop::finish(shard, (clean && metadata_closed).then_some(broker_epoch)).await;

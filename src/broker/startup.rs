@@ -89,7 +89,7 @@ impl Startup {
             match serving.await {
                 Ok(Ok(())) => {}
                 Ok(Err(e)) => return Err(Failure(format!("cannot listen: {e}"))),
-                Err(_) => return Err(Failure("a core went away during the start".into())),
+                Err(_) => return Err(Failure("shard thread exited during startup".into())),
             }
         }
         runtime::spawn_background(shard.clone().hold_reserves()).detach();

@@ -77,7 +77,10 @@ fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
             Ok(true) => {}
             Ok(false) => unclean.push(path.to_string()),
             Err(e) => {
-                tracing::error!("log dir {path}: the checkpoints cannot be written: {e}");
+                tracing::error!(
+                    dir = %path, error = %e,
+                    "cannot write the checkpoint files; the next start recovers this log directory"
+                );
                 unclean.push(path.to_string());
             }
         }

@@ -18,7 +18,8 @@ impl AdminListener {
         }
         let wrong = || {
             format!(
-                "Invalid value {text} for configuration corelog.admin.listener: it must be host:port, or empty for none"
+                "Invalid value {text} for configuration corelog.admin.listener: it must be host:port, or empty to \
+                 disable it"
             )
         };
         let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;

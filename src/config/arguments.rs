@@ -12,13 +12,13 @@ use std::path::PathBuf;
 #[derive(Debug, Parser)]
 #[command(name = "corelog", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Arguments {
-    /// A properties file as Kafka reads it
+    /// The server.properties file, in Apache Kafka's format
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
-    /// Sets a property over the file's; may be repeated, the last of a key wins
+    /// Override a property of the file; may be repeated, and the last value of a key wins
     #[arg(long = "override", value_name = "key=value", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,
-    /// What to do instead of serving.
+    /// A subcommand to run instead of the broker.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
@@ -32,20 +32,22 @@ const EXAMPLES: &str = "Examples:
 /// What the program does besides serving.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Formats log directories and tells about them (kafka-storage.sh)
+    /// Formats and describes log directories (kafka-storage.sh)
     #[command(subcommand)]
     Storage(StorageCommand),
-    /// Prints segments, indexes, snapshots (kafka-dump-log.sh)
+    /// Prints log segments, indexes and snapshots (kafka-dump-log.sh)
     DumpLog(DumpArguments),
-    /// Checks the files of a stopped node, changing nothing: exit code 0 whole, 1 findings, 2 not looked at
+    /// Checks the files of a stopped node without changing them. Exit code: 0 intact, 1 problems found, 2 check failed
+    /// to run
     Verify(VerifyArguments),
-    /// Says what a start on an Apache Kafka node's directories would do (--check), and makes a KRaft node of a
-    /// ZooKeeper-era one: exit code 0 nothing stands against it, 1 something does, 2 it could not be asked
+    /// Checks whether corelog can start on an Apache Kafka node's directories (--check), or converts a ZooKeeper-era
+    /// node to KRaft. Exit code: 0 possible, 1 blocked, 2 failed to run
     Takeover(TakeoverArguments),
-    /// Reports how this machine suits corelog: exit code 0 as wanted, 1 something deviates, 2 corelog does not run here
+    /// Checks this machine and its settings. Exit code: 0 all checks passed, 1 a setting deviates, 2 corelog cannot
+    /// run here
     Doctor(DoctorArguments),
-    /// Restarts the running broker in place, with the program file and the properties as they are now; in a cluster no
-    /// leader moves. If they would not start, the broker goes on serving and the exit code is 1
+    /// Restarts the running broker in place with the current binary and properties, without moving leaders. If these
+    /// would fail to start, the broker keeps running and the exit code is 1
     Restart(RestartArguments),
 }
 
@@ -55,10 +57,10 @@ pub struct RestartArguments {
     /// The running broker's properties file; the broker is found by its metadata log directory
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
-    /// An override that the broker was started with, such as log.dirs; it keeps its own command line
+    /// An override that the broker was started with, such as log.dirs; used only to find the broker
     #[arg(long = "override", value_name = "key=value", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,
-    /// Given by the running broker, which this describes: only check whether the program would start in its place
+    /// Internal: state of the running broker; only check whether this binary could replace it
     #[arg(long, hide = true)]
     pub trial: Option<String>,
 }
@@ -70,9 +72,9 @@ pub enum StorageCommand {
     Info(ConfigFile),
     /// Format the log directories on this node
     Format(FormatArguments),
-    /// Print the levels of all features that belong to a release
+    /// Print the feature levels of a release
     VersionMapping(VersionMappingArguments),
-    /// Print what levels of features need
+    /// Print the dependencies of feature levels
     FeatureDependencies(FeatureDependenciesArguments),
     /// Print a random UUID
     RandomUuid,
@@ -81,7 +83,7 @@ pub enum StorageCommand {
 /// What `version-mapping` takes.
 #[derive(Debug, Args)]
 pub struct VersionMappingArguments {
-    /// The release; the newest when absent
+    /// The release version; defaults to the latest
     #[arg(long, short)]
     pub release_version: Option<String>,
 }
@@ -114,19 +116,19 @@ pub struct FormatArguments {
     /// A SCRAM credential to put into the metadata log, e.g. 'SCRAM-SHA-256=[name=alice,password=alice-secret]'
     #[arg(long, short = 'S')]
     pub add_scram: Vec<String>,
-    /// Pass over directories that are formatted already instead of failing
+    /// Skip directories that are already formatted instead of failing
     #[arg(long, short = 'g')]
     pub ignore_formatted: bool,
-    /// The release whose metadata.version to begin with
+    /// The release that sets the initial metadata.version
     #[arg(long, short)]
     pub release_version: Option<String>,
-    /// The level of one feature to begin with, e.g. metadata.version=30
+    /// The initial level of a feature, e.g. metadata.version=30
     #[arg(long, short, value_name = "feature=level", value_parser = key_value)]
     pub feature: Vec<(String, String)>,
     /// Make this node the only voter of a dynamic quorum
     #[arg(long, short, group = "voters")]
     pub standalone: bool,
-    /// Write no voters
+    /// Format without initial voters, to join an existing dynamic quorum
     #[arg(long, short = 'N', group = "voters")]
     pub no_initial_controllers: bool,
     /// The voters of a dynamic quorum: id@host:port:directory, separated by commas
@@ -138,7 +140,7 @@ pub struct FormatArguments {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
-        _ => Err("it must be written key=value".into()),
+        _ => Err("expected key=value".into()),
     }
 }
 

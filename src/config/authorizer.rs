@@ -47,7 +47,7 @@ pub(super) fn refusal(given: &BTreeMap<String, String>, warnings: &mut Vec<Strin
     let text = |key: &str| given.get(key).map_or("", |text| text.trim());
     if text(UNGUARDED).eq_ignore_ascii_case("true") {
         let set = [CLASS, SUPER_USERS].into_iter().filter(|key| !text(key).is_empty());
-        warnings.extend(set.map(|key| format!("{key} is set and not acted on, as {UNGUARDED} allows")));
+        warnings.extend(set.map(|key| format!("{key} is ignored because {UNGUARDED} is true")));
         return None;
     }
     if text(CLASS).is_empty() && !text(ALLOW_EVERYONE).is_empty() {
@@ -61,15 +61,16 @@ pub(super) fn refusal(given: &BTreeMap<String, String>, warnings: &mut Vec<Strin
     match text(CLASS) {
         "" if text(SUPER_USERS).is_empty() => None,
         "" => Some(format!(
-            "{SUPER_USERS} is set without an authorizer, so the node would be unguarded. Set \
+            "{SUPER_USERS} is set without an authorizer, so the node would have no access control. Set \
              {CLASS}={STANDARD_AUTHORIZER}, or remove {SUPER_USERS} if every client may do everything"
         )),
         STANDARD_AUTHORIZER => super_users(text(SUPER_USERS)).find(|user| !user.contains(':')).map(|user| {
             format!("Invalid value {user:?} for configuration {SUPER_USERS}: a principal is written User:name")
         }),
         other => Some(format!(
-            "{CLASS} is set to {other:?}: corelog cannot load Java classes, and does not start unguarded. It \
-             implements {STANDARD_AUTHORIZER}. Set {UNGUARDED}=true to look at the node from this machine alone"
+            "{CLASS} is set to {other:?}: corelog cannot load Java classes, and does not start without the \
+             configured access control. It implements {STANDARD_AUTHORIZER}. Set {UNGUARDED}=true to inspect the \
+             node on loopback listeners only"
         )),
     }
 }

@@ -314,7 +314,7 @@ fn internal_replication_factor(s: &Settings, name: &str, warnings: &mut Vec<Stri
     if wanted <= LIVE_BROKERS || member::is_member(s) {
         return wanted;
     }
-    warnings.push(format!("{name}={wanted} is lowered to {LIVE_BROKERS}: there are no more live brokers"));
+    warnings.push(format!("{name}={wanted} is lowered to {LIVE_BROKERS}, the number of live brokers"));
     LIVE_BROKERS
 }
 

@@ -51,8 +51,8 @@ fn retention(s: &Settings) -> Option<String> {
 fn cleaner(s: &Settings) -> Option<String> {
     let idle = s.int("log.cleaner.threads") == Some(0) && s.flag("log.cleaner.enable");
     idle.then(|| {
-        "Invalid value 0 for configuration log.cleaner.threads: nothing is ever compacted. Value must be at least 1, or \
-         log.cleaner.enable must be false"
+        "Invalid value 0 for configuration log.cleaner.threads: no log would be compacted. Value must be at least \
+         1, or log.cleaner.enable must be false"
             .into()
     })
 }
@@ -113,7 +113,7 @@ fn names(s: &Settings) -> Vec<String> {
     }
     let simple = ["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
     if let Some(unknown) = s.list(ASSIGNORS).iter().find(|name| !simple.contains(&name.as_str())) {
-        let known = "corelog has simple, and loads no Java class";
+        let known = "corelog supports only simple and cannot load Java classes";
         told.push(format!("Invalid value {unknown} for configuration {ASSIGNORS}: {known}"));
     }
     let is_address = |text: &&String| {
@@ -140,7 +140,7 @@ fn listeners(s: &Settings) -> Vec<String> {
     let is_listener = |name: &str| listeners.iter().any(|(listener, _)| listener == name);
     let listens_as_controller = s.is_given(CONTROLLER) && !super::member::is_member(s);
     for name in controller.iter().filter(|name| listens_as_controller && !is_listener(name)) {
-        told.push(format!("{CONTROLLER} has {name}, which is no name in listeners"));
+        told.push(format!("{CONTROLLER} contains {name}, which is not defined in listeners"));
     }
     for (at, (name, address)) in listeners.iter().enumerate() {
         let port = |address: &str| address.rsplit_once(':').map(|(_, port)| port.to_owned()).filter(|port| port != "0");
@@ -148,7 +148,7 @@ fn listeners(s: &Settings) -> Vec<String> {
         let shares_port =
             |other: &str| port(other).is_some_and(|p| Some(p) == port(address)) && is_ipv6(other) == is_ipv6(address);
         if listeners[..at].iter().any(|(other, other_address)| other == name || shares_port(other_address)) {
-            told.push(format!("listeners has {name}://{address}, whose name or port another listener has too"));
+            told.push(format!("listeners contains {name}://{address}, whose name or port is used by another listener"));
         }
     }
     let map = s.text("listener.security.protocol.map").unwrap_or_default().to_uppercase();
@@ -162,7 +162,7 @@ fn listeners(s: &Settings) -> Vec<String> {
     if s.is_given(INTER_BROKER) && s.text(INTER_BROKER).is_none() {
         told.push(format!("{INTER_BROKER} must not be empty"));
     } else if s.text(INTER_BROKER).is_none() && !is_listener(protocol) {
-        told.push(format!("no listener has the name {protocol}, and {INTER_BROKER} names no other one"));
+        told.push(format!("no listener is named {protocol}: set {INTER_BROKER} to an existing listener"));
     }
     if s.is_given("advertised.listeners")
         && named("advertised.listeners").iter().all(|(name, _)| controller.contains(name))

@@ -52,7 +52,8 @@ pub(super) fn contradictions(s: &Settings) -> Vec<String> {
     let assignors = s.list(ASSIGNORS);
     if let Some(unknown) = assignors.iter().find(|name| !KNOWN_ASSIGNORS.contains(&name.as_str())) {
         told.push(format!(
-            "Invalid value {unknown} for configuration {ASSIGNORS}: corelog has uniform and range, and loads no Java class"
+            "Invalid value {unknown} for configuration {ASSIGNORS}: corelog supports uniform and range and cannot \
+             load Java classes"
         ));
     }
     if assignors.is_empty() {

@@ -80,7 +80,7 @@ pub(super) fn cap(settings: &mut Settings) -> Vec<String> {
         let within = value.min(max).max(min);
         // A bound is as valid as what it bounds.
         if within != value && settings.put(&key(""), &within.to_string()).is_ok() {
-            told.push(format!("{} is {value}, outside of its bounds {min} to {max}: {within} holds", key("")));
+            told.push(format!("{} is {value}, outside the range {min} to {max}: using {within}", key("")));
         }
     }
     told

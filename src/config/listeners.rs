@@ -156,7 +156,7 @@ fn protocol_map(settings: &Settings) -> Result<ProtocolMap, String> {
             )
         })?;
         if map.iter().any(|(other, _)| *other == name) {
-            return Err(format!("Invalid value {text} for configuration {KEY}: {name} stands there twice"));
+            return Err(format!("Invalid value {text} for configuration {KEY}: {name} is listed twice"));
         }
         map.push((name, protocol));
     }
@@ -187,15 +187,14 @@ fn endpoints(key: &str, list: &[String], map: &ProtocolMap) -> Result<Vec<Listen
 
 /// Reads `NAME://host:port`.
 fn endpoint(text: &str, map: &ProtocolMap) -> Result<ListenerConfig, String> {
-    const FORM: &str =
-        "a listener is written NAME://host:port (an IPv6 address in brackets, an empty host for every address)";
+    const FORM: &str = "expected NAME://host:port (an IPv6 address in brackets, an empty host for all interfaces)";
     let (name, address) = text.split_once("://").ok_or(FORM)?;
     let (host, port) = address.rsplit_once(':').ok_or(FORM)?;
     let port: u16 = port.parse().map_err(|_| "the port must be a number from 0 to 65535".to_owned())?;
     let host = match host.strip_prefix('[') {
         Some(inner) => {
             let inner = inner.strip_suffix(']').ok_or(FORM)?;
-            inner.parse::<std::net::Ipv6Addr>().map_err(|_| format!("[{inner}] is no IPv6 address"))?;
+            inner.parse::<std::net::Ipv6Addr>().map_err(|_| format!("[{inner}] is not an IPv6 address"))?;
             inner
         }
         // Without brackets, as Apache Kafka takes it too.
@@ -247,13 +246,13 @@ fn advertised(told: Vec<ListenerConfig>, broker: &[ListenerConfig]) -> Result<Ve
     for (at, listener) in told.iter().enumerate() {
         let wrong = |why: &str| Err(format!("Invalid value {listener} for configuration {ADVERTISED}: {why}"));
         if told[..at].iter().any(|other| other.name == listener.name) {
-            return wrong("its name stands there twice");
+            return wrong("the listener name is used twice");
         }
         if is_meta_address(&listener.host) {
             return wrong("clients cannot connect to a meta-address: name a host or an address they can reach");
         }
         if !broker.iter().any(|b| b.name == listener.name) {
-            return wrong(&format!("there is no listener of the name {} in listeners", listener.name));
+            return wrong(&format!("listeners has no listener named {}", listener.name));
         }
     }
     if let Some(listener) = broker.iter().find(|listener| told.is_empty() && is_meta_address(&listener.host)) {

@@ -137,7 +137,7 @@ fn checked(
     let contradictions = Contradictions::of(&settings);
     errors.extend(contradictions.refused);
     let tolerated = contradictions.tolerated.into_iter();
-    warnings.extend(tolerated.map(|told| format!("Apache Kafka does not start with these properties: {told}")));
+    warnings.extend(tolerated.map(|told| format!("Apache Kafka would refuse to start with these properties: {told}")));
     warnings.extend(rules::warnings(&settings));
     let config = Config::from_settings(settings, properties_file);
     if let Ok(config) = &config {

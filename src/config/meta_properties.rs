@@ -46,8 +46,9 @@ impl AnyMeta {
         if get("version") != Some("0") {
             return MetaProperties::parse(bytes).map(Self::KRaft);
         }
-        let broker_id = get("broker.id").map(|id| id.parse().map_err(|_| format!("broker.id {id} is no number")));
-        let directory = get("directory.id").map(|id| Uuid::parse(id).ok_or(format!("directory.id {id} is no id")));
+        let broker_id = get("broker.id").map(|id| id.parse().map_err(|_| format!("broker.id {id} is not a number")));
+        let directory =
+            get("directory.id").map(|id| Uuid::parse(id).ok_or(format!("directory.id {id} is not a valid UUID")));
         Ok(Self::ZooKeeper(ZooKeeperMeta {
             cluster_id: get("cluster.id").map(str::to_owned),
             broker_id: broker_id.transpose()?,
@@ -64,21 +65,23 @@ impl MetaProperties {
         match get("version") {
             Some("1") => {}
             Some("0") => {
-                return Err("version 0 is that of a ZooKeeper-era node: corelog takeover makes a KRaft node of it; \
-                            corelog takeover --check says first what it would do"
-                    .into());
+                return Err(
+                    "version 0 belongs to a ZooKeeper-era node: convert it to KRaft with corelog takeover; preview \
+                     the changes with corelog takeover --check"
+                        .into(),
+                );
             }
-            Some(other) => return Err(format!("version {other} is not known")),
+            Some(other) => return Err(format!("unknown version {other}")),
             None => return Err("version is missing".into()),
         }
         let node_id = get("node.id").ok_or("node.id is missing")?;
         let directory_id = match get("directory.id") {
-            Some(text) => Some(Uuid::parse(text).ok_or_else(|| format!("directory.id {text} is no id"))?),
+            Some(text) => Some(Uuid::parse(text).ok_or_else(|| format!("directory.id {text} is not a valid UUID"))?),
             None => None,
         };
         Ok(Self {
             cluster_id: get("cluster.id").ok_or("cluster.id is missing")?.to_owned(),
-            node_id: node_id.parse().map_err(|_| format!("node.id {node_id} is no number"))?,
+            node_id: node_id.parse().map_err(|_| format!("node.id {node_id} is not a number"))?,
             directory_id,
         })
     }

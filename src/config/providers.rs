@@ -59,7 +59,7 @@ fn provider(name: String, given: &BTreeMap<String, String>) -> Result<Provider, 
         Some("EnvVarConfigProvider") => Kind::Env,
         _ => {
             return Err(format!(
-                "Invalid value {class} for configuration {class_key}: corelog has the FileConfigProvider, the \
+                "Invalid value {class} for configuration {class_key}: corelog supports the FileConfigProvider, the \
                  DirectoryConfigProvider and the EnvVarConfigProvider of org.apache.kafka.common.config.provider"
             ));
         }
@@ -111,7 +111,7 @@ impl Provider {
             }
             Kind::Directory => {
                 if key.contains('/') || key == ".." {
-                    return Err(format!("{key} is no name of a file in {path}"));
+                    return Err(format!("{key} is not a file name in {path}"));
                 }
                 let bytes = self.read(&Path::new(path).join(key), outside)?;
                 String::from_utf8(bytes).map_err(|_| format!("{path}/{key} is not UTF-8"))
@@ -123,7 +123,7 @@ impl Provider {
         let climbs = path.components().any(|part| part == std::path::Component::ParentDir);
         let inside = |allowed: &String| path.starts_with(allowed) && !climbs;
         if !self.allowed_paths.is_empty() && !self.allowed_paths.iter().any(inside) {
-            return Err(format!("{} lies outside {KEY}.{}.param.allowed.paths", path.display(), self.name));
+            return Err(format!("{} is outside {KEY}.{}.param.allowed.paths", path.display(), self.name));
         }
         (outside.read_file)(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
     }

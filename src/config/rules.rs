@@ -51,10 +51,10 @@ fn bracketed(host: &str) -> String {
 fn map_to(given: &mut Keys, key: &str, old: &str, value: String, warnings: &mut Vec<String>) {
     match given.get(key) {
         Some(present) => {
-            warnings.push(format!("{old} are keys of an old file and give way to {key}={present}: remove them"));
+            warnings.push(format!("{old} are obsolete and overridden by {key}={present}: remove them"));
         }
         None => {
-            warnings.push(format!("{old} are keys of an old file and mean {key}={value}: write that instead"));
+            warnings.push(format!("{old} are obsolete: replace them with {key}={value}"));
             given.insert(key.into(), value);
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn refusals(given: &Keys, warnings: &mut Vec<String>) -> Vec<String> 
     let mut told = Vec::from_iter(authorizer::refusal(given, warnings));
     let guards: Vec<_> = given.iter().filter(|(name, text)| is_guard(name, text)).map(|(name, _)| name).collect();
     if given.get(UNGUARDED).is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
-        warnings.extend(guards.iter().map(|name| format!("{name} is set and not acted on, as {UNGUARDED} allows")));
+        warnings.extend(guards.iter().map(|name| format!("{name} is ignored because {UNGUARDED} is true")));
     } else {
         told.extend(guards.iter().map(|name| refusal(name)));
     }
@@ -112,8 +112,8 @@ fn refusal(name: &str) -> String {
         return format!("{name} has had no effect since Apache Kafka 4.0: rename it to delegation.token.secret.key");
     }
     format!(
-        "{name} is set, and corelog loads no Java classes. It does not start, because it would serve unguarded what that \
-         class guards. Remove the key, or set {UNGUARDED}=true to look at the node from this machine alone"
+        "{name} is set, but corelog cannot load Java classes and does not start without the checks of that class. \
+         Remove the key, or set {UNGUARDED}=true to inspect the node on loopback listeners only"
     )
 }
 
@@ -145,7 +145,7 @@ pub(super) fn identity(settings: &Settings) -> Vec<String> {
     if settings.is_given("broker.id") && settings.int("broker.id") != Some(-1) {
         let (broker, node) = (settings.int("broker.id"), settings.int("node.id"));
         if broker != node {
-            told.push("broker.id and node.id are both set, to different numbers: they name the same thing".into());
+            told.push("broker.id and node.id are set to different values: make them equal, or remove broker.id".into());
         }
     }
     told
@@ -186,14 +186,14 @@ fn voters(settings: &Settings) -> Option<String> {
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let mut told = Vec::new();
     if let Some(servers) = settings.unknown.get(ZOOKEEPER) {
-        told.push(format!("{ZOOKEEPER} is set to {servers}: corelog needs no ZooKeeper and does not speak to one"));
+        told.push(format!("{ZOOKEEPER} is set to {servers}: corelog needs no ZooKeeper and ignores this key"));
     }
     let given = settings.all().iter().filter(|s| settings.is_given(s.key.name) && s.value != Value::Null);
     let later = given.filter(|s| s.key.treatment == Treatment::Later).map(|s| s.key.name);
     let unknown = || settings.unknown.keys().map(String::as_str);
     let later: Vec<_> = later.chain(unknown().filter(|name| is_kafkas_own(name))).collect();
     if !later.is_empty() {
-        told.push(format!("known, but without effect yet: {}", later.join(", ")));
+        told.push(format!("keys that have no effect in corelog: {}", later.join(", ")));
     }
     let told_or_acts = |name: &str| {
         name == ZOOKEEPER
@@ -206,7 +206,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let unknown = unknown().filter(|name| !told_or_acts(name));
     let (old, unknown): (Vec<_>, Vec<_>) = unknown.partition(|name| is_of_older_kafka(name));
     if !old.is_empty() {
-        told.push(format!("keys of Apache Kafka before 4.0, without effect since: {}", old.join(", ")));
+        told.push(format!("keys removed by Apache Kafka 4.0, ignored: {}", old.join(", ")));
     }
     if !unknown.is_empty() {
         let names: Vec<_> = unknown.into_iter().map(with_nearest).collect();

@@ -13,22 +13,24 @@ pub(super) fn settled(entries: Vec<Entry>, warnings: &mut Vec<String>) -> BTreeM
             let plain = without_odd_blanks(&entry.value);
             if plain != java_trim(&entry.value) {
                 warnings.push(format!(
-                    "line {}: the value of {} has a blank at its end that is no plain space: it is left out. Apache Kafka \
-                     takes it for a part of the value",
+                    "line {}: the value of {} ends in a whitespace character other than a plain space. corelog \
+                     ignores it, but Apache Kafka treats it as part of the value: remove it",
                     entry.line, entry.key
                 ));
                 entry.value = plain.to_owned();
             }
             if is_quoted(&entry.value) {
                 warnings.push(format!(
-                    "line {}: the value of {} is in quotes, which are taken for a part of it: remove them",
+                    "line {}: the value of {} is in quotes, which become part of the value: remove them",
                     entry.line, entry.key
                 ));
             }
         }
         if let Some(before) = settled.get(&entry.key).filter(|before| before.value != entry.value) {
             let (key, first, last) = (&entry.key, before.line, entry.line);
-            warnings.push(format!("{key} is given in line {first} and again in line {last}, which counts: remove one"));
+            warnings.push(format!(
+                "{key} is set in line {first} and again in line {last}; the last value is used: remove one"
+            ));
         }
         settled.insert(entry.key.clone(), entry);
     }

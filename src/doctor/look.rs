@@ -46,7 +46,7 @@ pub fn kernel(report: &mut Report, read: ReadFile) {
                 }
             }
         }
-        Err(e) => report.broken("io_uring", "a ring", &e.to_string(), "can be set up"),
+        Err(e) => report.broken("io_uring", "a ring", &e.to_string(), "available"),
     }
 }
 
@@ -69,7 +69,7 @@ fn clock_and_cores(report: &mut Report, read: ReadFile) {
     }
     if let Some(nodes) = text(read, "/sys/devices/system/node/online") {
         let one = nodes == "0";
-        let mend = "give one broker the cores and the memory of one node: numactl, or CPUAffinity= and NUMAPolicy= in the unit";
+        let mend = "bind each broker to one NUMA node with numactl, or with CPUAffinity= and NUMAPolicy= in systemd";
         report.compare("kernel", "NUMA nodes", &nodes, "0", one, mend);
     }
     for (what, path) in [
@@ -86,12 +86,12 @@ fn clock_and_cores(report: &mut Report, read: ReadFile) {
 /// What the process may.
 pub fn limits(report: &mut Report, config: &Config) {
     let files = limits::raise_open_files().unwrap_or(0);
-    let mend = "LimitNOFILE= in the unit, tuning/limits.d for logins";
+    let mend = "raise LimitNOFILE= in the systemd unit, or install tuning/limits.d for login shells";
     let wanted = format!("{OPEN_FILES_WANTED} or more");
     report.compare("limits", "open files", &files.to_string(), &wanted, files >= OPEN_FILES_WANTED, mend);
     let locked = limits::locked_memory_bytes().unwrap_or(0);
     let shown = if locked == u64::MAX { "unlimited".to_owned() } else { format!("{} KiB", locked >> 10) };
-    let mend = "LimitMEMLOCK= in the unit, tuning/limits.d for logins";
+    let mend = "raise LimitMEMLOCK= in the systemd unit, or install tuning/limits.d for login shells";
     report.compare("limits", "locked memory", &shown, "8192 KiB or more", locked >= 8 << 20, mend);
     report.note("limits", "control group", &format!("allows {}", Quotas::get()), "");
     let path = config.properties_file.as_deref().map_or("none".into(), |file| file.display().to_string());
@@ -106,28 +106,35 @@ pub fn disks(report: &mut Report, config: &Config, read: ReadFile) {
         let area = format!("log dir {}", dir.display());
         let there = there(dir);
         if there != fs::absolute(dir) {
-            report.note(&area, "directory", &format!("is not there yet; {} is", there.display()), "");
+            report.note(&area, "directory", &format!("does not exist yet; checking {} instead", there.display()), "");
         }
         let place = fs::canonical(&there).unwrap_or(there);
         let Some(mount) = mounts::of(&mountinfo, &place) else {
-            report.note(&area, "file system", "is not told here", "");
+            report.note(&area, "file system", "unknown: not listed in /proc/self/mountinfo", "");
             continue;
         };
         file_system(report, &area, &mount);
         if let Ok((free, total)) = fs::free_and_total_bytes(&place) {
             let share = free as f64 / total.max(1) as f64;
             let now = format!("{} of {} GB free", free / 1_000_000_000, total / 1_000_000_000);
-            report.compare(&area, "space", &now, "15 % or more", share >= FREE_SHARE_MIN, "delete, or add a disk");
+            report.compare(
+                &area,
+                "space",
+                &now,
+                "15 % or more",
+                share >= FREE_SHARE_MIN,
+                "lower retention, delete topics, or add a disk",
+            );
         }
         block_device(report, &area, &mount, read);
         if seen.contains(&mount.device) {
             report.compare(
                 &area,
                 "its disk",
-                "holds another log dir too",
-                "one of its own",
+                "shared with another log dir",
+                "a dedicated disk",
                 false,
-                "one log dir per disk",
+                "use one log dir per disk",
             );
         }
         seen.push(mount.device);
@@ -146,17 +153,17 @@ fn file_system(report: &mut Report, area: &str, mount: &Mount) {
         "ext4" => report.note(
             area,
             "file system",
-            "ext4: does as well; a stop after many partitions were written takes longer",
+            "ext4: supported, but shutdown is slower after writes to many partitions",
             "xfs",
         ),
         other => report.compare(area, "file system", other, "xfs or ext4", false, "put the logs on XFS"),
     }
     let mend = "add noatime to its options in /etc/fstab, then mount -o remount";
-    let atime = if mount.has("noatime") { "noatime" } else { "access times are kept" };
+    let atime = if mount.has("noatime") { "noatime" } else { "updated on reads" };
     report.compare(area, "access times", atime, "noatime", mount.has("noatime"), mend);
     for harmful in ["sync", "dirsync", "data=journal", "data=writeback", "nobarrier", "barrier=0"] {
         if mount.has(harmful) {
-            report.compare(area, "mount option", harmful, "none of it", false, "see tuning/mount/fstab.example");
+            report.compare(area, "mount option", harmful, "not set", false, "see tuning/mount/fstab.example");
         }
     }
 }
@@ -191,7 +198,7 @@ pub fn memory(report: &mut Report, read: ReadFile) {
     report.note("memory", "memory", &mb(total), "");
     let pages = |name: &str| field("/proc/vmstat", name) * limits::page_bytes();
     let dirty = format!(
-        "{} dirty, {} being written; write-back begins at {}, writers wait at {}",
+        "{} dirty, {} under writeback; writeback starts at {}, writers block at {}",
         mb(pages("nr_dirty")),
         mb(pages("nr_writeback")),
         mb(pages("nr_dirty_background_threshold")),
@@ -201,7 +208,7 @@ pub fn memory(report: &mut Report, read: ReadFile) {
     let bytes = settings::value(read, "vm.dirty_bytes").unwrap_or_default();
     if total >= MUCH_MEMORY_BYTES && matches!(bytes.as_str(), "" | "0") {
         let mend = "sudo scripts/tune.sh apply --profile large-memory";
-        report.compare("memory", "vm.dirty_bytes", "0", "bytes in place of ratios", false, mend);
+        report.compare("memory", "vm.dirty_bytes", "0", "a limit in bytes instead of a ratio", false, mend);
     }
     let swap = field("/proc/meminfo", "SwapTotal") << 10;
     report.note("memory", "swap", &mb(swap), "");
@@ -219,14 +226,17 @@ pub fn sockets(report: &mut Report, config: &Config, read: ReadFile) {
     for (key, wanted, bound) in asked {
         let Some(most) = kernel(bound) else { continue };
         if wanted < 0 {
-            report.note("sockets", key, "-1: left to the kernel", "");
+            report.note("sockets", key, "-1: sized by the kernel", "");
             continue;
         }
         if wanted == OWN_SEND_BUFFER_BYTES {
             report.note(
                 "sockets",
                 key,
-                &format!("not given: {} of {wanted} ({bound}={most})", most.min(wanted.into())),
+                &format!(
+                    "not set: the kernel grants {} of the default {wanted} ({bound}={most})",
+                    most.min(wanted.into())
+                ),
                 "",
             );
             continue;
@@ -237,12 +247,14 @@ pub fn sockets(report: &mut Report, config: &Config, read: ReadFile) {
     }
     let backlog = network.socket_listen_backlog_size;
     if (0..BACKLOG_OF_A_CROWD).contains(&backlog) {
-        let now = format!("{backlog} wait to be accepted at most; thousands that come back together wait for seconds");
+        let now = format!(
+            "the listen backlog is {backlog}; if thousands of clients reconnect at once, some wait for seconds"
+        );
         report.note("sockets", "clients at once", &now, "socket.listen.backlog.size=4096");
     }
     for (tcp, core) in [("net.ipv4.tcp_rmem", "net.core.rmem_max"), ("net.ipv4.tcp_wmem", "net.core.wmem_max")] {
         if let (Some(own), Some(most)) = (kernel(tcp), kernel(core)) {
-            let now = format!("a connection grows to {own} by itself; {core}={most} bounds sizes that are asked for");
+            let now = format!("autotuning grows a socket buffer up to {own}; {core}={most} limits configured sizes");
             report.note("sockets", tcp, &now, "");
         }
     }

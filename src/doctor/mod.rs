@@ -28,7 +28,8 @@ pub fn deviations(read: ReadFile) -> Option<String> {
     let (first, more) = (deviating.first()?, deviating.len() - 1);
     let others = if more > 0 { format!(" and {more} more") } else { String::new() };
     Some(format!(
-        "kernel settings deviate from tuning/: {first}{others}; `corelog doctor` tells all, `sudo scripts/tune.sh apply` mends them"
+        "kernel settings deviate from tuning/: {first}{others}; list them with `corelog doctor`, fix them with \
+         `sudo scripts/tune.sh apply`"
     ))
 }
 
@@ -42,7 +43,12 @@ pub fn run(config: &Config, read: ReadFile, self_test: bool) -> Report {
     look::memory(&mut report, read);
     for setting in settings::compared(read) {
         let Some(now) = setting.now else {
-            report.note("sysctl", &setting.key, "not on this kernel, or hidden from here", &setting.wanted);
+            report.note(
+                "sysctl",
+                &setting.key,
+                "not supported by this kernel, or not visible to this process",
+                &setting.wanted,
+            );
             continue;
         };
         let mend = "sudo scripts/tune.sh apply";
@@ -61,12 +67,12 @@ fn measure(report: &mut Report, config: &Config) {
         // Where the directory is not there yet, the disk it will be on.
         match selftest::disk(&look::there(dir)) {
             Ok(numbers) => report.note("self-test, disk", &what, &numbers.to_string(), ""),
-            Err(e) => report.broken("self-test, disk", &what, &e.to_string(), "a directory that can be written"),
+            Err(e) => report.broken("self-test, disk", &what, &e.to_string(), "a writable directory"),
         }
     }
     match selftest::loopback() {
         Ok(numbers) => report.note("self-test, network", "loopback", &numbers.to_string(), ""),
-        Err(e) => report.broken("self-test, network", "loopback", &e.to_string(), "a connection to oneself"),
+        Err(e) => report.broken("self-test, network", "loopback", &e.to_string(), "a working loopback connection"),
     }
 }
 

@@ -112,9 +112,9 @@ impl Report {
         }
         let (deviating, broken) = (self.count(Verdict::Deviates), self.count(Verdict::Broken));
         out += &match (broken, deviating) {
-            (0, 0) => "all as wanted\n".to_owned(),
+            (0, 0) => "all checks passed\n".to_owned(),
             (0, n) => format!("{n} deviate\n"),
-            (b, n) => format!("corelog does not run here: {b} broken, {n} deviate\n"),
+            (b, n) => format!("corelog cannot run here: {b} broken, {n} deviate\n"),
         };
         out
     }

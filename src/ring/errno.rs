@@ -26,8 +26,8 @@ pub(crate) fn is_without_worker(error: &io::Error) -> bool {
     if without {
         TOLD.call_once(|| {
             tracing::warn!(
-                "the kernel can make no more threads for io_uring: files are read, written and synced without it, which \
-                 is slower; raise the limit of processes (pids.max of the container, TasksMax= in systemd, `ulimit -u`)"
+                "cannot create more io_uring worker threads; file I/O falls back to ordinary system calls, which \
+                 is slower; raise the process limit (pids.max of the container, TasksMax= in systemd, `ulimit -u`)"
             );
         });
     }
@@ -47,7 +47,7 @@ pub fn is_disk_full(error: &io::Error) -> bool {
 /// What a sync says. A full disk is what a *write* says: a sync that fails tells of bytes that were taken and are lost,
 /// whatever its reason, and the kernel tells it once. So [`is_disk_full`] is never true of it.
 pub(crate) fn of_sync(result: io::Result<()>) -> io::Result<()> {
-    result.map_err(|e| if is_disk_full(&e) { io::Error::other(format!("a sync failed: {e}")) } else { e })
+    result.map_err(|e| if is_disk_full(&e) { io::Error::other(format!("fsync failed: {e}")) } else { e })
 }
 
 /// No descriptor or memory left for another connection: accepting waits a while.

@@ -82,7 +82,7 @@ pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
         return disk.read(path);
     }
     match fs::metadata(path)? {
-        found if !found.is_file() => Err(io::Error::other("it is not a regular file")),
+        found if !found.is_file() => Err(io::Error::other("not a regular file")),
         found if found.len() > bytes_max => Err(io::Error::other(format!("it is larger than {bytes_max} bytes"))),
         _ => read(path),
     }

@@ -19,7 +19,7 @@ impl Socket {
     /// # Errors
     /// The name is not known, or no address took it `within` that time; the last one's error.
     pub fn connect(host: &str, port: u16, within: Duration) -> io::Result<Self> {
-        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
         for address in (host, port).to_socket_addrs()? {
             match TcpStream::connect_timeout(&address, within.max(Duration::from_millis(1))) {
                 Ok(stream) => {

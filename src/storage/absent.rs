@@ -122,9 +122,12 @@ impl AbsentDirs {
         }
         let ids: Vec<String> = self.dirs.iter().map(|(id, dir)| told(id, dir)).collect();
         match ids.len() {
-            0 => format!("the metadata knows {} partitions that are in no log directory found", self.unassigned),
-            1 => format!("the metadata knows a log directory that was not found ({})", ids.join("")),
-            _ => format!("the metadata knows log directories that were not found ({})", ids.join("; ")),
+            0 => format!(
+                "the metadata lists {} partitions that are in none of the available log directories",
+                self.unassigned
+            ),
+            1 => format!("the metadata lists a log directory that was not found ({})", ids.join("")),
+            _ => format!("the metadata lists log directories that were not found ({})", ids.join("; ")),
         }
     }
 }
@@ -199,8 +202,8 @@ impl MissingPartitions {
     pub fn tell(&self, config: &Config, cluster_id: &str, dirs: &LogDirs, known: &KnownDirs) {
         for (id, count) in &self.begun_anew {
             tracing::warn!(
-                "{count} partitions begin anew without records: the log directory that held them (directory.id {id}) is gone, \
-                 and a new one was formatted"
+                "{count} partitions are recreated empty: their log directory (directory.id {id}) was replaced by a \
+                 newly formatted one"
             );
         }
         let count = self.missing.len();
@@ -211,9 +214,9 @@ impl MissingPartitions {
             };
             let held_by: Vec<String> = self.held_by.iter().map(told).collect();
             tracing::error!(
-                "{count} partitions are offline: the log directory that holds them is not in log.dirs any more ({}). Name it \
-                 there again and restart. If its records are lost for good, name a new directory in its place, format it with: \
-                 {}, and restart: the partitions then begin anew",
+                "{count} partitions are offline: their log directory is no longer in log.dirs ({}). Add it back \
+                 and restart. If its records are permanently lost, add a new directory in its place, format it \
+                 with: {}, and restart: the partitions are then recreated empty",
                 held_by.join("; "),
                 format_command(config, cluster_id)
             );

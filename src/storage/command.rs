@@ -126,15 +126,13 @@ fn initial_controllers(text: &str, config: &Config) -> Result<Vec<Voter>, String
             format!("Invalid value {part} for --initial-controllers: each is written id@host:port:directory")
         })?;
         if voters.iter().any(|other| other.id == voter.id || other.directory_id == voter.directory_id) {
-            return Err(format!(
-                "Invalid value {part} for --initial-controllers: its id or directory stands there twice"
-            ));
+            return Err(format!("Invalid value {part} for --initial-controllers: its id or directory is listed twice"));
         }
         voters.push(voter);
     }
     let own = config.node.node_id;
     if !voters.iter().any(|voter| voter.id == own) {
-        return Err(format!("You cannot use --initial-controllers on this node: node {own} is none of them"));
+        return Err(format!("You cannot use --initial-controllers on this node: node {own} is not in the list"));
     }
     Ok(voters)
 }

@@ -64,7 +64,7 @@ impl std::fmt::Display for FormatError {
             ),
             Self::HoldsTopics(dir) => write!(
                 f,
-                "Log directory {} holds topic directories but no {META_PROPERTIES}: it is not formatted over them",
+                "Log directory {} holds topic directories but no {META_PROPERTIES}: refusing to format it",
                 dir.display()
             ),
             Self::Foreign(why) => f.write_str(why),
@@ -106,8 +106,8 @@ pub fn format(request: &FormatRequest, now: TimestampMs) -> Result<Vec<String>, 
         lines.push(format_one(request, &path, now)?);
         lines.extend(known.at(&path).map(|id| {
             format!(
-                "The log directory that was there (directory.id {id}) is given up: its partitions begin anew, empty, with the next \
-                 start. If it is only unmounted, mount it before that."
+                "The previous log directory at this path (directory.id {id}) is abandoned: the next start \
+                 recreates its partitions empty. If it is only unmounted, mount it before starting."
             )
         }));
     }

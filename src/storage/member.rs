@@ -82,7 +82,11 @@ fn set_aside_if_stray(dirs: &LogDirs, name: &TopicPartition, assigned: Option<Uu
     }
     let stray = dir.path().join(names::suffixed(name, super::random_uuid(), names::STRAY));
     fs::rename(&path, &stray)?;
-    tracing::warn!("the log of {name} is not a replica of this broker: kept as {}", stray.display());
+    tracing::warn!(
+        topic = %name.topic, partition = %name.partition,
+        "the log of {name} is not a replica of this broker: kept as {}",
+        stray.display()
+    );
     dir.forget(name);
     dirs.remove_place(name);
     // An interrupted move may have left a second log of that name.

@@ -86,7 +86,7 @@ pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, String> {
     let is_noted = !before.is_empty() || config.log_dirs != [config.metadata_log_dir.clone()];
     let written = if is_noted && known != before { known.write(&config.metadata_log_dir) } else { Ok(()) };
     if let Err(e) = written {
-        tracing::warn!("{KNOWN_DIRS} cannot be written in {}: {e}", config.metadata_log_dir.display());
+        tracing::warn!(dir = %config.metadata_log_dir.display(), error = %e, "cannot write {KNOWN_DIRS}");
     }
     Ok(Opened { dirs: opened, offline, metadata_dir, metadata, known, cluster_id, formatted })
 }
@@ -157,7 +157,7 @@ fn readable_state(path: &Path) -> io::Result<DirState> {
 }
 
 fn goes_offline(path: &Path, why: &str) -> PathBuf {
-    tracing::error!("Log directory {} is offline: {why}", path.display());
+    tracing::error!(dir = %path.display(), "Log directory {} is offline: {why}", path.display());
     path.to_owned()
 }
 
@@ -174,8 +174,8 @@ fn refuse_zookeeper(config: &Config) -> Result<(), String> {
         // An empty directory may become a new node's, by the command that the user is then told.
         Some(_) if config.properties_file.is_some() && matches!(dir::state_of(first), Ok(DirState::Empty)) => Ok(()),
         Some(servers) if !fs::exists(&first.join(META_PROPERTIES)) => Err(format!(
-            "{ZOOKEEPER} is set to {servers}: corelog needs no ZooKeeper and does not speak to one, and {} is no KRaft node's \
-             directory. To take a ZooKeeper-era node over begin with: corelog takeover --check --config server.properties",
+            "{ZOOKEEPER} is set to {servers}: corelog needs no ZooKeeper, and {} is not a KRaft node's directory. \
+             To take over a ZooKeeper-era node, first run: corelog takeover --check --config server.properties",
             first.display()
         )),
         _ => Ok(()),
@@ -190,9 +190,9 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
     }
     if let Some(other) = look.formatted.first().or(look.offline.first()).filter(|_| !config.is_member()) {
         return Err(format!(
-            "Log directory {}, which should hold the metadata log, is not formatted, but {} is in use: a disk is not mounted, \
-             or log.dirs names the directories in another order than before (the first of them holds the metadata log, unless \
-             metadata.log.dir names another one). Mount it, or put the names in their order. Nothing was changed",
+            "Log directory {}, which should hold the metadata log, is not formatted, but {} is in use: a disk is \
+             not mounted, or the order of log.dirs has changed (the first entry holds the metadata log, unless \
+             metadata.log.dir is set). Mount the disk, or restore the order. Nothing was changed",
             first.display(),
             other.display()
         ));
@@ -270,7 +270,10 @@ fn check_owners(config: &Config, dirs: &[PathBuf]) -> Result<(String, Vec<Uuid>)
             }
         };
         if ids.contains(&id) {
-            return Err(format!("Log directory {} has the directory.id of another one: {id}", path.display()));
+            return Err(format!(
+                "Log directory {} has the same directory.id as another log directory: {id}",
+                path.display()
+            ));
         }
         ids.push(id);
     }
@@ -304,8 +307,9 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
     let elsewhere = dirs.iter().find(|path| *path != first && fs::exists(&path.join(METADATA_PARTITION_DIR)));
     if let Some(other) = elsewhere {
         return Err(format!(
-            "There is no metadata log in {}, but one in {}: log.dirs names the directories in another order than before. The \
-             first of them holds the metadata log, unless metadata.log.dir names another one. Nothing was changed",
+            "There is no metadata log in {}, but there is one in {}: the order of log.dirs has changed. Restore \
+             the order, or set metadata.log.dir; by default the first entry holds the metadata log. Nothing was \
+             changed",
             first.display(),
             other.display()
         ));
@@ -315,9 +319,9 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
         // It fetches the metadata from its controllers.
         _ if config.is_member() => Ok(()),
         count => Err(format!(
-            "The metadata log in {} is missing or empty, but the log directories hold {count} partitions, which nobody would \
-             know. Put {METADATA_PARTITION_DIR} back, or move the partitions' directories away to begin with an empty node. \
-             Nothing was changed",
+            "The metadata log in {} is missing or empty, but the log directories hold {count} partitions, which \
+             cannot be served without it. Restore {METADATA_PARTITION_DIR}, or move the partition directories away \
+             to start with an empty node. Nothing was changed",
             first.display()
         )),
     }
@@ -335,8 +339,9 @@ fn refuse_content(config: &Config, path: &Path, state: DirState) -> Result<(), S
 /// Why a directory is not used that was replaced by another one, and what to do.
 fn why_not_used_again(config: &Config, id: Uuid) -> String {
     format!(
-        "its partitions began anew in another one that took its place. Mount that one and restart. To go on with the records \
-         that are here instead, and without those written since, remove the line of directory.id {id} in {} and restart",
+        "it was replaced by another log directory, where its partitions were recreated. Mount the replacement and \
+         restart. To use this directory instead and lose the records written since, remove the line of \
+         directory.id {id} in {} and restart",
         config.metadata_log_dir.join(KNOWN_DIRS).display()
     )
 }
@@ -346,7 +351,7 @@ fn why_not_formatted(config: &Config, path: &Path, state: DirState, absent: &Abs
     let what = match state {
         DirState::HoldsTopics => {
             return format!(
-                "it holds topic directories but no {META_PROPERTIES}. Put the file back (the lines version=1, \
+                "it holds topic directories but no {META_PROPERTIES}. Restore the file (the lines version=1, \
                  cluster.id={cluster_id} and node.id={} are enough) and restart",
                 config.node.node_id
             );
@@ -356,9 +361,9 @@ fn why_not_formatted(config: &Config, path: &Path, state: DirState, absent: &Abs
         DirState::Empty | DirState::Formatted => "is empty",
     };
     format!(
-        "it {what}, and {}. If a disk is not mounted there, mount it and restart. If its records are lost for good, declare the \
-         directory a new one with: {}, and restart: its partitions then begin anew. The command takes every empty directory in \
-         log.dirs for a new one: first mount what is not lost",
+        "it {what}, and {}. If a disk is not mounted there, mount it and restart. If its records are permanently \
+         lost, format it as a new directory with: {}, and restart: its partitions are then recreated empty. The \
+         command formats every empty directory in log.dirs, so mount all intact disks first",
         absent.describe(path),
         format_command(config, cluster_id)
     )
@@ -366,8 +371,8 @@ fn why_not_formatted(config: &Config, path: &Path, state: DirState, absent: &Abs
 
 fn holds_topics(path: &Path) -> String {
     format!(
-        "Log directory {} holds topic directories but no {META_PROPERTIES}: whose they are is not known, and it is never \
-         formatted over them. Put the file back, or move the directory away",
+        "Log directory {} holds topic directories but no {META_PROPERTIES}: their cluster and node are unknown, so \
+         it will not be formatted. Restore the file, or move the directory away",
         path.display()
     )
 }
@@ -383,13 +388,13 @@ fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
         );
     }
     let Some(file) = &config.properties_file else {
-        return format!("{told}. Empty it, or name another one");
+        return format!("{told}. Empty it, or choose another directory");
     };
     let quorum = if config.settings.list("controller.quorum.voters").is_empty() { " --standalone" } else { "" };
     let older = match zookeeper(config) {
         Some(_) => {
-            ". If this node ran with ZooKeeper, its records are elsewhere: mount that disk, or name its directory in log.dirs. \
-             To begin a new node format"
+            ". If this node ran with ZooKeeper, its records are elsewhere: mount that disk, or add its directory \
+             to log.dirs. To create a new node, format"
         }
         None => ". Format",
     };

@@ -55,7 +55,8 @@ impl Given {
             let (key, value) = pair.split_once('=').ok_or(FORM)?;
             let value = value.trim();
             let value = value.strip_prefix('"').and_then(|v| v.strip_suffix('"')).unwrap_or(value);
-            let bytes = || STANDARD.decode(value).map_err(|_| format!("The add-scram {} is no base64", key.trim()));
+            let bytes =
+                || STANDARD.decode(value).map_err(|_| format!("The add-scram {} is not valid base64", key.trim()));
             match key.trim() {
                 "name" if !value.is_empty() => given.name = Some(value.to_owned()),
                 "password" if !value.is_empty() => given.password = Some(value.to_owned()),

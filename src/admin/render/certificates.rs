@@ -30,7 +30,7 @@ impl CertificateFacts {
 
     /// All of it.
     pub fn write(&self, out: &mut Text) {
-        let help = "When a certificate in use expires, since 1970.";
+        let help = "Expiry time of a certificate in use, in seconds since the Unix epoch.";
         let mut family = out.family("corelog_tls_certificate_expiry_timestamp_seconds", Kind::Gauge, help);
         for ((listener, store, subject), not_after) in &self.expiry {
             family.sample(&[("listener", listener), ("store", store), ("subject", subject)], not_after);

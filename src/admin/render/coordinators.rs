@@ -30,7 +30,11 @@ fn groups(cores: &[CoreFacts], out: &mut Text) {
         let named = facts.by_state.iter().filter(|((k, s), _)| *k == kind && s.eq_ignore_ascii_case(state));
         named.map(|(_, count)| count).sum::<usize>()
     };
-    out.gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Committed offsets.", facts.offsets);
+    out.gauge(
+        "kafka_coordinator_group_groupmetadatamanager_numoffsets",
+        "Committed offsets stored by this group coordinator.",
+        facts.offsets,
+    );
     for (state, name) in CLASSIC_STATES {
         out.gauge(name, "Classic groups in this state.", count("classic", state));
     }
@@ -59,27 +63,26 @@ fn groups(cores: &[CoreFacts], out: &mut Text) {
     }
     let counts = facts.counts;
     let name = "kafka_server_group_coordinator_metrics_offset_commit_total";
-    out.counter(name, "Offsets committed, those in transactions included.", counts.offset_commits);
+    out.counter(name, "Offsets committed, including transactional commits.", counts.offset_commits);
     let name = "kafka_server_group_coordinator_metrics_offset_expiration_total";
-    out.counter(name, "Offsets that grew too old.", counts.offsets_expired);
+    out.counter(name, "Committed offsets that expired after offsets.retention.minutes.", counts.offsets_expired);
     let name = "corelog_group_offsets_removed_total";
-    out.counter(name, "Offsets taken out: too old, deleted, or of deleted topics.", counts.offsets_removed);
+    out.counter(name, "Committed offsets removed by expiry, on request, or with their topic.", counts.offsets_removed);
     let name = "kafka_server_group_coordinator_metrics_group_completed_rebalance_total";
-    out.counter(name, "Rebalances of classic groups that ended with an assignment.", counts.classic_rebalances);
+    out.counter(name, "Completed rebalances of classic groups.", counts.classic_rebalances);
     let name = "kafka_server_group_coordinator_metrics_consumer_group_rebalance_total";
-    out.counter(name, "Epochs that consumer groups began.", counts.consumer_rebalances);
+    out.counter(name, "Rebalances of consumer groups (group epoch increments).", counts.consumer_rebalances);
     let name = "kafka_server_group_coordinator_metrics_share_group_rebalance_total";
-    out.counter(name, "Epochs that share groups began.", counts.share_rebalances);
+    out.counter(name, "Rebalances of share groups (group epoch increments).", counts.share_rebalances);
     let name = "kafka_server_group_coordinator_metrics_streams_group_rebalance_total";
-    out.counter(name, "Epochs that streams groups began.", counts.streams_rebalances);
+    out.counter(name, "Rebalances of streams groups (group epoch increments).", counts.streams_rebalances);
     let mut phases = Phases::default();
     cores.iter().for_each(|core| phases.add(core.coordinators.group_phases));
     partitions("kafka_server_group_coordinator_metrics_num_partitions", phases, out);
 }
 
 fn partitions(name: &str, phases: Phases, out: &mut Text) {
-    let help =
-        "Partitions of the internal topic by where their coordinator stands; failed: its records cannot be read.";
+    let help = "Partitions of the coordinator's internal topic by state; failed means unreadable records.";
     let mut family = out.family(name, Kind::Gauge, help);
     for (state, count) in [("loading", phases.loading), ("active", phases.active), ("failed", phases.failed)] {
         family.sample(&[("state", &state)], count);
@@ -97,7 +100,7 @@ fn transactions(cores: &[CoreFacts], out: &mut Text) {
     for state in TxnState::ALL.map(TxnState::name) {
         family.sample(&[("state", &state)], facts.by_state.get(state).copied().unwrap_or(0));
     }
-    let help = "Transactions whose markers or last record could not be written yet and are tried again.";
+    let help = "Transactions waiting to retry the write of their markers or final state.";
     out.gauge(
         "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
         help,
@@ -105,12 +108,12 @@ fn transactions(cores: &[CoreFacts], out: &mut Text) {
     );
     let counts = facts.counts;
     let mut family =
-        out.family("corelog_transactions_ended_total", Kind::Counter, "Transactions that ended, all markers written.");
+        out.family("corelog_transactions_ended_total", Kind::Counter, "Completed transactions, by outcome.");
     family.sample(&[("outcome", &"commit")], counts.committed);
     family.sample(&[("outcome", &"abort")], counts.aborted);
-    let help = "Transactions aborted because they were open for too long.";
+    let help = "Transactions aborted because they exceeded their timeout.";
     out.counter("corelog_transactions_timed_out_total", help, counts.timed_out);
-    let help = "Transactions aborted because another producer began with their id.";
+    let help = "Transactions aborted because a new producer with the same transactional id fenced the old one.";
     out.counter("corelog_transactions_fenced_total", help, counts.fenced);
     partitions("corelog_transaction_coordinator_partitions", phases, out);
 }
@@ -123,12 +126,12 @@ fn share(cores: &[CoreFacts], out: &mut Text) {
         states += core.coordinators.share_states;
         phases.add(core.coordinators.share_phases);
     }
-    out.gauge("kafka_server_sharesessioncache_sharesessionscount", "Share sessions.", facts.sessions);
+    out.gauge("kafka_server_sharesessioncache_sharesessionscount", "Open share sessions.", facts.sessions);
     let help = "Partitions in share sessions.";
     out.gauge("kafka_server_sharesessioncache_sharepartitionscount", help, facts.session_partitions);
-    out.gauge("corelog_share_partitions", "Share partitions that are being read.", facts.partitions);
-    let help = "Records of share partitions between their start and end offset.";
+    out.gauge("corelog_share_partitions", "Share partitions loaded on this broker.", facts.partitions);
+    let help = "In-flight records: those between the start and end offset of a share partition.";
     out.gauge("kafka_server_sharepartitionmetrics_inflightmessagecount", help, facts.in_flight);
-    out.gauge("corelog_share_states", "Share partitions whose progress is kept here.", states);
+    out.gauge("corelog_share_states", "Share partitions whose state this share coordinator stores.", states);
     partitions("kafka_server_share_coordinator_metrics_num_partitions", phases, out);
 }

@@ -13,45 +13,50 @@ use std::time::Duration;
 type OfCore = (&'static str, Kind, &'static str, fn(&CoreFacts) -> u64);
 
 const OF_CORE: &[OfCore] = &[
-    ("kafka_server_socket_server_metrics_connection_count", Kind::Gauge, "Connections open.", |c| c.connections as u64),
-    ("kafka_server_socket_server_metrics_connection_creation_total", Kind::Counter, "Connections taken.", |c| {
+    ("kafka_server_socket_server_metrics_connection_count", Kind::Gauge, "Open connections.", |c| c.connections as u64),
+    ("kafka_server_socket_server_metrics_connection_creation_total", Kind::Counter, "Accepted connections.", |c| {
         c.connections_taken
     }),
     (
         "corelog_connections_moved_total",
         Kind::Counter,
-        "Connections that moved to the core of their partitions.",
+        "Connections moved to the core that owns their partitions.",
         |c| c.connections_moved,
     ),
     (
         "corelog_partitions_moved_total",
         Kind::Counter,
-        "Partitions that moved to the core whose connections ask them.",
+        "Partitions moved to the core that serves their clients' connections.",
         |c| c.partitions_moved,
     ),
     (
         "corelog_partition_moves_in_vain_total",
         Kind::Counter,
-        "Times all connections waited for a partition that did not move after all.",
+        "Partition moves between cores that paused requests and were then abandoned.",
         |c| c.moves_in_vain,
     ),
-    ("corelog_connections_refused_total", Kind::Counter, "Connections refused by a limit.", |c| c.connections_refused),
-    ("corelog_core_requests_total", Kind::Counter, "Requests begun on the core.", |c| c.requests),
+    (
+        "corelog_connections_refused_total",
+        Kind::Counter,
+        "Connections refused because a connection limit was reached.",
+        |c| c.connections_refused,
+    ),
+    ("corelog_core_requests_total", Kind::Counter, "Requests started on the core.", |c| c.requests),
     ("corelog_core_hops_total", Kind::Counter, "Jobs sent to other cores.", |c| c.hops),
-    ("corelog_core_batches_total", Kind::Counter, "Batches appended.", |c| c.batches),
-    ("corelog_core_writes_total", Kind::Counter, "Writes that carried them.", |c| c.writes),
-    ("corelog_core_flushes_total", Kind::Counter, "Flushes of logs to their devices.", |c| c.flushes),
-    ("corelog_core_waiting_fetches", Kind::Gauge, "Fetches that wait for records.", |c| c.waiting_fetches as u64),
-    ("corelog_uring_in_flight", Kind::Gauge, "Operations the kernel works on (queue depth).", |c| {
-        c.runtime.in_flight as u64
+    ("corelog_core_batches_total", Kind::Counter, "Record batches appended.", |c| c.batches),
+    ("corelog_core_writes_total", Kind::Counter, "Writes to log segments; one write can hold several batches.", |c| {
+        c.writes
     }),
-    ("corelog_uring_receives_starved", Kind::Gauge, "Receives that wait for a buffer.", |c| {
+    ("corelog_core_flushes_total", Kind::Counter, "Log flushes to disk.", |c| c.flushes),
+    ("corelog_core_waiting_fetches", Kind::Gauge, "Fetch requests waiting for records.", |c| c.waiting_fetches as u64),
+    ("corelog_uring_in_flight", Kind::Gauge, "I/O operations in flight (queue depth).", |c| c.runtime.in_flight as u64),
+    ("corelog_uring_receives_starved", Kind::Gauge, "Socket reads waiting for a receive buffer.", |c| {
         c.runtime.receives_starved as u64
     }),
-    ("kafka_server_fetchsessioncache_numincrementalfetchsessions", Kind::Gauge, "Fetch sessions kept.", |c| {
+    ("kafka_server_fetchsessioncache_numincrementalfetchsessions", Kind::Gauge, "Cached fetch sessions.", |c| {
         c.fetch_sessions.0 as u64
     }),
-    ("corelog_cleaner_rounds_total", Kind::Counter, "Logs compacted.", |c| c.cleaner.rounds),
+    ("corelog_cleaner_rounds_total", Kind::Counter, "Completed log compactions.", |c| c.cleaner.rounds),
     ("corelog_cleaner_bytes_total", Kind::Counter, "Bytes read and written by compaction.", |c| c.cleaner.bytes),
     ("corelog_cleaner_bytes_freed_total", Kind::Counter, "Bytes that compaction freed.", |c| c.cleaner.bytes_freed),
     ("corelog_cleaner_running", Kind::Gauge, "Logs being compacted.", |c| c.cleaner.running as u64),
@@ -62,7 +67,7 @@ const OF_CORE: &[OfCore] = &[
 
 /// All of it.
 pub fn write(snapshot: &Snapshot, out: &mut Text) {
-    let mut up = out.family("corelog_core_up", Kind::Gauge, "1: the core answered this scrape.");
+    let mut up = out.family("corelog_core_up", Kind::Gauge, "1 if the core responded to this scrape, else 0.");
     for core in 0..snapshot.core_count {
         up.sample(&[("core", &core)], u8::from(snapshot.cores.iter().any(|facts| facts.core == core)));
     }
@@ -73,7 +78,7 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let mut family = out.family(
         "corelog_core_cpu",
         Kind::Gauge,
-        "The CPU its thread runs on: cores share CPUs while the load is light.",
+        "CPU that the core's thread runs on; threads share CPUs under light load.",
     );
     for core in &snapshot.cores {
         if let Some(cpu) = core.runtime.cpu {
@@ -88,13 +93,14 @@ fn turns(cores: &[CoreFacts], out: &mut Text) {
     let mut family = out.family(
         "corelog_reactor_turn_seconds",
         Kind::Histogram,
-        "How long the turns of the loop took, sleep excluded: nothing else runs on the core meanwhile.",
+        "Duration of one event loop iteration, excluding sleep, in seconds.",
     );
     for core in cores {
         distribution(&mut family, &[("core", &core.core)], &core.runtime.turns);
     }
     let busy = |turns: &Distribution| turns.sum_ns as f64 / 1e9;
-    let mut family = out.family("corelog_reactor_busy_seconds_total", Kind::Counter, "Time the core did not sleep.");
+    let mut family =
+        out.family("corelog_reactor_busy_seconds_total", Kind::Counter, "Time the core was busy, in seconds.");
     cores.iter().for_each(|core| family.sample(&[("core", &core.core)], busy(&core.runtime.turns)));
     let mut stalls: BTreeMap<String, (u64, Duration)> = BTreeMap::new();
     for stall in cores.iter().flat_map(|core| &core.runtime.stalls) {
@@ -104,10 +110,14 @@ fn turns(cores: &[CoreFacts], out: &mut Text) {
     let mut family = out.family(
         "corelog_reactor_stalls_total",
         Kind::Counter,
-        "Turns longer than 10 ms, by the task that took most of it.",
+        "Event loop iterations longer than 10 ms, by the task that ran longest.",
     );
     stalls.iter().for_each(|(task, (count, _))| family.sample(&[("task", task)], count));
-    let mut family = out.family("corelog_reactor_stall_seconds_total", Kind::Counter, "How long they took.");
+    let mut family = out.family(
+        "corelog_reactor_stall_seconds_total",
+        Kind::Counter,
+        "Time spent in event loop iterations longer than 10 ms, in seconds.",
+    );
     stalls.iter().for_each(|(task, (_, total))| family.sample(&[("task", task)], total.as_secs_f64()));
 }
 
@@ -134,8 +144,8 @@ fn memory(cores: &[CoreFacts], out: &mut Text) {
         ("large frames", |c| c.runtime.large_frame_bytes_used, |c| c.runtime.large_frame_bytes_max),
     ];
     for (name, help, used) in [
-        ("corelog_memory_used_bytes", "Memory in use, by budget.", true),
-        ("corelog_memory_limit_bytes", "The bound of each budget.", false),
+        ("corelog_memory_used_bytes", "Memory in use per memory budget, in bytes.", true),
+        ("corelog_memory_limit_bytes", "Limit of each memory budget, in bytes.", false),
     ] {
         let mut family = out.family(name, Kind::Gauge, help);
         for (budget, now, most) in budgets {

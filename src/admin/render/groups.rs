@@ -24,7 +24,7 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
     let mut groups: Vec<&GroupFacts> = cores.iter().flat_map(|core| &core.groups).collect();
     groups.sort_by(|a, b| a.id.cmp(&b.id));
     let count: usize = cores.iter().map(|core| core.group_count).sum();
-    out.gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Groups coordinated here.", count);
+    out.gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Groups coordinated by this broker.", count);
     let mut states: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (which, groups) in cores.iter().flat_map(|core| &core.coordinators.groups.by_state) {
         *states.entry(*which).or_default() += groups;
@@ -34,7 +34,7 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
         family.sample(&[("protocol", &protocol), ("state", &state)], groups);
     }
     groups.truncate(GROUPS_MAX);
-    let help = "Groups without lines of their own: there are too many.";
+    let help = "Groups omitted from per-group metrics because the series limit was reached.";
     out.gauge("corelog_metrics_groups_left_out", help, count.saturating_sub(groups.len()));
 
     let mut family = out.family("kafka_consumergroup_members", Kind::Gauge, "Members of the group.");
@@ -66,12 +66,19 @@ fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
             lag_sums.push((&group.id, lag));
         }
     }
-    let mut family =
-        out.family("kafka_consumergroup_lag_sum", Kind::Gauge, "Records the group is behind, in all its partitions.");
+    let mut family = out.family(
+        "kafka_consumergroup_lag_sum",
+        Kind::Gauge,
+        "Lag of the group summed over its partitions, in records.",
+    );
     lag_sums.iter().for_each(|(group, lag)| family.sample(&[("consumergroup", group)], lag));
     let left_out = committed.len().saturating_sub(OFFSETS_MAX);
     committed.truncate(OFFSETS_MAX);
-    let mut family = out.family("kafka_consumergroup_current_offset", Kind::Gauge, "What the group has committed.");
+    let mut family = out.family(
+        "kafka_consumergroup_current_offset",
+        Kind::Gauge,
+        "Committed offset of the group for the partition.",
+    );
     for c in &committed {
         let labels: [(&str, &dyn std::fmt::Display); 3] =
             [("consumergroup", &c.group), ("topic", &c.topic), ("partition", &c.partition)];
@@ -87,6 +94,6 @@ fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
             [("consumergroup", &c.group), ("topic", &c.topic), ("partition", &c.partition)];
         c.lag.iter().for_each(|lag| family.sample(&labels, lag));
     }
-    let help = "Committed offsets without lines of their own; the sums hold them.";
+    let help = "Committed offsets omitted from per-partition metrics; lag sums still include them.";
     out.gauge("corelog_metrics_group_offsets_left_out", help, left_out);
 }

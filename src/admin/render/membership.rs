@@ -8,27 +8,31 @@ use crate::admin::text::{Kind, Text};
 type MemberGauge = (&'static str, &'static str, fn(&Member) -> Option<f64>);
 
 const MEMBER_GAUGES: [MemberGauge; 7] = [
-    ("corelog_member_fenced", "1: the controller has fenced this broker.", |m| Some(m.facts.fenced.into())),
-    ("corelog_member_cut_off", "1: no heartbeat was answered for broker.session.timeout.ms.", |m| {
+    ("corelog_member_fenced", "1 if the controller has fenced this broker, else 0.", |m| Some(m.facts.fenced.into())),
+    ("corelog_member_cut_off", "1 if no heartbeat succeeded within broker.session.timeout.ms.", |m| {
         Some((m.standing() == Standing::CutOff).into())
     }),
-    ("corelog_member_heartbeat_age_seconds", "Time since a heartbeat was last answered.", |m| {
+    ("corelog_member_heartbeat_age_seconds", "Time since the last heartbeat response, in seconds.", |m| {
         m.heartbeat_age().map(|age| age.as_secs_f64())
     }),
-    ("kafka_server_raft_metrics_current_leader", "The active controller; -1 if unknown.", |m| {
+    ("kafka_server_raft_metrics_current_leader", "Node id of the active controller; -1 if unknown.", |m| {
         Some(m.facts.active_controller.map_or(-1, |id| id.0).into())
     }),
-    ("kafka_server_broker_metadata_metrics_last_applied_record_offset", "Offset of the last metadata record.", |m| {
-        Some(m.facts.applied_offset.0 as f64)
-    }),
+    (
+        "kafka_server_broker_metadata_metrics_last_applied_record_offset",
+        "Offset of the last applied metadata record.",
+        |m| Some(m.facts.applied_offset.0 as f64),
+    ),
     (
         "kafka_server_broker_metadata_metrics_last_applied_record_timestamp",
-        "Time of the last metadata record, ms.",
+        "Timestamp of the last applied metadata record, in milliseconds since the Unix epoch.",
         |m| last_record_ms(m),
     ),
-    ("kafka_server_broker_metadata_metrics_last_applied_record_lag_ms", "Age of the last metadata record.", |m| {
-        last_record_ms(m).map(|written| (m.now.wall.0 as f64 - written).max(0.0))
-    }),
+    (
+        "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",
+        "Age of the last applied metadata record, in milliseconds.",
+        |m| last_record_ms(m).map(|written| (m.now.wall.0 as f64 - written).max(0.0)),
+    ),
 ];
 
 fn last_record_ms(member: &Member) -> Option<f64> {
@@ -41,8 +45,8 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let partitions = || image.topics().flat_map(|topic| topic.partitions.values());
     let imbalanced = partitions().filter(|it| it.replicas.first() != Some(&it.leader)).count();
     for (name, help, value) in [
-        ("globaltopiccount", "Topics of the cluster.", image.topic_count()),
-        ("globalpartitioncount", "Partitions of the cluster.", partitions().count()),
+        ("globaltopiccount", "Topics in the cluster.", image.topic_count()),
+        ("globalpartitioncount", "Partitions in the cluster.", partitions().count()),
         ("offlinepartitionscount", "Partitions without a leader.", partitions().filter(|it| it.leader.0 < 0).count()),
         ("preferredreplicaimbalancecount", "Partitions not led by their preferred replica.", imbalanced),
         ("activebrokercount", "Unfenced brokers.", image.brokers().filter(|it| !it.fenced).count()),

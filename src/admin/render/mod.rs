@@ -155,14 +155,22 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
 }
 
 fn broker(snapshot: &Snapshot, out: &mut Text) {
-    let mut info = out.family("corelog_info", Kind::Gauge, "Who this is; always 1.");
+    let mut info = out.family("corelog_info", Kind::Gauge, "Version, node id and cluster id as labels; always 1.");
     let (version, node, cluster) = (env!("CARGO_PKG_VERSION"), snapshot.node.0, &snapshot.cluster_id);
     info.sample(&[("version", &version), ("node_id", &node), ("cluster_id", cluster)], 1);
-    let mut started = out.family("kafka_server_app_info_starttimems", Kind::Gauge, "When the broker was started, ms.");
+    let mut started = out.family(
+        "kafka_server_app_info_starttimems",
+        Kind::Gauge,
+        "Start time of the broker, in milliseconds since the Unix epoch.",
+    );
     started.sample(&[("broker_id", &node)], snapshot.started);
     let running = snapshot.phase == Phase::Serving;
     let serving = running && snapshot.member.is_none_or(|member| member.standing() == Standing::Active);
-    out.gauge("corelog_serving", "1 while serving: not starting, stopping, fenced or cut off.", u8::from(serving));
+    out.gauge(
+        "corelog_serving",
+        "1 while serving; 0 while starting, stopping, fenced or cut off from the controllers.",
+        u8::from(serving),
+    );
     // Kafka's BrokerState: 3 is RUNNING, 2 RECOVERY, 6 PENDING_CONTROLLED_SHUTDOWN.
     let state = match snapshot.phase {
         Phase::Starting => 2,
@@ -170,8 +178,12 @@ fn broker(snapshot: &Snapshot, out: &mut Text) {
         Phase::Stopping => 6,
     };
     let state = snapshot.member.map_or(state, |member| member.facts.state as u8);
-    out.gauge("kafka_server_kafkaserver_brokerstate", "1 starting, 2 recovering, 3 running, 6 and 7 stopping.", state);
-    out.gauge("kafka_brokers", "Brokers of the cluster that are registered.", snapshot.image.brokers().count());
+    out.gauge(
+        "kafka_server_kafkaserver_brokerstate",
+        "Broker state: 1 starting, 2 recovering, 3 running, 6 in controlled shutdown, 7 shutting down.",
+        state,
+    );
+    out.gauge("kafka_brokers", "Registered brokers in the cluster.", snapshot.image.brokers().count());
     out.gauge(
         "kafka_controller_kafkacontroller_activecontrollercount",
         "1 on a standalone node, which is its own controller; 0 on a member.",

@@ -19,7 +19,12 @@ pub fn write(usage: &QuotaUsage, out: &mut Text) {
         }
     };
     family("corelog_quota_limit", Kind::Gauge, "The configured quota.", |it| it.limit);
-    family("corelog_quota_used_total", Kind::Counter, "Usage; its rate has the unit of the quota.", |it| it.used);
+    family(
+        "corelog_quota_used_total",
+        Kind::Counter,
+        "Usage charged to the quota; its rate is comparable to corelog_quota_limit.",
+        |it| it.used,
+    );
     let help = "Throttled requests, or refused connections.";
     family("corelog_quota_throttled_total", Kind::Counter, help, |it| it.throttled as f64);
     let help = "Sum of the throttle times, in seconds.";

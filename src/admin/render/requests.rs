@@ -31,9 +31,9 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
         core.errors.iter().for_each(|(key, error, count)| *errors.entry((*key, *error)).or_default() += count);
     }
     let counted: [(&str, &str, fn(&Sum) -> u64); 3] = [
-        ("kafka_network_requestmetrics_requests_total", "Requests answered.", |s| s.requests),
-        ("kafka_network_requestmetrics_requestbytes_total", "Bytes of the requests.", |s| s.request_bytes),
-        ("kafka_network_requestmetrics_responsebytes_total", "Bytes of the answers.", |s| s.response_bytes),
+        ("kafka_network_requestmetrics_requests_total", "Completed requests, by API.", |s| s.requests),
+        ("kafka_network_requestmetrics_requestbytes_total", "Request bytes received, by API.", |s| s.request_bytes),
+        ("kafka_network_requestmetrics_responsebytes_total", "Response bytes sent, by API.", |s| s.response_bytes),
     ];
     for (name, help, value) in counted {
         let mut family = out.family(name, Kind::Counter, help);
@@ -42,7 +42,7 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
     let mut family = out.family(
         "kafka_network_requestmetrics_errors_total",
         Kind::Counter,
-        "Error codes in answers, one for each partition or resource that has one.",
+        "Error codes in responses, counted once per partition or resource.",
     );
     for ((key, error), count) in &errors {
         let error = ErrorCode::from_code(*error).map_or("UNKNOWN", ErrorCode::name);
@@ -51,7 +51,7 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
     let mut family = out.family(
         "kafka_network_requestmetrics_totaltime_seconds",
         Kind::Histogram,
-        "From a request's arrival until its answer had left (TotalTimeMs); a fetch that waits for records, waits in here.",
+        "Time from receiving a request to sending its response (TotalTimeMs), including fetch waits, in seconds.",
     );
     for (key, sum) in &apis {
         distribution(&mut family, &[("request", &key.name())], &sum.total_time);

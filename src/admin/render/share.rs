@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 pub fn write(snapshot: &Snapshot, out: &mut Text) {
     requests(snapshot, out);
     let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-    let mut family = out.family(name, Kind::Counter, "Records acknowledged, by what was said of them.");
+    let mut family = out.family(name, Kind::Counter, "Records acknowledged, by acknowledgement type.");
     for (at, kind) in ACKNOWLEDGE_TYPES.iter().enumerate() {
         let records = snapshot.cores.iter().filter_map(|core| core.share.acknowledged.get(at));
         family.sample(&[("ackType", kind)], records.sum::<u64>());
     }
     let timed_out: u64 = snapshot.cores.iter().map(|core| core.share.locks_timed_out).sum();
     let name = "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
-    out.counter(name, "Records that share consumers held for too long.", timed_out);
+    out.counter(name, "Records whose acquisition lock timed out.", timed_out);
 }
 
 /// Topics that share consumers never asked for have no lines.
@@ -39,14 +39,15 @@ fn requests(snapshot: &Snapshot, out: &mut Text) {
         topics.insert(OTHERS, others.fold(ShareRequests::default(), Counted::plus));
     }
     let families: [(&str, &str, fn(&ShareRequests) -> u64); 4] = [
-        ("totalsharefetchrequests", "Share fetches answered", |r| r.fetches),
+        ("totalsharefetchrequests", "Share fetch requests", |r| r.fetches),
         ("failedsharefetchrequests", "Those with an error", |r| r.fetches_failed),
-        ("totalshareacknowledgementrequests", "Acknowledgements answered", |r| r.acknowledgements),
+        ("totalshareacknowledgementrequests", "Share acknowledgement requests", |r| r.acknowledgements),
         ("failedshareacknowledgementrequests", "Those with an error", |r| r.acknowledgements_failed),
     ];
     for (name, help, value) in families {
         let name = format!("kafka_server_brokertopicmetrics_{name}_total");
-        let mut family = out.family(&name, Kind::Counter, &format!("{help}; with a topic: those that named it."));
+        let mut family =
+            out.family(&name, Kind::Counter, &format!("{help}; the series without a topic is the broker's total."));
         family.sample(&[], value(&all));
         topics.iter().for_each(|(topic, requests)| family.sample(&[("topic", topic)], value(requests)));
     }

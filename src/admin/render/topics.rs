@@ -41,7 +41,7 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     traffic(snapshot, &partitions, out);
     let shown = with_own_series(&partitions);
     by_partition(snapshot, shown, out);
-    let help = "Partitions without lines of their own; their topics are told.";
+    let help = "Partitions omitted from per-partition metrics; topic totals still include them.";
     out.gauge("corelog_metrics_partitions_left_out", help, partitions.len() - shown.len());
     super::replication::write(snapshot, &partitions, shown, out);
     partition_counts(snapshot, out);
@@ -81,26 +81,38 @@ fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) 
     let (topics, summed) = by_topic(snapshot, partitions);
     let all = |value: fn(&crate::admin::survey::CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
     let families: [(&str, &str, u64, fn(&TopicSum) -> u64); 6] = [
-        ("bytesin", "Bytes of batches taken", all(|c| c.bytes_in), |t| t.bytes_in),
-        ("messagesin", "Records taken", all(|c| c.records_in), |t| t.records_in),
-        ("totalproducerequests", "Partitions' shares of produce requests", all(|c| c.produces), |t| t.produces),
-        ("bytesout", "Bytes of records sent", all(|c| c.fetched.bytes), |t| t.fetched.bytes),
-        ("totalfetchrequests", "Partitions' shares of fetches answered", all(|c| c.fetched.fetches), |t| {
+        ("bytesin", "Bytes received from producers", all(|c| c.bytes_in), |t| t.bytes_in),
+        ("messagesin", "Records received from producers", all(|c| c.records_in), |t| t.records_in),
+        ("totalproducerequests", "Produce requests, counted per partition", all(|c| c.produces), |t| t.produces),
+        ("bytesout", "Record bytes sent in fetch responses", all(|c| c.fetched.bytes), |t| t.fetched.bytes),
+        ("totalfetchrequests", "Fetch requests, counted per partition", all(|c| c.fetched.fetches), |t| {
             t.fetched.fetches
         }),
-        ("failedfetchrequests", "Those answered with an error", all(|c| c.fetched.failed), |t| t.fetched.failed),
+        ("failedfetchrequests", "Failed fetch requests, counted per partition", all(|c| c.fetched.failed), |t| {
+            t.fetched.failed
+        }),
     ];
     for (name, help, sum, value) in families {
         let name = format!("kafka_server_brokertopicmetrics_{name}_total");
-        let mut family = out.family(&name, Kind::Counter, &format!("{help}; without a topic: in all topics."));
+        let mut family =
+            out.family(&name, Kind::Counter, &format!("{help}; the series without a topic is the broker's total."));
         family.sample(&[], sum);
         topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], value(sums)));
     }
     let failed = all(|c| c.produces_failed);
-    out.counter("kafka_server_brokertopicmetrics_failedproducerequests_total", "Shares refused.", failed);
-    let mut family = out.family("corelog_topic_log_size_bytes", Kind::Gauge, "Bytes of the topic's logs.");
+    out.counter(
+        "kafka_server_brokertopicmetrics_failedproducerequests_total",
+        "Failed produce requests, counted per partition.",
+        failed,
+    );
+    let mut family =
+        out.family("corelog_topic_log_size_bytes", Kind::Gauge, "Size of the topic's logs on this broker, in bytes.");
     topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], sums.size_bytes));
-    out.gauge("corelog_metrics_topics_summed", "Topics without lines of their own: they stand under (others).", summed);
+    out.gauge(
+        "corelog_metrics_topics_summed",
+        "Topics summed under the label (others) because the series limit was reached.",
+        summed,
+    );
 }
 
 fn with_own_series<'a>(partitions: &'a [&'a PartitionFacts]) -> &'a [&'a PartitionFacts] {
@@ -118,13 +130,13 @@ fn with_own_series<'a>(partitions: &'a [&'a PartitionFacts]) -> &'a [&'a Partiti
 
 fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], out: &mut Text) {
     let families: [(&str, &str, fn(&PartitionFacts) -> i64); 7] = [
-        ("kafka_log_log_size", "Bytes of the log.", |p| p.size_bytes as i64),
-        ("kafka_log_log_numlogsegments", "Its segments.", |p| p.segments as i64),
-        ("kafka_log_log_logstartoffset", "The first offset there is.", |p| p.start.0),
-        ("kafka_log_log_logendoffset", "The offset the next record gets.", |p| p.end.0),
-        ("kafka_topic_partition_oldest_offset", "The first offset there is.", |p| p.start.0),
-        ("kafka_topic_partition_current_offset", "The high watermark.", |p| p.high_watermark.0),
-        ("kafka_cluster_partition_underminisr", "1: in-sync replicas are too few.", |p| {
+        ("kafka_log_log_size", "Size of the partition's log, in bytes.", |p| p.size_bytes as i64),
+        ("kafka_log_log_numlogsegments", "Segments in the partition's log.", |p| p.segments as i64),
+        ("kafka_log_log_logstartoffset", "Log start offset of the partition.", |p| p.start.0),
+        ("kafka_log_log_logendoffset", "Log end offset of the partition.", |p| p.end.0),
+        ("kafka_topic_partition_oldest_offset", "Log start offset of the partition.", |p| p.start.0),
+        ("kafka_topic_partition_current_offset", "High watermark of the partition.", |p| p.high_watermark.0),
+        ("kafka_cluster_partition_underminisr", "1 if the ISR is smaller than min.insync.replicas.", |p| {
             i64::from(p.leads && p.under_min_isr)
         }),
     ];
@@ -136,7 +148,7 @@ fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], out: &mut Text) 
             family.sample(&[("topic", &p.name.topic), ("partition", &p.name.partition)], value(p));
         }
     }
-    let help = "When the record is dated, in seconds since 1970, that lies in the future and keeps retention.ms from deleting.";
+    let help = "Future record timestamp that blocks deletion by retention.ms, in seconds since the Unix epoch.";
     let mut family = out.family("corelog_log_future_record_timestamp_seconds", Kind::Gauge, help);
     for p in shown {
         if let Some(until) = p.held_up_until {

@@ -55,7 +55,11 @@ pub async fn report(shard: &Rc<Shard>) {
                 Ok(response) => ErrorCode::from_wire(response.error_code).to_string(),
                 Err(error) => error.to_string(),
             };
-        tracing::warn!("reporting the log directories of {} replicas failed: {why}", assignments.len());
+        tracing::warn!(
+            error = %why,
+            "cannot report the log directories of {} replicas to the controller",
+            assignments.len()
+        );
         unchecked.borrow_mut().extend(assignments.into_iter().map(|(_, id)| id));
         runtime::sleep(backoff.next(shard.random_u64())).await;
     }

@@ -129,7 +129,7 @@ impl Sender {
             }
             RequestError::Unreachable(error) => {
                 let cause = no_leader.borrow().clone().unwrap_or_else(|| error.to_string());
-                (None, format!("no active controller answers ({}): {cause}", config.controllers_property))
+                (None, format!("no active controller responds ({}): {cause}", config.controllers_property))
             }
         };
         lifecycle.borrow_mut().request_failed(code);

@@ -155,7 +155,7 @@ impl Member {
         Ok(runtime::spawn(async move {
             match Driver::run(member.clone(), config, log).await {
                 Ok(()) => {}
-                Err(why) if member.closing.get() => tracing::warn!("closing the metadata log failed: {why}"),
+                Err(why) if member.closing.get() => tracing::error!(error = %why, "closing the metadata log failed"),
                 Err(why) => member.shard.end(Ending::Failed(why)),
             }
         }))

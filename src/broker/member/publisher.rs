@@ -94,7 +94,9 @@ impl Member {
         }
         if self.facts().state == BrokerState::Running {
             match (self.is_unfenced_in(before), self.is_unfenced_in(image)) {
-                (true, false) => tracing::warn!("the controller has fenced this broker"),
+                (true, false) => {
+                    tracing::warn!("the controller has fenced this broker; it leads no partitions until it is unfenced")
+                }
                 (false, true) => tracing::info!("the controller has unfenced this broker"),
                 _ => {}
             }

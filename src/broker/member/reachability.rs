@@ -20,12 +20,21 @@ pub async fn check(shard: Rc<Shard>) {
     for broker in shard.image().live_brokers() {
         let id = broker.id;
         match broker.endpoint(listener) {
-            None => tracing::warn!("broker {id} has no listener {listener}: check inter.broker.listener.name"),
+            None => tracing::warn!(
+                broker = %id,
+                "broker {id} has no listener {listener}: check inter.broker.listener.name"
+            ),
             Some(other) if is_loopback(&own.host) && !is_loopback(&other.host) => {
-                tracing::warn!("{advertised} is a loopback address: broker {id} cannot reach it from another machine");
+                tracing::warn!(
+                    broker = %id,
+                    "{advertised} is a loopback address: broker {id} cannot reach it from another machine"
+                );
             }
             Some(other) if id != own.id && (&other.host, other.port) == (&own.host, own.port) => {
-                tracing::warn!("{advertised} is also the address of broker {id}");
+                tracing::warn!(
+                    broker = %id,
+                    "{advertised} is also the address of broker {id}: each broker needs its own address"
+                );
             }
             Some(_) => {}
         }

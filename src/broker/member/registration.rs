@@ -70,12 +70,14 @@ pub fn explain(error: ErrorCode, shared: &SharedServices, image: Option<&Metadat
                 ranges.join(", ")
             )
         }
-        ErrorCode::InvalidRegistration => "the controller finds the registration invalid: another broker may have \
-             registered a directory.id of log.dirs, as happens when meta.properties is copied"
-            .into(),
+        ErrorCode::InvalidRegistration => {
+            "the controller rejected the registration as invalid: another broker may have registered a \
+             directory.id of log.dirs, as happens when meta.properties is copied"
+                .into()
+        }
         ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
             format!("the controller no longer has this registration of node.id={node}; registering again")
         }
-        other => format!("the controller answered {}", other.name()),
+        other => format!("the controller returned {}", other.name()),
     }
 }

@@ -78,7 +78,7 @@ impl Member {
         if may_exit() {
             return;
         }
-        tracing::info!("controlled shutdown: handing leaderships over");
+        tracing::info!("controlled shutdown: moving partition leadership to other brokers");
         self.facts().state = BrokerState::PendingControlledShutdown;
         self.shard.membership.heartbeat_wanted.notify();
         let began = clock::mono();

@@ -34,7 +34,7 @@ pub fn request(config: &Config) -> Result<String, String> {
         ErrorKind::ConnectionRefused | ErrorKind::NotFound => {
             format!("No running corelog was found for {}", dir.display())
         }
-        _ => format!("The corelog that uses {} cannot be asked: {error}", dir.display()),
+        _ => format!("Cannot contact the broker that uses {}: {error}", dir.display()),
     })?;
     if answer != RESTARTING {
         return Err(format!("Not restarted: {}", if answer.is_empty() { "the broker has stopped" } else { &answer }));
@@ -43,7 +43,7 @@ pub fn request(config: &Config) -> Result<String, String> {
         Ok((status, _)) => status.strip_prefix(READY).map(|what| Ok(format!("Restarted: {what}"))),
         Err(_) => control::has_exited(pid).then(|| Err("The broker exited during the restart: see its log".into())),
     });
-    outcome.unwrap_or_else(|| Err(format!("The broker does not serve after {STEP_TIMEOUT:?}: see its log")))
+    outcome.unwrap_or_else(|| Err(format!("The broker is not ready after {STEP_TIMEOUT:?}: see its log")))
 }
 
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
@@ -60,7 +60,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
                     why
                 }
             },
-            _ => "the request is unknown".into(),
+            _ => "unknown request".into(),
         })
     };
     let restart = move || {
@@ -68,7 +68,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
         let _ = first_core.send(Box::new(|shard| shard.end(Ending::Restart)));
     };
     if let Err(error) = control::serve(&handle.shared.config.metadata_log_dir, answer, restart) {
-        tracing::warn!("corelog restart cannot reach this broker: its local socket cannot be opened: {error}");
+        tracing::warn!(%error, "cannot open the control socket; `corelog restart` will not reach this broker");
     }
 }
 
@@ -105,7 +105,7 @@ fn obstacle(shard: &Shard) -> Option<&'static str> {
     let (facts, member) = (shard.membership_facts()?, shard.shared.config.member.as_ref()?);
     let has_session = facts.last_heartbeat.is_some_and(|at| shard.now().mono.since(at) < member.session_timeout);
     if facts.fenced || facts.active_controller.is_none() || !has_session {
-        return Some("the broker is fenced or has no active controller, so it could not serve again at once");
+        return Some("the broker is fenced or has no active controller, so it could not resume serving immediately");
     }
     (!shard.shared.log_dirs.are_all_online())
         .then_some("a directory of log.dirs is offline: stop the broker and start it")

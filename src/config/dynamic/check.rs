@@ -41,7 +41,7 @@ fn may_act_on(config: &Config, name: &str, text: &str) -> Result<(), String> {
     let base = keys::base_of_listener(name).unwrap_or(name);
     let guards = Table::broker().get(base).is_some_and(|key| key.treatment == Treatment::Guard);
     if guards {
-        return Err(format!("{name} cannot be set: corelog loads no Java classes"));
+        return Err(format!("{name} cannot be set: corelog cannot load Java classes"));
     }
     match name {
         "listeners" | "listener.security.protocol.map"
@@ -50,7 +50,7 @@ fn may_act_on(config: &Config, name: &str, text: &str) -> Result<(), String> {
             Err(format!("{name} cannot change while corelog runs: change it in the properties file and restart"))
         }
         "metric.reporters" if !matches!(text.trim(), "" | "org.apache.kafka.common.metrics.JmxReporter") => {
-            Err(format!("Invalid value {text} for configuration {name}: corelog loads no Java classes"))
+            Err(format!("Invalid value {text} for configuration {name}: corelog cannot load Java classes"))
         }
         _ => Ok(()),
     }

@@ -71,7 +71,7 @@ pub fn request(dir: &Path, text: &str, timeout: Duration) -> io::Result<(String,
     let mut stream = UnixStream::connect_addr(&address(dir)?)?;
     let peer = getsockopt(&stream, sockopt::PeerCredentials)?;
     if ![0, peer.uid()].contains(&nix::unistd::geteuid().as_raw()) {
-        let why = format!("only user {} and root may restart it", peer.uid());
+        let why = format!("only user {} and root may restart the broker", peer.uid());
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
     stream.write_all(text.as_bytes())?;

@@ -72,14 +72,14 @@ pub fn check(subject: &Subject, report: &mut Report) {
     }
     match store::peek(&subject.metadata_dir) {
         Err(error) => report.against(error.to_string()),
-        Ok(None) if subject.is_member => report.plan("the metadata is fetched from the controllers"),
+        Ok(None) if subject.is_member => report.plan("the metadata will be fetched from the controllers"),
         Ok(None) if fs::exists(&subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT)) => report.plan(format!(
-            "the metadata log begins with what {} holds",
+            "the metadata log will be initialized from {}",
             subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT).display()
         )),
         Ok(None) => report.against(format!(
-            "there is no metadata log in {}: this is no node of its own (process.roles=broker,controller), or the \
-             directory of its metadata log (metadata.log.dir) was not named",
+            "there is no metadata log in {}: this is not a standalone node (process.roles=broker,controller), or \
+             its metadata.log.dir was not given",
             subject.metadata_dir.display()
         )),
         Ok(Some(peeked)) => metadata(subject, &look, &peeked, report),
@@ -115,7 +115,7 @@ fn owners(subject: &Subject, look: &Look, report: &mut Report) {
 fn metadata(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report) {
     let image = peeked.image();
     if let Some(torn) = &peeked.torn {
-        report.plan(format!("the metadata log's torn end is cut off: {torn}"));
+        report.plan(format!("an incomplete write at the end of the metadata log will be truncated: {torn}"));
     }
     features(image, report);
     let member = quorum(subject, look, peeked, report);
@@ -137,14 +137,14 @@ fn features(image: &MetadataImage, report: &mut Report) {
     let version = image.metadata_version();
     match Release::by_level(version) {
         Some(release) => report.fact(format!(
-            "metadata.version {version} ({}): records are written in the versions it allows, so that the Kafka that \
-             wrote the directory reads them again",
+            "metadata.version {version} ({}): corelog keeps to this version, so the Apache Kafka release that \
+             wrote the directory can still read it",
             release.name
         )),
         None if version == 0 => report.fact("the metadata log is still empty"),
         None => report.against(format!(
-            "metadata.version {version} is not known to this corelog: raise one below {METADATA_VERSION_MIN} with \
-             kafka-features.sh upgrade; one above {METADATA_VERSION_LATEST} needs a newer corelog"
+            "metadata.version {version} is not supported: if it is below {METADATA_VERSION_MIN}, raise it with \
+             kafka-features.sh upgrade; above {METADATA_VERSION_LATEST}, it needs a newer corelog"
         )),
     }
     let others: Vec<_> = image.features().filter(|(name, _)| *name != "metadata.version").collect();
@@ -218,10 +218,10 @@ fn placements(look: &Look, image: &MetadataImage, report: &mut Report) {
         for (index, partition) in &topic.partitions {
             match here.remove(&(topic.name.to_string(), *index)) {
                 None if is_away(partition) => report.against(format!(
-                    "{}-{index} is in a log directory that was not looked at: without it the partition is offline",
+                    "{}-{index} is in a log directory that was not given: without it the partition is offline",
                     topic.name
                 )),
-                None => report.plan(format!("{}-{index} has no directory: it is created empty", topic.name)),
+                None => report.plan(format!("{}-{index} has no directory: it will be created empty", topic.name)),
                 Some(found) if found.topic_id != Some(topic.id) => {
                     report.against(stray(&found.path, found.topic_id.is_some()));
                 }
@@ -236,7 +236,7 @@ fn placements(look: &Look, image: &MetadataImage, report: &mut Report) {
 
 fn stray(path: &std::path::Path, has_id: bool) -> String {
     let why = if has_id { "has the id of another topic" } else { "has no topic id" };
-    format!("{} {why}: a start would set it aside as -stray and begin an empty partition", path.display())
+    format!("{} {why}: startup would rename it to -stray and create an empty partition", path.display())
 }
 
 /// How each directory would be opened.
@@ -245,11 +245,11 @@ fn starts(look: &Look, report: &mut Report) {
         let (partitions, unflushed) = (dir.partitions.len(), dir.unflushed_bytes);
         let shown = dir.path.display();
         if dir.clean {
-            report.plan(format!("{shown} was stopped cleanly: its {partitions} partitions are opened as they are"));
+            report.plan(format!("{shown} was stopped cleanly: its {partitions} partitions need no recovery"));
         } else {
             report.plan(format!(
-                "{shown} was not stopped cleanly: its {partitions} partitions are checked from their recovery points \
-                 on, {unflushed} bytes at most; what a torn write left at their ends is cut off"
+                "{shown} was not stopped cleanly: its {partitions} partitions will be checked from their recovery \
+                 points, {unflushed} bytes at most; incomplete writes will be truncated"
             ));
         }
     }

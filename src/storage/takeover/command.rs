@@ -41,7 +41,7 @@ pub fn run(
     let subject = match &config {
         Some(config) => Subject::of(config),
         None if arguments.dirs.is_empty() && arguments.config.is_none() => {
-            return Err("name the log directories, or a properties file with --config".into());
+            return Err("specify the log directories, or a properties file with --config".into());
         }
         None => Subject::dirs(arguments.dirs.clone()),
     };
@@ -59,10 +59,14 @@ pub fn run(
         super::security::check(config, &mut report);
     }
     if arguments.check || !report.is_clear() {
-        return Ok(ended(report, "nothing stands against a take-over", "it cannot be taken over like this"));
+        return Ok(ended(
+            report,
+            "the node can be taken over",
+            "the node cannot be taken over until the problems above are fixed",
+        ));
     }
     let (Some(config), Some(file)) = (&config, &arguments.config) else {
-        return Err("--config is needed: the properties file says who the node is".into());
+        return Err("--config is required: the properties file identifies the node".into());
     };
     let look = look::look(&subject.dirs, &mut Report::default());
     if look.dirs.iter().any(look::DirLook::is_zookeeper_era) {
@@ -70,11 +74,10 @@ pub fn run(
             (Some(path), _) => TopicConfigs::read(path)?,
             (None, true) => TopicConfigs::default(),
             (None, false) => {
-                return Err(
-                    "--topic-configs FILE is needed, or --no-topic-configs if no topic had a configuration of \
-                            its own: ZooKeeper held them, and without them retention may delete what was meant to stay"
-                        .into(),
-                );
+                return Err("--topic-configs FILE is required, or --no-topic-configs if no topic has configuration \
+                     overrides: they are stored in ZooKeeper, and without them the default retention may delete \
+                     records you need"
+                    .into());
             }
         };
         zookeeper::convert(config, &look, &configs, now, &mut report)?;

@@ -48,7 +48,7 @@ pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>,
             Ok(vec![warning])
         }
         Some(reason) => Err(format!(
-            "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be looked into from this machine alone"
+            "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be inspected from this machine only"
         )),
     }
 }

@@ -100,9 +100,11 @@ fn look_at(path: &Path, report: &mut Report) -> io::Result<DirLook> {
         let Some((kind, partition)) = names::parse(&entry.name) else { continue };
         let path = path.join(&entry.name);
         match kind {
-            DirKind::Delete => report.plan(format!("{} was deleted and is removed", path.display())),
-            DirKind::Stray => report.fact(format!("{} is a stray: it is kept and not served", path.display())),
-            DirKind::Future => report.plan(format!("{} was being moved here: the move goes on", path.display())),
+            DirKind::Delete => report.plan(format!("{} is marked for deletion and will be removed", path.display())),
+            DirKind::Stray => {
+                report.fact(format!("{} is a stray partition: it is kept and not served", path.display()))
+            }
+            DirKind::Future => report.plan(format!("{} was being moved here: the move will resume", path.display())),
             DirKind::Live => {
                 let from = recovery_points.get(&partition).unwrap_or(Offset::ZERO);
                 dir.unflushed_bytes += segments(&path, from, &mut old)?;
@@ -123,7 +125,7 @@ fn meta_of(path: &Path, report: &mut Report) -> io::Result<Option<AnyMeta>> {
     let bytes = match fs::read(&file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            report.against(format!("{} is missing: whose the directory is is not known", file.display()));
+            report.against(format!("{} is missing: the directory's cluster and node are unknown", file.display()));
             return Ok(None);
         }
         Err(error) => return Err(error),
@@ -132,7 +134,7 @@ fn meta_of(path: &Path, report: &mut Report) -> io::Result<Option<AnyMeta>> {
     match &meta {
         Ok(AnyMeta::KRaft(meta)) => report.fact(format!("{}: {meta}", path.display())),
         Ok(AnyMeta::ZooKeeper(meta)) => report.fact(format!(
-            "{}: of the time of ZooKeeper (version 0), broker {}, cluster {}",
+            "{}: ZooKeeper-era directory (version 0), broker {}, cluster {}",
             path.display(),
             meta.broker_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string()),
             meta.cluster_id.as_deref().unwrap_or("unknown"),
@@ -153,8 +155,8 @@ impl Old {
     fn tell(&self, report: &mut Report) {
         let Some(first) = &self.first else { return };
         report.fact(format!(
-            "{} segments begin with batches of message format 0 or 1, the first is {}: they are served as they are, and \
-             not compacted; only how each segment begins was looked at",
+            "{} segments begin with batches of message format 0 or 1, the first is {}: they are served as they \
+             are, and not compacted; only the start of each segment was checked",
             self.segments,
             first.display()
         ));

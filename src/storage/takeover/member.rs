@@ -25,7 +25,10 @@ pub const MIGRATE_FIRST: &str = "a cluster of several brokers under ZooKeeper is
 pub fn check(subject: &Subject, node: BrokerId, look: &Look, image: &MetadataImage, report: &mut Report) {
     let brokers: Vec<i32> = image.brokers().map(|broker| broker.id.0).collect();
     report.fact(format!("node {node} is a member of a cluster with the brokers {brokers:?}"));
-    report.assumption(format!("the cluster is as this copy of its metadata had it at offset {}", image.offset()));
+    report.assumption(format!(
+        "this report is based on the local copy of the cluster metadata at offset {}",
+        image.offset()
+    ));
     for (name, level) in image.features().filter(|(name, _)| *name != "metadata.version") {
         if !REGISTERED.iter().any(|feature| feature.name == name && (feature.min..=feature.max).contains(&level)) {
             report.against(format!(

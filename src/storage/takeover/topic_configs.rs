@@ -22,7 +22,7 @@ impl TopicConfigs {
         let mut read = Self::default();
         for (number, line) in text.lines().enumerate() {
             let told =
-                || format!("line {}: neither a line of kafka-topics.sh --describe nor: topic key=value", number + 1);
+                || format!("line {}: expected output of kafka-topics.sh --describe, or: topic key=value", number + 1);
             let trimmed = line.trim();
             if trimmed.is_empty() || trimmed.starts_with('#') {
                 continue;

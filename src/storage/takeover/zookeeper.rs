@@ -35,12 +35,13 @@ const TOPIC_RESOURCE: i8 = 2;
 pub fn explain(look: &Look, report: &mut Report) {
     let _ = topics(look, report);
     report.plan(
-        "corelog takeover makes a KRaft node of it first: topics are those that have folders, those without an id get \
-         one, topic configurations come from --topic-configs",
+        "corelog takeover will convert the node to KRaft: topics are derived from the partition directories, \
+         missing topic ids are generated, and topic configurations come from --topic-configs",
     );
     report.plan(format!(
-        "the way back is to KRaft only: Apache Kafka 3.9 and newer with process.roles=broker,controller, node.id and \
-         controller.quorum.voters=<id>@<host>:<port> in its server.properties; {OLD_META} keeps what was there before"
+        "rollback is possible to KRaft only: Apache Kafka 3.9 and newer with process.roles=broker,controller, \
+         node.id and controller.quorum.voters=<id>@<host>:<port> in its server.properties; {OLD_META} keeps the \
+         previous meta.properties"
     ));
     assumptions(report);
 }
@@ -48,8 +49,8 @@ pub fn explain(look: &Look, report: &mut Report) {
 fn assumptions(report: &mut Report) {
     for what in [
         "this was the only broker of its cluster: every topic's partitions are all here",
-        "ACLs, SCRAM users, quotas and dynamic broker configurations lie in ZooKeeper and are not taken over",
-        "what was deleted in ZooKeeper has no folder any more",
+        "ACLs, SCRAM users, quotas and dynamic broker configurations are stored in ZooKeeper and are not taken over",
+        "topics deleted in ZooKeeper have no partition directories left",
     ] {
         report.assumption(what);
     }
@@ -69,7 +70,7 @@ fn topics<'a>(look: &'a Look, report: &mut Report) -> BTreeMap<String, Topic<'a>
         for found in dir.partitions.iter().filter(|found| found.kind == DirKind::Live) {
             if &*found.partition.topic == CLUSTER_METADATA_TOPIC {
                 report.against(format!(
-                    "{} is a KRaft node's metadata log: of which time is this node?",
+                    "{} is a KRaft metadata log, but meta.properties belongs to a ZooKeeper-era node",
                     found.path.display()
                 ));
                 continue;
@@ -78,7 +79,7 @@ fn topics<'a>(look: &'a Look, report: &mut Report) -> BTreeMap<String, Topic<'a>
             match (topic.id, found.topic_id) {
                 (Some(known), Some(id)) if known != id => {
                     report.against(format!(
-                        "{} has another topic id than its topic's other partitions",
+                        "{} has a different topic id than the topic's other partitions",
                         found.path.display()
                     ));
                 }
@@ -94,8 +95,8 @@ fn topics<'a>(look: &'a Look, report: &mut Report) -> BTreeMap<String, Topic<'a>
         let expected = topic.partitions.last_key_value().map_or(0, |(last, _)| last + 1);
         if let Some(missing) = (0..expected).find(|index| !topic.partitions.contains_key(index)) {
             report.against(format!(
-                "{name}-{missing} is in none of the directories although partitions after it are: other brokers held it, \
-                 and only sole nodes can be taken over"
+                "{name}-{missing} is missing although higher partitions exist: it is on another broker, and only \
+                 single-broker clusters can be converted"
             ));
         }
     }
@@ -143,7 +144,8 @@ pub fn convert(
     }
     if let Some(other) = configs.topics().find(|name| !topics.contains_key(*name)) {
         return Err(format!(
-            "the topic configurations name {other}, which has no folder: is the file of this cluster?"
+            "the topic configurations list {other}, which has no partition directory: check that the file is from \
+             this cluster"
         ));
     }
     records.push(producer_ids(config.node.node_id, look, report)?);
@@ -159,7 +161,7 @@ pub fn convert(
     for (path, meta) in others.into_iter().chain(last) {
         write_meta(path, meta)?;
         report.done(format!(
-            "{} is a KRaft node's now; the old file is {OLD_META}",
+            "{} was converted to KRaft; the old file is saved as {OLD_META}",
             path.join(META_PROPERTIES).display()
         ));
     }
@@ -174,7 +176,7 @@ fn metas<'a>(config: &Config, look: &'a Look, report: &mut Report) -> BTreeMap<&
     });
     let cluster_id = known.unwrap_or_else(|| {
         let id = random_uuid().to_string();
-        report.assumption(format!("no cluster id is known: it is {id} from now on"));
+        report.assumption(format!("no cluster id was found: using the new id {id}"));
         id
     });
     let of = |dir: &'a DirLook| {
@@ -237,7 +239,7 @@ fn topic_config(name: &str, topic: &Topic<'_>, configs: &TopicConfigs, report: &
         }
         _ if cleaned && configs.of(name).is_none() => assume("cleanup.policy", "compact", report),
         _ if configs.of(name).is_none() => {
-            report.assumption(format!("topic {name} has no configuration of its own: the broker's defaults hold"));
+            report.assumption(format!("topic {name} has no configuration overrides: the broker's defaults apply"));
         }
         _ => {}
     }
@@ -267,6 +269,6 @@ fn producer_ids(node: i32, look: &Look, report: &mut Report) -> Result<MetadataR
     }
     // One block on for ids handed out that no snapshot shows, one for the block that was being handed out.
     let next = (largest.max(0) / PRODUCER_ID_BLOCK + 2) * PRODUCER_ID_BLOCK;
-    report.assumption(format!("producer ids from {next} on were never handed out (the largest in use is {largest})"));
+    report.assumption(format!("new producer ids start at {next} (the largest in use is {largest})"));
     Ok(ProducerIdsRecord { broker_id: node, broker_epoch: -1, next_producer_id: next }.into())
 }
