@@ -18,8 +18,12 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     corelog::security::kerberos::select_config_file();
+    let words = match commands::command_line() {
+        Ok(words) => words,
+        Err(successor) => return tell(&successor, false),
+    };
     let line = Arguments::command().subcommands(TOOLS.iter().map(commands::Tool::command));
-    let parsed = line.try_get_matches().and_then(|mut matches| match matches.subcommand() {
+    let parsed = line.try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),
         _ => Arguments::from_arg_matches_mut(&mut matches).map(Ok),
     });
@@ -57,7 +61,8 @@ fn main() -> ExitCode {
 /// Runs a tool that asks a broker.
 fn ask(tool: &str, given: &clap::ArgMatches) -> ExitCode {
     let mut out = std::io::BufWriter::with_capacity(64 << 10, std::io::stdout().lock());
-    let mut streams = commands::Streams { out: &mut out, err: &mut std::io::stderr() };
+    let mut err = std::io::stderr();
+    let mut streams = commands::Streams::new(&mut out, &mut err);
     commands::find(tool).map_or(ExitCode::FAILURE, |tool| ExitCode::from(tool.run(given, &mut streams)))
 }
 

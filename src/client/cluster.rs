@@ -1,5 +1,7 @@
 //! All brokers of a cluster: who is there, who leads, who coordinates, and trying again.
 
+mod controllers;
+
 use super::ask::Ask;
 use super::connection::Connection;
 use super::error::ClientError;
@@ -55,6 +57,8 @@ struct Trouble {
 #[derive(Debug)]
 pub struct Cluster {
     options: Options,
+    /// The nodes are the controllers (KIP-919); `brokers` then lists them.
+    of_controllers: bool,
     brokers: BTreeMap<i32, Endpoint>,
     controller: Option<i32>,
     connections: HashMap<i32, Connection>,
@@ -77,6 +81,7 @@ impl Cluster {
     pub fn new(options: Options) -> Self {
         Self {
             options,
+            of_controllers: false,
             brokers: BTreeMap::new(),
             controller: None,
             connections: HashMap::new(),
@@ -176,10 +181,15 @@ impl Cluster {
 
     /// What an error has shown to be outdated.
     fn forget(&mut self, error: &ClientError) {
-        if matches!(
-            error,
-            ClientError::Network(_) | ClientError::Disconnected(_) | ClientError::Broker(ErrorCode::NotController, _)
-        ) {
+        // A controller that lost the leadership reports it with several different codes.
+        if self.of_controllers
+            || matches!(
+                error,
+                ClientError::Network(_)
+                    | ClientError::Disconnected(_)
+                    | ClientError::Broker(ErrorCode::NotController, _)
+            )
+        {
             self.controller = None;
         }
     }
@@ -218,8 +228,8 @@ impl Cluster {
     pub fn ask<Q: Ask>(&mut self, at: At, request: &Q) -> Result<Q::Answer, ClientError> {
         let until = self.answer_by();
         let id = match at {
-            At::Any => self.any(until)?,
-            At::Controller => Some(self.controller()?),
+            At::Any if !self.of_controllers || controllers::served_by_standby::<Q>() => self.any(until)?,
+            At::Any | At::Controller => Some(self.controller()?),
             At::Broker(id) => Some(id),
         };
         let or_signal = self.ends_with_signals;
@@ -312,9 +322,7 @@ impl Cluster {
 
     fn controller(&mut self) -> Result<i32, ClientError> {
         if self.controller.is_none() {
-            let none = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-            let answer = self.ask(At::Any, &none)?;
-            self.learn(&answer);
+            self.metadata_or_create(Some(&[]), true)?;
         }
         let unknown = || ClientError::Network("the cluster has no controller for now".into());
         self.controller.ok_or_else(unknown)
@@ -379,6 +387,9 @@ impl Cluster {
         topics: Option<&[&str]>,
         may_create: bool,
     ) -> Result<MetadataResponse, ClientError> {
+        if self.of_controllers {
+            return self.controller_metadata(topics);
+        }
         let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
         let request = MetadataRequest {
             topics: topics.map(|names| names.iter().map(topic).collect()),

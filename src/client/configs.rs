@@ -91,7 +91,8 @@ impl Cluster {
         if !self.brokers().contains_key(&id) {
             self.metadata(Some(&[]))?;
         }
-        Ok(At::Broker(id))
+        let is_broker = self.is_of_controllers() && kind == ResourceType::Broker && !self.brokers().contains_key(&id);
+        Ok(if is_broker { At::Controller } else { At::Broker(id) })
     }
 
     /// Changes values of one resource (KIP-339).
@@ -111,7 +112,9 @@ impl Cluster {
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         self.call(|cluster| {
-            let at = cluster.owner(kind, &[name])?;
+            // Unlike a broker, a standby controller forwards nothing.
+            let is_replicated = cluster.is_of_controllers() && kind != ResourceType::BrokerLogger;
+            let at = if is_replicated { At::Controller } else { cluster.owner(kind, &[name])? };
             let answer = cluster.ask(at, &request)?;
             let refused = answer.responses.iter().map(|one| (one.error_code, one.error_message.as_deref()));
             refused.into_iter().try_for_each(|(code, message)| ClientError::check(code, message))

@@ -1,35 +1,74 @@
 //! What all tools are told: which brokers, which properties, which form of output.
 
-use super::ToolError;
+use super::{Output, ToolError};
 use crate::client::{Cluster, Options};
 use crate::config::properties;
 use crate::ring::fs;
 use crate::security::Principal;
-use clap::{ArgAction, Args};
+use clap::{ArgAction, Args, Command};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The arguments of every tool.
 #[derive(Clone, Debug, Args)]
 pub struct Connect {
-    /// The brokers to ask, one that answers is enough: host1:9092,host2:9092
+    /// The brokers to connect to; one reachable broker is enough: host1:9092,host2:9092
     #[arg(long, visible_alias = "broker-list", value_name = "host:port,...")]
     pub bootstrap_server: Option<String>,
-    /// A properties file for the connection, with Kafka's names
+    /// A file with client properties, such as security.protocol
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
     /// Removed in Kafka 3.0: use --bootstrap-server
     #[arg(long, hide = true)]
     pub zookeeper: Option<String>,
-    /// Print JSON
-    #[arg(long, global = true)]
-    pub json: bool,
-    /// Print the release of Kafka whose tool this is, and our own
+    /// Text or JSON.
+    #[command(flatten)]
+    pub output: Output,
+    /// Print the Kafka version that this tool follows, and corelog's version
     #[arg(long, action = ArgAction::SetTrue)]
     pub version: bool,
 }
 
+/// The arguments of a tool that can also connect to the controllers (KIP-919).
+#[derive(Clone, Debug, Args)]
+pub struct ConnectAnyNode {
+    /// The arguments of every tool.
+    #[command(flatten)]
+    pub common: Connect,
+    /// The controllers to connect to, instead of brokers
+    #[arg(long, value_name = "host:port,...", conflicts_with = "bootstrap_server")]
+    pub bootstrap_controller: Option<String>,
+}
+
+impl ConnectAnyNode {
+    /// Whether to print JSON.
+    pub fn json(&self) -> bool {
+        self.common.json()
+    }
+
+    /// The brokers or the controllers.
+    ///
+    /// # Errors
+    /// No address is given, or the properties are invalid.
+    pub fn cluster(&self, client_id: &str) -> Result<Cluster, ToolError> {
+        match &self.bootstrap_controller {
+            Some(list) => Ok(Cluster::of_controllers(Options::of(list, client_id, &self.common.properties()?)?)),
+            None => self.common.cluster(client_id),
+        }
+    }
+}
+
+/// For tools in which `--broker-list` takes broker ids and is not the old name of `--bootstrap-server`.
+pub fn without_broker_list_alias(command: Command) -> Command {
+    command.mut_arg("bootstrap_server", |argument| argument.visible_alias(None))
+}
+
 impl Connect {
+    /// Whether to print JSON.
+    pub fn json(&self) -> bool {
+        self.output.is_json()
+    }
+
     /// The properties of `--command-config`.
     ///
     /// # Errors

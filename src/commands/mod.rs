@@ -1,29 +1,18 @@
-//! The tools that ask a running broker, as Kafka's scripts of the same names do without a JVM: their flags, their
-//! output, their exit codes. One file a tool, one line in [`table`]; docs/TOOLS.md says where they differ.
+//! Kafka's command line tools without a JVM, with the flags, output and exit codes of Kafka's scripts.
+//! Each tool has a file in a folder by subject and a line in [`table`]. docs/TOOLS.md lists the differences.
 
-mod acls;
-mod broker_api_versions;
-mod cluster;
-mod configs;
 mod connect;
-mod console_consumer;
-mod console_producer;
-mod consumer_groups;
-mod delegation_tokens;
-mod delete_records;
-mod features;
-mod get_offsets;
 mod groups;
-mod leader_election;
-mod log_dirs;
 mod member_doctor;
-mod metadata_quorum;
+mod nodes;
+mod output;
+mod partitions;
 mod pattern;
 mod print;
-mod reassign_partitions;
+mod records;
+mod scripts;
+mod settings;
 mod table;
-mod topics;
-mod transactions;
 
 pub use member_doctor::examine_member;
 
@@ -31,29 +20,23 @@ use crate::client::ClientError;
 use crate::ring::plain::stop_signal;
 use crate::ring::process::Signal;
 use clap::{ArgMatches, Command};
-use std::io::{self, Write};
+use std::io;
 
-pub use connect::Connect;
+pub use connect::{Connect, ConnectAnyNode};
+pub use output::{Output, Streams};
+pub use scripts::{Script, command_line, scripts};
 pub use table::TOOLS;
 
 /// A tool: `corelog NAME`, and the script that calls it.
 pub struct Tool {
     /// The subcommand.
     pub name: &'static str,
-    /// Kafka's script.
+    /// Kafka's script; empty for a tool that only corelog has.
     pub script: &'static str,
     /// One line of help.
     pub about: &'static str,
     arguments: fn(Command) -> Command,
     run: fn(&ArgMatches, &mut Streams<'_>) -> Result<(), ToolError>,
-}
-
-/// Where the text goes.
-pub struct Streams<'a> {
-    /// Standard output.
-    pub out: &'a mut dyn Write,
-    /// Standard error.
-    pub err: &'a mut dyn Write,
 }
 
 /// Why a tool ends with 1.
@@ -104,14 +87,14 @@ impl Tool {
                 && argument.get_num_args().is_none_or(|values| values.min_values() > 0);
             if needs_value { argument.allow_hyphen_values(true) } else { argument }
         });
-        command.arg_required_else_help(true)
+        command.arg_required_else_help(!self.script.is_empty())
     }
 
     /// Runs it, and says its exit code.
     pub fn run(&self, matches: &ArgMatches, streams: &mut Streams<'_>) -> u8 {
-        let done = match matches.get_flag("version") {
+        let done = match matches!(matches.try_get_one("version"), Ok(Some(true))) {
             true => writeln!(streams.out, "{KAFKA_VERSION}-corelog-{}", env!("CARGO_PKG_VERSION")).map_err(Into::into),
-            false => (self.run)(matches, streams),
+            false => streams.routed(matches, |streams| (self.run)(matches, streams)),
         };
         let done = done.and_then(|()| streams.out.flush().map_err(Into::into));
         // Nobody is left to be told when standard error is gone too.

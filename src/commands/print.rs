@@ -36,7 +36,9 @@ pub fn numbers(values: &[i32]) -> Json {
 /// # Errors
 /// Of writing.
 pub fn json(streams: &mut Streams<'_>, value: &Json) -> io::Result<()> {
-    writeln!(streams.out, "{value}")
+    let out = streams.document();
+    writeln!(out, "{value}")?;
+    out.flush()
 }
 
 /// Prints a table as Kafka's tools do: each cell as wide as the widest of its column, and a tab behind it

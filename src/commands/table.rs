@@ -1,31 +1,28 @@
-//! The tools there are.
+//! The list of tools.
 
-use super::{
-    Tool, acls, broker_api_versions, cluster, configs, console_consumer, console_producer, consumer_groups,
-    delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs, metadata_quorum,
-    reassign_partitions, topics, transactions,
-};
+use super::{Tool, groups, nodes, partitions, records, scripts, settings};
 
-/// One line a tool.
+/// All tools, in the order of `corelog --help`.
 pub const TOOLS: &[Tool] = &[
-    topics::TOOL,
-    configs::TOOL,
-    consumer_groups::TOOL,
-    groups::TOOL,
-    get_offsets::TOOL,
-    delete_records::TOOL,
-    console_producer::TOOL,
-    console_consumer::TOOL,
-    log_dirs::TOOL,
-    leader_election::TOOL,
-    cluster::TOOL,
-    metadata_quorum::TOOL,
-    broker_api_versions::TOOL,
-    transactions::TOOL,
-    features::TOOL,
-    reassign_partitions::TOOL,
-    acls::TOOL,
-    delegation_tokens::TOOL,
+    partitions::topics::TOOL,
+    settings::configs::TOOL,
+    groups::consumer_groups::TOOL,
+    groups::list::TOOL,
+    partitions::get_offsets::TOOL,
+    partitions::delete_records::TOOL,
+    records::console_producer::TOOL,
+    records::console_consumer::TOOL,
+    nodes::log_dirs::TOOL,
+    partitions::leader_election::TOOL,
+    nodes::cluster::TOOL,
+    nodes::metadata_quorum::TOOL,
+    nodes::broker_api_versions::TOOL,
+    partitions::transactions::TOOL,
+    nodes::features::TOOL,
+    partitions::reassign_partitions::TOOL,
+    settings::acls::TOOL,
+    settings::delegation_tokens::TOOL,
+    scripts::TOOL,
 ];
 
 #[cfg(test)]
