@@ -46,7 +46,6 @@ fn questions() -> Vec<Question> {
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("file broker.id=-1", "refuses", "files of old have it, where it means none"),
     ("file config.providers=", "takes", "a provider without a class can provide nothing"),
-    ("file controller.quorum.voters=1@localhost:9093,2@", "takes", "a node of its own has no other voters"),
     ("file log.cleaner.io.buffer.load.factor=", "takes", "NaN is no factor; nobody writes hexadecimals"),
     ("file log.cleaner.io.max.bytes.per.second=", "takes", "NaN is no limit; nobody writes hexadecimals"),
     ("file log.cleaner.min.cleanable.ratio=NaN", "takes", "NaN is no ratio"),

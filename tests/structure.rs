@@ -40,6 +40,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "data",
             "share",
             "groups",
+            "quorum",
             "authorization",
             "audit",
         ],

@@ -4,7 +4,7 @@ use super::audit::{Denials, RecentCommit};
 use super::data::produce_in_transaction::KnownOpen;
 use super::throttle::Throttle;
 use super::traffic::Traffic;
-use crate::base::{BrokerId, Now};
+use crate::base::{BrokerId, ErrorCode, Now};
 use crate::config::SecurityProtocol;
 use crate::protocol::{ApiKey, Message, Str};
 use crate::security::Principal;
@@ -64,6 +64,44 @@ pub struct ConnectionInfo {
     pub throttle: Throttle,
     /// Tells offset resets from a consumer's commits, for the audit log.
     pub recent_commit: RecentCommit,
+    /// On a controller: this stands for the client of a broker, for one request.
+    pub forwarded: Option<Forwarded>,
+}
+
+/// What belongs to a request that came in an Envelope.
+#[derive(Default)]
+pub struct Forwarded {
+    /// The client logged in with a delegation token.
+    pub by_delegation_token: bool,
+    /// The response has a NOT_CONTROLLER error.
+    pub not_controller: Cell<bool>,
+}
+
+impl ConnectionInfo {
+    /// A connection without a SASL session that has sent nothing yet.
+    pub fn new(
+        listener: Arc<str>,
+        peer: SocketAddr,
+        security_protocol: SecurityProtocol,
+        principal: Principal,
+    ) -> Self {
+        Self {
+            listener,
+            peer,
+            security_protocol,
+            principal: RefCell::new(principal),
+            software: RefCell::default(),
+            sasl: None,
+            ending: Ending::default(),
+            traffic: Traffic::default(),
+            follower_session: Cell::default(),
+            transaction: KnownOpen::default(),
+            holds_up: Cell::default(),
+            throttle: Throttle::default(),
+            recent_commit: RecentCommit::default(),
+            forwarded: None,
+        }
+    }
 }
 
 /// What is done when a connection ends, by a key of whoever wants it done.
@@ -96,7 +134,14 @@ impl Drop for Ending {
 impl RequestContext {
     /// Counts the errors that an answer carries.
     pub fn count_errors<M: Message>(&self, response: &M) {
-        response.errors(&mut |error| self.shard.stats.apis.failed(self.api_key, error));
+        response.errors(&mut |error| {
+            self.shard.stats.apis.failed(self.api_key, error);
+            if let Some(forwarded) = &self.connection.forwarded
+                && error == ErrorCode::NotController.code()
+            {
+                forwarded.not_controller.set(true);
+            }
+        });
     }
 
     /// This node's id, host and port as clients of this listener are told.

@@ -58,7 +58,7 @@ pub struct Started {
 /// Reads the header of `frame` (without its size) and starts the handler.
 pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -> Result<Started, Close> {
     let (key, version) = peek(&frame)?;
-    let api = table::find(key).ok_or(Close::UnknownApi(key))?;
+    let api = table::find_served(shard, key).ok_or(Close::UnknownApi(key))?;
     // ApiVersions of any version is answered (KIP-511): v0 tells the client what we speak.
     let supported = api.versions.contains(&version);
     if !supported && api.key != ApiKey::ApiVersions {

@@ -36,6 +36,19 @@ top_level_error! {
     CreateDelegationTokenRequest(_) => CreateDelegationTokenResponse {}
     RenewDelegationTokenRequest(_) => RenewDelegationTokenResponse {}
     ExpireDelegationTokenRequest(_) => ExpireDelegationTokenResponse {}
+    EnvelopeRequest(_) => EnvelopeResponse {}
+    FetchRequest(_) => FetchResponse {}
+    FetchSnapshotRequest(_) => FetchSnapshotResponse {}
+    VoteRequest(_) => VoteResponse {}
+    BeginQuorumEpochRequest(_) => BeginQuorumEpochResponse {}
+    EndQuorumEpochRequest(_) => EndQuorumEpochResponse {}
+    UpdateRaftVoterRequest(_) => UpdateRaftVoterResponse {}
+    BrokerRegistrationRequest(_) => BrokerRegistrationResponse {}
+    BrokerHeartbeatRequest(_) => BrokerHeartbeatResponse {}
+    AlterPartitionRequest(_) => AlterPartitionResponse {}
+    AllocateProducerIdsRequest(_) => AllocateProducerIdsResponse {}
+    AssignReplicasToDirsRequest(_) => AssignReplicasToDirsResponse {}
+    ControllerRegistrationRequest(message) => ControllerRegistrationResponse { error_message: message }
 }
 
 /// For responses with one result for each item of the request, which repeats the item's key fields.

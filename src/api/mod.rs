@@ -11,6 +11,7 @@ mod data;
 mod error_response;
 mod forward;
 mod groups;
+mod quorum;
 mod security;
 mod share;
 mod throttle;

@@ -1,10 +1,11 @@
 //! Every API that is served: its key, its versions, its handler. ApiVersions answers from here.
 
-use super::authorization::Verdict;
 use super::authorization::table::guards;
+use super::authorization::{Verdict, cluster_action};
 use super::context::RequestContext;
 use super::reply::{Close, Reply, Response};
 use crate::protocol::{self, ApiKey};
+use crate::shard::Shard;
 use bytes::Bytes;
 use std::future::Future;
 use std::ops::RangeInclusive;
@@ -30,20 +31,24 @@ pub struct Api {
 
 /// A handler over decoded messages: `module::handle(&ctx, request) -> Result<response, Close>`.
 /// On a member the controller answers a `forwarded` request instead; `forwarded_by_handler` has local checks first.
+/// A request `between_nodes` needs CLUSTER_ACTION.
 macro_rules! api {
     ($key:ident, $versions:expr, $($module:ident)::+) => {
-        api!(@ $key, $versions, false, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
+        api!(@ $key, $versions, guards::$key, false, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
     };
     ($key:ident, $versions:expr, $($module:ident)::+, forwarded_by_handler) => {
-        api!(@ $key, $versions, true, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
+        api!(@ $key, $versions, guards::$key, true, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
     };
     ($key:ident, $versions:expr, $($module:ident)::+, forwarded) => {
-        api!(@ $key, $versions, true, |ctx, request| match ctx.shard.is_member() {
+        api!(@ $key, $versions, guards::$key, true, |ctx, request| match ctx.shard.is_member() {
             false => super::$($module)::+::handle(&ctx, request).await,
             true => ctx.forward(&request).await,
         })
     };
-    (@ $key:ident, $versions:expr, $forwardable:expr, |$ctx:ident, $request:ident| $answer:expr) => {
+    ($key:ident, $versions:expr, $($module:ident)::+, between_nodes) => {
+        api!(@ $key, $versions, cluster_action, false, |ctx, request| super::$($module)::+::handle(&ctx, request).await)
+    };
+    (@ $key:ident, $versions:expr, $guard:expr, $forwardable:expr, |$ctx:ident, $request:ident| $answer:expr) => {
         Api {
             key: ApiKey::$key,
             versions: $versions,
@@ -55,7 +60,7 @@ macro_rules! api {
                         Ok(request) => request,
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
-                    let amendment = match $ctx.has_authorizer().then(|| guards::$key(&$ctx, &mut $request)) {
+                    let amendment = match $ctx.has_authorizer().then(|| $guard(&$ctx, &mut $request)) {
                         None | Some(Verdict::Pass) => None,
                         Some(Verdict::Amend(amendment)) => Some(amendment),
                         Some(Verdict::Refuse(response)) => return encode(response, &$ctx),
@@ -101,7 +106,7 @@ fn encode<M: protocol::Message>(mut response: M, ctx: &RequestContext) -> Reply 
     }
 }
 
-/// All that is served, by key.
+/// What a broker serves, by key.
 pub static APIS: &[Api] = &[
     raw_api!(Produce, 3..=13, 0, data::produce),
     raw_api!(Fetch, 4..=18, 4, data::fetch),
@@ -182,7 +187,32 @@ pub static APIS: &[Api] = &[
     api!(DeleteShareGroupOffsets, 0..=0, share::delete_share_group_offsets),
 ];
 
-/// The line for `key`.
+/// What only a controller serves, or serves in another way than a broker.
+static CONTROLLER_APIS: &[Api] = &[api!(Envelope, 0..=0, quorum::envelope, between_nodes)];
+
+/// Lines of [`APIS`] that a controller serves too, beside the forwardable ones.
+const ALSO_ON_CONTROLLERS: &[ApiKey] = &[
+    ApiKey::SaslHandshake,
+    ApiKey::ApiVersions,
+    ApiKey::DescribeAcls,
+    ApiKey::DescribeConfigs,
+    ApiKey::SaslAuthenticate,
+    ApiKey::DescribeDelegationToken,
+    ApiKey::DescribeUserScramCredentials,
+];
+
+/// What a controller serves.
+pub fn controller_apis() -> impl Iterator<Item = &'static Api> {
+    let shared = APIS.iter().filter(|api| api.forwardable || ALSO_ON_CONTROLLERS.contains(&api.key));
+    CONTROLLER_APIS.iter().chain(shared.filter(|api| CONTROLLER_APIS.iter().all(|own| own.key != api.key)))
+}
+
+/// The line for `key` on the listeners of `shard`.
+pub fn find_served(shard: &Shard, key: i16) -> Option<&'static Api> {
+    if shard.is_controller() { controller_apis().find(|api| api.key as i16 == key) } else { find(key) }
+}
+
+/// A broker's line for `key`.
 pub fn find(key: i16) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key as i16 == key)
 }

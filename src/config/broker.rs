@@ -8,7 +8,8 @@ use super::consumer_groups::ConsumerGroupConfig;
 use super::dynamic::Dynamic;
 use super::listeners::Listeners;
 use super::log_dirs::check_cordoned;
-use super::member::{self, MemberConfig};
+use super::member::MemberConfig;
+use super::role::{self, Role};
 use super::settings::Settings;
 use super::share::ShareConfig;
 use super::streams_groups::StreamsGroupConfig;
@@ -22,7 +23,9 @@ use std::time::Duration;
 pub struct Config {
     /// Who this node is.
     pub node: NodeConfig,
-    /// How it joins its cluster; none for a standalone node.
+    /// What it is in its cluster.
+    pub role: Role,
+    /// How its broker joins the cluster; none for a standalone node and for a controller.
     pub member: Option<MemberConfig>,
     /// Where clients connect and what they are told.
     pub listeners: Listeners,
@@ -230,7 +233,7 @@ impl Config {
         super::Given { file: None, overrides }.config(&super::Outside::NOTHING)
     }
 
-    /// True for a broker under KRaft controllers (`process.roles=broker`), false for a standalone node.
+    /// True for a broker under a quorum of controllers, of which this node may be one.
     pub fn is_member(&self) -> bool {
         self.member.is_some()
     }
@@ -268,7 +271,9 @@ impl Config {
             (Some(dir), _) => PathBuf::from(dir),
             (None, first) => first.cloned().unwrap_or_default(),
         };
+        role::check(s, &listeners).map_err(|e| vec![e])?;
         Ok(Self {
+            role: Role::of(s),
             node: NodeConfig { node_id: s.number("node.id"), rack: s.text("broker.rack").map(str::to_owned) },
             member: MemberConfig::read(s, &listeners).map_err(|e| vec![e])?,
             listeners,
@@ -311,7 +316,7 @@ impl Config {
 
 fn internal_replication_factor(s: &Settings, name: &str, warnings: &mut Vec<String>) -> i16 {
     let wanted: i16 = s.number(name);
-    if wanted <= LIVE_BROKERS || member::is_member(s) {
+    if wanted <= LIVE_BROKERS || Role::of(s) != Role::Standalone {
         return wanted;
     }
     warnings.push(format!("{name}={wanted} is lowered to {LIVE_BROKERS}, the number of live brokers"));

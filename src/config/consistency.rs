@@ -1,6 +1,7 @@
 //! What must hold between the values of a broker's settings (`KafkaConfig.validateValues`). The properties file and a
 //! change of the running broker go through the same checks.
 
+use super::role::Role;
 use super::settings::Settings;
 use super::topic::TopicDefaults;
 use super::{consumer_groups, share, streams_groups};
@@ -138,7 +139,8 @@ fn listeners(s: &Settings) -> Vec<String> {
     };
     let (listeners, controller) = (named("listeners"), upper(CONTROLLER));
     let is_listener = |name: &str| listeners.iter().any(|(listener, _)| listener == name);
-    let listens_as_controller = s.is_given(CONTROLLER) && !super::member::is_member(s);
+    let listens_as_controller = s.is_given(CONTROLLER) && Role::of(s) != Role::Broker;
+    let has_broker = Role::of(s) != Role::Controller;
     for name in controller.iter().filter(|name| listens_as_controller && !is_listener(name)) {
         told.push(format!("{CONTROLLER} contains {name}, which is not defined in listeners"));
     }
@@ -161,10 +163,11 @@ fn listeners(s: &Settings) -> Vec<String> {
     let protocol = s.text("security.inter.broker.protocol").unwrap_or_default();
     if s.is_given(INTER_BROKER) && s.text(INTER_BROKER).is_none() {
         told.push(format!("{INTER_BROKER} must not be empty"));
-    } else if s.text(INTER_BROKER).is_none() && !is_listener(protocol) {
+    } else if has_broker && s.text(INTER_BROKER).is_none() && !is_listener(protocol) {
         told.push(format!("no listener is named {protocol}: set {INTER_BROKER} to an existing listener"));
     }
-    if s.is_given("advertised.listeners")
+    if has_broker
+        && s.is_given("advertised.listeners")
         && named("advertised.listeners").iter().all(|(name, _)| controller.contains(name))
     {
         told.push("advertised.listeners must have at least one listener that is not the controller's".into());

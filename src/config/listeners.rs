@@ -1,5 +1,6 @@
 //! `listeners`, `advertised.listeners` and `listener.security.protocol.map`.
 
+use super::role::Role;
 use super::settings::Settings;
 
 /// How a listener is guarded.
@@ -89,9 +90,9 @@ impl std::fmt::Display for ListenerConfig {
 /// The listeners of a node, sorted out by what they are for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listeners {
-    /// Where clients connect; never empty.
+    /// The listeners that are served; never empty. In the configuration of a controller they equal `controller`.
     pub broker: Vec<ListenerConfig>,
-    /// The controller's, which stay closed on a standalone node.
+    /// The controller's, in the order of `controller.listener.names`. They stay closed on a standalone node.
     pub controller: Vec<ListenerConfig>,
     /// What a quorum's voters are told of the controller's listeners, as far as there are any.
     pub controller_advertised: Vec<ListenerConfig>,
@@ -108,9 +109,18 @@ impl Listeners {
         let controller_names: Vec<String> =
             settings.list("controller.listener.names").iter().map(|name| name.to_ascii_uppercase()).collect();
         let all = endpoints("listeners", settings.list("listeners"), &map)?;
-        let (controller, broker): (Vec<_>, Vec<_>) =
+        let (mut controller, broker): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|listener| controller_names.contains(&listener.name));
-        if broker.is_empty() {
+        let rank = |listener: &ListenerConfig| controller_names.iter().position(|name| *name == listener.name);
+        controller.sort_by_key(rank);
+        let is_controller = Role::of(settings) == Role::Controller;
+        if let Some(listener) = broker.first().filter(|_| is_controller) {
+            return Err(format!(
+                "Invalid value {listener} for configuration listeners: with process.roles=controller every listener must be \
+                 named in controller.listener.names"
+            ));
+        }
+        if broker.is_empty() && !is_controller {
             return Err("Invalid value for configuration listeners: there must be at least one listener that is \
                         not named in controller.listener.names"
                 .into());
@@ -119,10 +129,25 @@ impl Listeners {
         let told = endpoints(ADVERTISED, settings.list(ADVERTISED), &map)?;
         let (of_controller, told): (Vec<_>, Vec<_>) =
             told.into_iter().partition(|listener| controller_names.contains(&listener.name));
+        let mut controller_advertised = complete(of_controller, &controller);
+        controller_advertised.sort_by_key(rank);
+        if is_controller {
+            return Ok(Self::of_controller(controller, controller_advertised));
+        }
         let advertised = advertised(told, &broker)?;
-        let controller_advertised = complete(of_controller, &controller);
         let inter_broker = inter_broker(settings, &advertised)?;
         Ok(Self { broker, controller, controller_advertised, advertised, inter_broker })
+    }
+
+    /// The listeners of a controller that runs alone.
+    pub(super) fn of_controller(controller: Vec<ListenerConfig>, advertised: Vec<ListenerConfig>) -> Self {
+        Self {
+            broker: controller.clone(),
+            inter_broker: controller.first().map(|listener| listener.name.clone()).unwrap_or_default(),
+            controller,
+            controller_advertised: advertised.clone(),
+            advertised,
+        }
     }
 
     /// The security protocol of the broker's listener `name`.
@@ -159,6 +184,12 @@ fn protocol_map(settings: &Settings) -> Result<ProtocolMap, String> {
             return Err(format!("Invalid value {text} for configuration {KEY}: {name} is listed twice"));
         }
         map.push((name, protocol));
+    }
+    // As in Kafka: without a map, a controller listener of any name is PLAINTEXT unless another listener is secured.
+    let is_secured = |text: &String| ["SSL", "SASL_"].iter().any(|name| text.to_ascii_uppercase().starts_with(name));
+    let names = settings.list("controller.listener.names");
+    if !settings.is_given(KEY) && !settings.list("listeners").iter().chain(names).any(is_secured) {
+        map.extend(names.iter().map(|name| (name.to_ascii_uppercase(), SecurityProtocol::Plaintext)));
     }
     Ok(map)
 }

@@ -2,7 +2,7 @@
 
 use super::consistency::Contradictions;
 use super::settings::Settings;
-use super::{Config, member, properties, providers, rules, typing};
+use super::{Config, Role, properties, providers, rules, typing};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,6 +74,18 @@ const SINGLE_REPLICA: &[(&str, &str)] = &[
     ("transaction.state.log.replication.factor", "1"),
 ];
 
+/// Undoes [`SINGLE_REPLICA`].
+pub(super) fn restore_replicated_defaults(settings: &mut Settings) -> Result<(), String> {
+    for (name, _) in SINGLE_REPLICA {
+        if let Some(default) = settings.get(name).and_then(|setting| setting.key.default)
+            && !settings.is_given(name)
+        {
+            settings.put(name, default)?;
+        }
+    }
+    Ok(())
+}
+
 /// What Kafka demands of a file and a standalone node may leave out.
 const STANDALONE: &[(&str, &str)] =
     &[("node.id", "1"), ("process.roles", "broker,controller"), ("controller.listener.names", "CONTROLLER")];
@@ -126,7 +138,7 @@ fn checked(
         }
     };
     let absent: &[_] = if properties_file.is_none() { WITHOUT_FILE } else { &[] };
-    let single: &[_] = if absent.is_empty() || member::is_member(&settings) { &[] } else { SINGLE_REPLICA };
+    let single: &[_] = if absent.is_empty() || Role::of(&settings) != Role::Standalone { &[] } else { SINGLE_REPLICA };
     for (name, text) in STANDALONE.iter().chain(absent).chain(single) {
         let log_dir_given = *name == "log.dirs" && settings.is_given("log.dir");
         if !settings.is_given(name) && !log_dir_given {

@@ -1,12 +1,13 @@
-//! The configuration of a member: a broker (`process.roles=broker`) under KRaft controllers that run elsewhere.
+//! The configuration of a member: a broker under a quorum of KRaft controllers.
 
 use super::listeners::{self, Listeners, SecurityProtocol};
+use super::role::Role;
 use super::settings::Settings;
 use std::time::Duration;
 
-const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
-const LISTENER_NAMES: &str = "controller.listener.names";
+pub(super) const VOTERS: &str = "controller.quorum.voters";
+pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const LISTENER_NAMES: &str = "controller.listener.names";
 
 /// A controller's address from the properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub struct ControllerAddress {
 /// How a member finds its controllers and stays registered with them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberConfig {
-    /// The bootstrap servers, then the static voters; never empty.
+    /// The bootstrap servers, then the static voters; empty only on a combined node.
     pub controllers: Vec<ControllerAddress>,
     /// The property that names the controllers, as `key=value`, for messages.
     pub controllers_property: String,
@@ -50,14 +51,8 @@ pub struct MemberConfig {
     pub quorum_snapshot_bytes_max: i32,
 }
 
-/// Whether the settings are those of a broker that is not a controller.
-pub(super) fn is_member(s: &Settings) -> bool {
-    let roles = s.list("process.roles");
-    !roles.is_empty() && roles.iter().all(|role| role == "broker")
-}
-
 impl MemberConfig {
-    /// `None` for a standalone node. Errors name the key.
+    /// `None` for a standalone node and for a controller. Errors name the key.
     pub(super) fn read(s: &Settings, listeners: &Listeners) -> Result<Option<Self>, String> {
         let duration = |key: &str| Duration::from_millis(s.number(key));
         let key = if s.list(BOOTSTRAP_SERVERS).is_empty() { VOTERS } else { BOOTSTRAP_SERVERS };
@@ -76,36 +71,44 @@ impl MemberConfig {
             quorum_fetch_bytes_max: s.number("controller.quorum.fetch.max.bytes"),
             quorum_snapshot_bytes_max: s.number("controller.quorum.fetch.snapshot.max.bytes"),
         };
-        if !is_member(s) {
+        let role = Role::of(s);
+        if !role.is_member() {
             return Ok(None);
         }
         member.controllers = controllers(s)?;
+        if role == Role::Broker {
+            check_broker(s, listeners, &member.controllers)?;
+        }
         check_numbers(s)?;
-        check_listeners(s, listeners)?;
+        check_inter_broker_listener(s, listeners)?;
         member.controller_protocol = listeners::controller_protocol(s, &member.controller_listener)?;
         Ok(Some(member))
     }
 }
 
-fn controllers(s: &Settings) -> Result<Vec<ControllerAddress>, String> {
+/// The bootstrap servers, then the static voters.
+pub(super) fn controllers(s: &Settings) -> Result<Vec<ControllerAddress>, String> {
     let mut found = Vec::new();
     for text in s.list(BOOTSTRAP_SERVERS) {
         let invalid = || format!("Invalid value {text} for configuration {BOOTSTRAP_SERVERS}: it must be host:port");
         found.push(address(None, text).ok_or_else(invalid)?);
     }
+    found.extend(voters(s)?);
+    // Only a standalone node, which connects to no voter, may leave the port open.
+    if found.iter().any(|controller| controller.port == 0) {
+        return Err(format!("Invalid value for configuration {VOTERS}: a voter's port must not be 0"));
+    }
+    Ok(found)
+}
+
+/// `controller.quorum.voters`.
+pub(super) fn voters(s: &Settings) -> Result<Vec<ControllerAddress>, String> {
+    let mut found = Vec::new();
     for text in s.list(VOTERS) {
         let invalid = || format!("Invalid value {text} for configuration {VOTERS}: each voter is written id@host:port");
         let (id, rest) = text.split_once('@').ok_or_else(invalid)?;
         let id = id.trim().parse::<i32>().ok().filter(|id| *id >= 0).ok_or_else(invalid)?;
-        if s.is_given("node.id") && s.int("node.id") == Some(i64::from(id)) {
-            return Err(format!("node.id={id} is a voter in {VOTERS}: a broker needs an id that no controller has"));
-        }
         found.push(address(Some(id), rest).ok_or_else(invalid)?);
-    }
-    if found.is_empty() {
-        return Err(format!(
-            "process.roles=broker needs the controllers' addresses: set {BOOTSTRAP_SERVERS} or {VOTERS}"
-        ));
     }
     Ok(found)
 }
@@ -116,14 +119,11 @@ fn address(id: Option<i32>, text: &str) -> Option<ControllerAddress> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(host);
     let valid = !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._:%".contains(&b));
-    let port = port.parse().ok().filter(|port| valid && *port != 0)?;
+    let port = port.parse().ok().filter(|port| valid && (*port != 0 || id.is_some()))?;
     Some(ControllerAddress { id, host: host.to_owned(), port })
 }
 
 fn check_numbers(s: &Settings) -> Result<(), String> {
-    if !s.is_given("node.id") {
-        return Err("process.roles=broker needs node.id: a number that no other node of the cluster has".into());
-    }
     for key in [
         "broker.heartbeat.interval.ms",
         "broker.session.timeout.ms",
@@ -137,7 +137,20 @@ fn check_numbers(s: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-fn check_listeners(s: &Settings, listeners: &Listeners) -> Result<(), String> {
+/// What a node without a controller of its own needs.
+fn check_broker(s: &Settings, listeners: &Listeners, controllers: &[ControllerAddress]) -> Result<(), String> {
+    if controllers.is_empty() {
+        return Err(format!(
+            "process.roles=broker needs the controllers' addresses: set {BOOTSTRAP_SERVERS} or {VOTERS}"
+        ));
+    }
+    if !s.is_given("node.id") {
+        return Err("process.roles=broker needs node.id: a number that no other node of the cluster has".into());
+    }
+    let id: i32 = s.number("node.id");
+    if controllers.iter().any(|controller| controller.id == Some(id)) {
+        return Err(format!("node.id={id} is a voter in {VOTERS}: a broker needs an id that no controller has"));
+    }
     if s.list(LISTENER_NAMES).first().is_none_or(String::is_empty) {
         return Err(format!("process.roles=broker needs {LISTENER_NAMES}: the name of the controllers' listener"));
     }
@@ -147,6 +160,10 @@ fn check_listeners(s: &Settings, listeners: &Listeners) -> Result<(), String> {
              on this node, so remove it from listeners"
         ));
     }
+    Ok(())
+}
+
+fn check_inter_broker_listener(s: &Settings, listeners: &Listeners) -> Result<(), String> {
     // A standalone node falls back to its first listener. Other brokers would not know that.
     let protocol = s.text("security.inter.broker.protocol").unwrap_or("PLAINTEXT");
     if s.text("inter.broker.listener.name").is_none() && listeners.inter_broker != protocol {

@@ -3,6 +3,7 @@
 use super::authorizer;
 use super::connection_limits;
 use super::listeners::Listeners;
+use super::role::Role;
 use super::settings::Settings;
 use super::spelling::nearest_key;
 use super::table::{KeyDef, Table, Treatment, is_kafkas_own};
@@ -80,7 +81,12 @@ pub(super) fn refusals(given: &Keys, warnings: &mut Vec<String>) -> Vec<String> 
 
 /// Without guards only this machine may reach the node.
 pub(super) fn loopback(settings: &Settings, listeners: &Listeners) -> Vec<String> {
-    let open = listeners.broker.iter().filter(|listener| settings.flag(UNGUARDED) && !listener.is_loopback());
+    let controller = listeners.controller.iter().filter(|_| Role::of(settings) == Role::Combined);
+    let open = listeners
+        .broker
+        .iter()
+        .chain(controller)
+        .filter(|listener| settings.flag(UNGUARDED) && !listener.is_loopback());
     open.map(|listener| {
         format!(
             "{UNGUARDED} is true, and the listener {listener} can be reached from other machines: it must be a \
@@ -122,26 +128,13 @@ fn is_default(key: &KeyDef, text: &str) -> bool {
 }
 
 fn roles(given: &Keys) -> Option<String> {
-    let text = given.get("process.roles")?.trim();
-    let roles = split_list(text);
-    let has = |role: &str| roles.iter().any(|r| r == role);
-    if has("broker") {
-        return None;
-    }
-    if text.is_empty() {
-        return Some("Invalid value for configuration process.roles: it must be broker,controller or broker".into());
-    }
-    has("controller").then(|| {
-        format!(
-            "process.roles is {text}: corelog cannot join a cluster as a controller. It runs as a broker under Apache \
-             Kafka's controllers (broker) or as a standalone node (broker,controller)"
-        )
-    })
+    let text = "Invalid value for configuration process.roles: it must be broker, controller or broker,controller";
+    given.get("process.roles")?.trim().is_empty().then(|| text.into())
 }
 
-/// What keeps a node with these values from being one of its own.
+/// Contradictions in the node's id.
 pub(super) fn identity(settings: &Settings) -> Vec<String> {
-    let mut told: Vec<String> = voters(settings).filter(|_| !super::member::is_member(settings)).into_iter().collect();
+    let mut told = Vec::new();
     if settings.is_given("broker.id") && settings.int("broker.id") != Some(-1) {
         let (broker, node) = (settings.int("broker.id"), settings.int("node.id"));
         if broker != node {
@@ -149,37 +142,6 @@ pub(super) fn identity(settings: &Settings) -> Vec<String> {
         }
     }
     told
-}
-
-/// Only this node itself may vote.
-fn voters(settings: &Settings) -> Option<String> {
-    const KEY: &str = "controller.quorum.voters";
-    let list = settings.list(KEY);
-    let node_id = settings.int("node.id").unwrap_or_default();
-    let mut foreign = list.is_empty().then_some(false);
-    for voter in list {
-        let id = voter.split_once('@').and_then(|(id, address)| {
-            let port =
-                address.rsplit_once(':').and_then(|(host, port)| port.parse::<u16>().ok().filter(|_| !host.is_empty()));
-            port.and(id.trim().parse::<i64>().ok())
-        });
-        match id {
-            None => {
-                return Some(format!(
-                    "Invalid value {voter} for configuration {KEY}: each voter is written id@host:port"
-                ));
-            }
-            Some(id) => foreign = Some(foreign.unwrap_or(false) || id != node_id),
-        }
-    }
-    foreign.unwrap_or(false).then(|| {
-        format!(
-            "{KEY} is {}: it names other nodes than this one ({node_id}), and corelog cannot join a cluster as a \
-             controller. A standalone node's only voter is itself. In a cluster, first move the quorum to Apache Kafka \
-             nodes with process.roles=controller, then run this node with process.roles=broker",
-            list.join(",")
-        )
-    })
 }
 
 /// One line each for keys without effect and for keys nobody knows.

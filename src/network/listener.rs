@@ -17,7 +17,6 @@ use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthenti
 use crate::shard::security::connection_limits::{Acceptor, Admission, Permit};
 use crate::transport::{TlsStream, Transport};
 use futures_lite::future;
-use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -172,19 +171,8 @@ impl Served {
             return self.warn("accept", &format!("connection from {peer} closed: {name} has no SASL mechanisms"));
         }
         let info = ConnectionInfo {
-            listener: name.clone(),
-            peer,
-            follower_session: Default::default(),
-            software: RefCell::default(),
-            principal: RefCell::new(Principal::anonymous()),
-            security_protocol,
             sasl: sasl.map(|sasl| Box::new(Session::new(sasl.clone()).into())),
-            ending: Default::default(),
-            traffic: Default::default(),
-            transaction: Default::default(),
-            holds_up: Default::default(),
-            throttle: Default::default(),
-            recent_commit: Default::default(),
+            ..ConnectionInfo::new(name.clone(), peer, security_protocol, Principal::anonymous())
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
         let stay = CoreAffinity::connection(shard.index);

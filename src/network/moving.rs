@@ -74,19 +74,10 @@ impl Moved {
         let put = |(id, session)| shard.fetch_sessions.borrow_mut().put(id, session).then_some(id);
         let session = self.session.and_then(put);
         let info = ConnectionInfo {
-            listener: self.listener,
-            peer: self.peer,
-            follower_session: Default::default(),
             software: RefCell::new(self.software),
-            principal: RefCell::new(self.principal),
-            security_protocol: self.security_protocol,
             sasl: self.sasl.map(|session| Box::new(session.into())),
-            ending: Default::default(),
             traffic: Traffic::arrived(session),
-            transaction: Default::default(),
-            holds_up: Default::default(),
-            throttle: Default::default(),
-            recent_commit: Default::default(),
+            ..ConnectionInfo::new(self.listener, self.peer, self.security_protocol, self.principal)
         };
         (self.detached, info, self.stay, self.permit)
     }

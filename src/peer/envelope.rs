@@ -1,5 +1,6 @@
 //! A client's request inside a broker's, so that the controller authorizes the client (KIP-590). Pure.
 
+use crate::base::ErrorCode;
 use crate::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, RequestHeader, ResponseHeader};
 use crate::protocol::{DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
 use crate::security::Principal;
@@ -40,6 +41,22 @@ pub fn wrap<R: Request>(origin: &Origin, request: &R, version: i16) -> Result<En
         request_data: data.into_bytes()?,
         request_principal: Some(principal(origin)?),
         client_host_address: address.into(),
+    })
+}
+
+/// The client of a forwarded request. Its client id is in the request's own header.
+pub fn origin(request: &EnvelopeRequest) -> Result<Origin, ErrorCode> {
+    let mut data = Decoder::new(request.request_principal.clone().unwrap_or_default());
+    let version = data.i16().ok().filter(|version| *version == PRINCIPAL_VERSION);
+    let principal = version.and_then(|version| DefaultPrincipalData::decode(&mut data, version).ok());
+    let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+    let octets = &request.client_host_address[..];
+    let address = <[u8; 4]>::try_from(octets).map(IpAddr::from).or(<[u8; 16]>::try_from(octets).map(IpAddr::from));
+    Ok(Origin {
+        principal: Principal::new(&principal.r#type, &principal.name),
+        by_delegation_token: principal.token_authenticated,
+        address: address.map_err(|_| ErrorCode::InvalidRequest)?,
+        client_id: None,
     })
 }
 

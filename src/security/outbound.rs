@@ -82,9 +82,15 @@ pub struct Outbound {
 impl Outbound {
     /// Reads stores and JAAS entries; nothing on a standalone node. The error names the key. Blocking.
     pub fn load(config: &Config, live: &LiveSettings) -> Result<Self, String> {
-        let Some(member) = &config.member else { return Ok(Self::default()) };
+        let Some((controller_listener, controller_protocol)) = config.controller_listener() else {
+            return Ok(Self::default());
+        };
         let listener = &config.listeners.inter_broker;
-        let protocol = config.listeners.protocol_of(listener).unwrap_or(SecurityProtocol::Plaintext);
+        let protocol = config
+            .listeners
+            .protocol_of(listener)
+            .filter(|_| config.is_member())
+            .unwrap_or(SecurityProtocol::Plaintext);
         let mechanism = live.settings.text(BROKER_MECHANISM).unwrap_or_default();
         let enabled = SecuritySettings::of_live_listener(live, listener).list("sasl.enabled.mechanisms");
         if protocol.uses_sasl() && !enabled.iter().any(|name| name == mechanism) {
@@ -97,19 +103,14 @@ impl Outbound {
             tried: Mutex::new(wanted.clone().map(with_fingerprint)),
             wanted: Mutex::new(wanted),
             brokers: Credentials::load(live, listener, protocol, BROKER_MECHANISM)?,
-            controllers: Credentials::load(
-                live,
-                &member.controller_listener,
-                member.controller_protocol,
-                CONTROLLER_MECHANISM,
-            )?,
+            controllers: Credentials::load(live, controller_listener, controller_protocol, CONTROLLER_MECHANISM)?,
         })
     }
 
     /// The `ssl.*` settings for the controllers' listener, where that uses TLS.
     pub fn controller_tls_settings(config: &Config, live: &LiveSettings) -> Option<SecuritySettings> {
-        let member = config.member.as_ref().filter(|member| member.controller_protocol.uses_tls())?;
-        Some(SecuritySettings::of_live_listener(live, &member.controller_listener).only(|key| key.contains("ssl.")))
+        let (listener, _) = config.controller_listener().filter(|(_, protocol)| protocol.uses_tls())?;
+        Some(SecuritySettings::of_live_listener(live, listener).only(|key| key.contains("ssl.")))
     }
 
     /// What the next [`Self::reload_controller_tls`] loads.

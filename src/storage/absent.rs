@@ -4,7 +4,7 @@
 use super::known_dirs::{KnownDirs, Standing};
 use super::pasted::{program, quoted};
 use crate::base::{BrokerId, TopicIdPartition, TopicPartition, Uuid};
-use crate::config::Config;
+use crate::config::{Config, Role};
 use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
@@ -230,8 +230,12 @@ impl MissingPartitions {
 
 /// What declares an empty log directory a new one.
 pub(super) fn format_command(config: &Config, cluster_id: &str) -> String {
-    let is_own_quorum = !config.is_member() && config.settings.list("controller.quorum.voters").is_empty();
-    let quorum = if is_own_quorum { " --standalone" } else { "" };
+    let quorum = match config.role {
+        _ if !config.settings.list("controller.quorum.voters").is_empty() => "",
+        Role::Broker => "",
+        Role::Standalone => " --standalone",
+        Role::Controller | Role::Combined => " --no-initial-controllers",
+    };
     let file = match &config.properties_file {
         Some(file) => quoted(&file.to_string_lossy()),
         None => "FILE (a properties file with this node's node.id and log.dirs)".to_owned(),

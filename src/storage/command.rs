@@ -5,7 +5,7 @@ use super::format::{FormatRequest, Quorum, format};
 use super::{feature_levels, info, random_uuid, scram};
 use crate::base::{TimestampMs, Uuid};
 use crate::config::arguments::{FormatArguments, StorageCommand};
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Role};
 use crate::metadata::store::Voter;
 use std::path::Path;
 
@@ -74,7 +74,7 @@ fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) ->
 
 /// Where the voters are written, by the flags and the properties file, in Kafka's words where they contradict.
 fn quorum(arguments: &FormatArguments, config: &Config) -> Result<Quorum, String> {
-    if config.is_member() {
+    if config.role == Role::Broker {
         if arguments.standalone || arguments.initial_controllers.is_some() {
             return Err(
                 "--standalone and --initial-controllers are for controllers: this node has process.roles=broker".into(),

@@ -122,7 +122,7 @@ pub fn check_no_remote_tier(node: BrokerId, image: &MetadataImage) -> Result<(),
 
 /// What to do about a local metadata log that cannot be opened.
 pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
-    if matches!(error, StoreError::MetadataVersion(_) | StoreError::Io(..)) {
+    if config.role.has_controller() || matches!(error, StoreError::MetadataVersion(_) | StoreError::Io(..)) {
         return error.to_string();
     }
     let dir = config.metadata_log_dir.join(METADATA_PARTITION_DIR);

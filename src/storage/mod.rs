@@ -11,6 +11,7 @@ mod known_dirs;
 pub mod member;
 mod open;
 mod pasted;
+mod role;
 mod scram;
 pub mod takeover;
 
@@ -19,6 +20,7 @@ pub use command::{Outcome, run};
 pub use format::{FormatError, FormatRequest, Quorum, format};
 pub use known_dirs::KnownDirs;
 pub use open::{Opened, open};
+pub use role::resolve_role;
 
 use crate::base::Uuid;
 use crate::config::Config;

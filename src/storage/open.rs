@@ -5,11 +5,12 @@ use super::features::Release;
 use super::format::{FormatRequest, Quorum, check_owner, format, read_meta};
 use super::known_dirs::{KNOWN_DIRS, KnownDirs, Standing};
 use super::pasted::{program, quoted};
+use super::role::has_other_voters;
 use super::{all_dirs, random_uuid, takeover};
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
 use crate::base::{BrokerId, TimestampMs, TopicPartition, Uuid};
-use crate::config::Config;
 use crate::config::meta_properties::{META_PROPERTIES, MetaProperties};
+use crate::config::{Config, Role};
 use crate::log::dir::{self, DirState, LogDir, LogDirError};
 use crate::log::names::{self, DirKind};
 use crate::metadata::store::{self, METADATA_PARTITION_DIR, Peeked};
@@ -200,7 +201,7 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
     for (path, state) in &look.unformatted {
         refuse_content(config, path, *state)?;
     }
-    if config.properties_file.is_some() || config.is_member() {
+    if config.properties_file.is_some() || config.role != Role::Standalone {
         return Err(not_formatted(config, first, "exists, but"));
     }
     let _locks = lock_all(&look.unformatted)?;
@@ -317,7 +318,9 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
     match partitions_in(dirs).len() {
         0 => Ok(()),
         // It fetches the metadata from its controllers.
-        _ if config.is_member() => Ok(()),
+        _ if config.role == Role::Broker || (config.role.has_controller() && has_other_voters(config, metadata)) => {
+            Ok(())
+        }
         count => Err(format!(
             "The metadata log in {} is missing or empty, but the log directories hold {count} partitions, which \
              cannot be served without it. Restore {METADATA_PARTITION_DIR}, or move the partition directories away \
@@ -380,11 +383,12 @@ fn holds_topics(path: &Path) -> String {
 fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
     let what = if fs::exists(path) { what } else { "does not exist and" };
     let told = format!("Log directory {} {what} is not formatted (no readable {META_PROPERTIES})", path.display());
-    if config.is_member() {
+    if config.role != Role::Standalone {
+        let new_cluster = if config.role.has_controller() { "\nFor a new cluster see docs/CONTROLLERS.md" } else { "" };
         let command = format_command(config, "ID");
         return format!(
             "{told}. If a disk is not mounted there, mount it. Otherwise format it, with the cluster.id in a controller's \
-             {META_PROPERTIES} as ID: {command}"
+             {META_PROPERTIES} as ID: {command}{new_cluster}"
         );
     }
     let Some(file) = &config.properties_file else {

@@ -51,7 +51,7 @@ fn what_it_must_not_start_with_is_refused_and_nothing_is_created() {
         ("authorizer.class.name=org.example.A", &["authorizer.class.name", "unguarded"]),
         ("super.users=User:a", &["super.users", "unguarded"]),
         ("process.roles=broker", &["process.roles", "controller.quorum.bootstrap.servers"]),
-        ("controller.quorum.voters=2@b:9093", &["controller.quorum.voters", "cannot join a cluster"]),
+        ("controller.quorum.voters=2@b:9093", &["controller.quorum.voters", "one of the voters"]),
     ];
     for (property, words) in table {
         let dir = scratch();

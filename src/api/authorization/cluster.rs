@@ -4,7 +4,7 @@ use super::{Verdict, message, table};
 use crate::api::RequestContext;
 use crate::api::error_response::ErrorResponse;
 use crate::base::ErrorCode;
-use crate::security::acl::CLUSTER_NAME;
+use crate::security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 
@@ -14,6 +14,15 @@ pub fn guard<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict
         others.iter().any(|&(other, _)| ctx.is_authorized(other, cluster, CLUSTER_NAME))
             || ctx.authorize(operation, cluster, CLUSTER_NAME)
     });
+    verdict(ctx, request, allowed)
+}
+
+/// For the requests that brokers and voters send to a controller.
+pub fn cluster_action<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict<Q::Response> {
+    verdict(ctx, request, ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME))
+}
+
+fn verdict<Q: ErrorResponse>(ctx: &RequestContext, request: &Q, allowed: bool) -> Verdict<Q::Response> {
     if allowed {
         Verdict::Pass
     } else {

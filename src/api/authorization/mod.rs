@@ -10,6 +10,8 @@ pub(super) mod table;
 mod topics;
 mod transactions;
 
+pub(super) use cluster::cluster_action;
+
 use super::RequestContext;
 use crate::base::ErrorCode;
 use crate::protocol::Str;
@@ -51,7 +53,7 @@ impl RequestContext {
     /// As [`Self::authorize`], without a report: for filtering lists, and where another permission would do as well.
     pub fn is_authorized(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         debug_assert!(
-            table::checks(self.api_key).contains(&(operation, resource_type)),
+            self.shard.is_controller() || table::checks(self.api_key).contains(&(operation, resource_type)),
             "{operation:?} on {resource_type:?} is missing in the table's row of {:?}",
             self.api_key
         );

@@ -43,20 +43,24 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
     let image = ctx.shard.image();
     let controller = ctx.shard.controller_versions();
-    let served = if ctx.shard.is_member() { features::REGISTERED } else { features::SUPPORTED };
+    let in_cluster = ctx.shard.is_member() || ctx.shard.is_controller();
+    let served = if in_cluster { features::REGISTERED } else { features::SUPPORTED };
     // Kafka leaves out a feature whose lowest version is 0 before v4: older clients cannot read it.
     let supported = served.iter().filter(|f| ctx.api_version >= 4 || f.min > 0);
     // The quorum's own feature is not in the image.
     let of_quorum = controller.iter().flat_map(|it| &it.finalized_features).filter(|f| f.name == "kraft.version");
     ApiVersionsResponse {
-        api_keys: table::APIS.iter().filter_map(|api| offered(api, controller.as_deref())).collect(),
+        api_keys: match ctx.shard.is_controller() {
+            true => table::controller_apis().map(line).collect(),
+            false => table::APIS.iter().filter_map(|api| offered(api, controller.as_deref())).collect(),
+        },
         supported_features: supported
             .map(|f| SupportedFeatureKey { name: Str::from(f.name), min_version: f.min, max_version: f.max })
             .collect(),
         finalized_features_epoch: image.offset().0,
         finalized_features: image
             .features()
-            .filter(|(name, _)| ctx.shard.is_member() || features::is_served(name))
+            .filter(|(name, _)| in_cluster || features::is_served(name))
             .map(|(name, level)| FinalizedFeatureKey {
                 name: Str::from(name),
                 max_version_level: level,

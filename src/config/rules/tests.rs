@@ -43,14 +43,13 @@ fn a_guard_left_at_its_default_or_empty_is_none() {
 }
 
 #[test]
-fn only_a_node_of_its_own_starts() {
+fn roles_and_voters_that_cannot_work_are_refused() {
     for (key, value, why) in [
         ("process.roles", "broker", "controller.quorum.bootstrap.servers"),
-        ("process.roles", "controller", "cannot join a cluster"),
+        ("process.roles", "controller", "controller.listener.names"),
         ("process.roles", "", "process.roles"),
         ("process.roles", "broker,king", "process.roles"),
-        ("controller.quorum.voters", "1@a:9093,2@b:9093", "cannot join a cluster"),
-        ("controller.quorum.voters", "2@b:9093", "cannot join a cluster"),
+        ("controller.quorum.voters", "2@b:9093", "one of the voters"),
         ("controller.quorum.voters", "1", "id@host:port"),
         ("controller.quorum.voters", "1@host", "id@host:port"),
         ("controller.quorum.voters", "1@:9093", "id@host:port"),

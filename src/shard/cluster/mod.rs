@@ -9,6 +9,7 @@ pub use connections::ControllerChannel;
 
 use super::{Shard, ShardIndex};
 use crate::base::{Instant, TopicIdPartition};
+use crate::config::Role;
 use crate::peer::{ActiveController, Node};
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::ring::runtime;
@@ -34,6 +35,11 @@ impl Shard {
     /// True for a broker under a quorum of controllers, false for a standalone node.
     pub fn is_member(&self) -> bool {
         self.shared.config.is_member()
+    }
+
+    /// True for the shard that serves the controller listeners. It holds no partitions.
+    pub fn is_controller(&self) -> bool {
+        self.shared.config.role == Role::Controller
     }
 
     /// The epoch of a member's registration; -1 until it has one.

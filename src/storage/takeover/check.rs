@@ -3,12 +3,12 @@
 
 use super::guards;
 use super::look::{self, DirLook, Look};
-use super::member::{self, MIGRATE_FIRST, SPLIT_ROLES};
+use super::member::{self, MIGRATE_FIRST};
 use super::report::Report;
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
 use crate::base::{BrokerId, Uuid};
-use crate::config::Config;
 use crate::config::meta_properties::AnyMeta;
+use crate::config::{Config, Role};
 use crate::log::names::DirKind;
 use crate::metadata::PartitionRegistration;
 use crate::metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
@@ -32,8 +32,8 @@ pub struct Subject {
     pub static_voters: Vec<i32>,
     /// True where the properties file configures the authorizer.
     pub has_authorizer: bool,
-    /// True where the properties file has `process.roles=broker`.
-    pub is_member: bool,
+    /// The role in the properties file; standalone without one.
+    pub role: Role,
 }
 
 impl Subject {
@@ -46,7 +46,7 @@ impl Subject {
             node_id: Some(config.node.node_id),
             static_voters: store.static_voters.iter().map(|id| id.0).collect(),
             has_authorizer: config.authorizer.is_some(),
-            is_member: config.is_member(),
+            role: config.role,
         }
     }
 
@@ -55,7 +55,7 @@ impl Subject {
         let with_log = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
         let metadata_dir = with_log.or(dirs.first()).cloned().unwrap_or_default();
         let static_voters = store::stored_voters(&metadata_dir);
-        Self { dirs, metadata_dir, node_id: None, static_voters, has_authorizer: false, is_member: false }
+        Self { dirs, metadata_dir, node_id: None, static_voters, has_authorizer: false, role: Role::Standalone }
     }
 }
 
@@ -64,7 +64,7 @@ pub fn check(subject: &Subject, report: &mut Report) {
     let look = look::look(&subject.dirs, report);
     owners(subject, &look, report);
     if look.dirs.iter().any(DirLook::is_zookeeper_era) {
-        if subject.is_member {
+        if subject.role != Role::Standalone {
             return report.against(MIGRATE_FIRST);
         }
         super::zookeeper::explain(&look, report);
@@ -72,7 +72,9 @@ pub fn check(subject: &Subject, report: &mut Report) {
     }
     match store::peek(&subject.metadata_dir) {
         Err(error) => report.against(error.to_string()),
-        Ok(None) if subject.is_member => report.plan("the metadata will be fetched from the controllers"),
+        Ok(None) if subject.role != Role::Standalone => {
+            report.plan("the metadata will be fetched from the controllers")
+        }
         Ok(None) if fs::exists(&subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT)) => report.plan(format!(
             "the metadata log will be initialized from {}",
             subject.metadata_dir.join(store::BOOTSTRAP_CHECKPOINT).display()
@@ -168,28 +170,16 @@ fn quorum(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report) 
     }
     let votes = own.is_some_and(|own| voters.contains(&own));
     let others_vote = voters.len() > usize::from(votes) && own.is_some();
-    if votes && (subject.is_member || others_vote) {
+    if votes && subject.role == Role::Broker {
         report.against(format!(
-            "this node is one of the voters {voters:?}, and corelog cannot vote in a cluster. {SPLIT_ROLES}"
-        ));
-        return own.map(BrokerId);
+            "this node is one of the voters {voters:?}: give it process.roles=broker,controller, or first remove it with \
+             kafka-metadata-quorum.sh remove-controller"
+));
+    } else if votes && others_vote {
+        report.plan("the node keeps its vote: replace one voter at a time, while the others are running and caught up");
     }
-    if subject.is_member || others_vote {
-        if !subject.is_member && subject.node_id.is_some() {
-            report.against(format!(
-                "the metadata quorum has the voters {voters:?}: their brokers need process.roles=broker"
-            ));
-        }
-        return own.map(BrokerId);
-    }
-    let brokers: Vec<i32> = peeked.image().brokers().map(|broker| broker.id.0).collect();
-    if brokers.len() > 1 || brokers.iter().any(|broker| own.is_some_and(|own| own != *broker)) {
-        report.against(format!(
-            "the brokers {brokers:?} are registered: corelog cannot be their controller. {SPLIT_ROLES}. Or move what \
-             the others hold to this node and unregister them (kafka-cluster.sh unregister)"
-        ));
-    }
-    None
+    let has_other_brokers = peeked.image().brokers().any(|broker| own != Some(broker.id.0));
+    own.filter(|_| subject.role != Role::Standalone || others_vote || has_other_brokers).map(BrokerId)
 }
 
 /// What lies in another system's store cannot be fetched.

@@ -1,21 +1,17 @@
-//! `takeover --check` for a broker of a cluster.
+//! `takeover --check` for a broker or controller of a cluster.
 
 use super::check::Subject;
 use super::look::Look;
 use super::report::Report;
 use crate::base::BrokerId;
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
+use crate::config::Role;
 use crate::log::names::DirKind;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::REGISTERED;
 use crate::storage::absent::replicas_of;
 use crate::storage::member::check_several_dirs;
 use std::collections::BTreeSet;
-
-/// What comes first for a node that is broker and controller of a cluster.
-pub const SPLIT_ROLES: &str = "Controllers stay Apache Kafka. If this node is also a broker, first move the quorum to \
-     nodes with process.roles=controller (kafka-metadata-quorum.sh add-controller and remove-controller), then take it over \
-     with process.roles=broker";
 
 /// What comes first for a cluster under ZooKeeper.
 pub const MIGRATE_FIRST: &str = "a cluster of several brokers under ZooKeeper is first upgraded to Apache Kafka 3.9, migrated \
@@ -36,6 +32,9 @@ pub fn check(subject: &Subject, node: BrokerId, look: &Look, image: &MetadataIma
                 name.escape_debug()
             ));
         }
+    }
+    if subject.role == Role::Controller {
+        return;
     }
     if let Err(why) = check_several_dirs(subject.dirs.len(), image) {
         report.against(why);

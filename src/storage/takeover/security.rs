@@ -20,17 +20,25 @@ pub fn settings_at_start(config: &Config, metadata: Option<&Peeked>) -> LiveSett
 pub(super) fn check(config: &Config, report: &mut Report) {
     // A metadata log that cannot be read is reported by the check of the directories.
     let live = settings_at_start(config, store::peek(&config.metadata_log_dir).ok().flatten().as_ref());
-    let listeners = TlsListeners::new(config, &live);
-    for (listener, settings) in TlsListeners::settings(&config.listeners, &live) {
+    check_listeners(config, &live, report);
+    match config.of_combined_controller() {
+        Ok(controller) => controller.iter().for_each(|controller| check_listeners(controller, &live, report)),
+        Err(why) => report.against(why),
+    }
+}
+
+fn check_listeners(config: &Config, live: &LiveSettings, report: &mut Report) {
+    let listeners = TlsListeners::new(config, live);
+    for (listener, settings) in TlsListeners::settings(&config.listeners, live) {
         match listeners.load(&listener, &settings) {
             Ok(tls) => tls.warnings.iter().for_each(|warning| report.fact(format!("listener {listener}: {warning}"))),
             Err(why) => report.against(why),
         }
     }
-    if let Err(why) = Outbound::load(config, &live) {
+    if let Err(why) = Outbound::load(config, live) {
         report.against(why);
     }
-    match SaslConfig::load(&config.listeners, &live, &JavaOptions::from_environment()) {
+    match SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()) {
         Ok(sasl) => sasl.warnings.into_iter().for_each(|warning| report.fact(warning)),
         Err(why) => report.against(why),
     }
