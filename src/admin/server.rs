@@ -86,7 +86,7 @@ async fn secure(admin: &Admin, stream: Stream, peer: SocketAddr) -> Option<Trans
 
 fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
     let shared = &admin.shard.shared;
-    shared.log_limits.warn("admin", &format!("admin listener: refused {peer}: {reason}"), admin.shard.now().mono);
+    tracing::warn!(%peer, "admin listener: refused a request: {reason}");
     if let Some(audit) = &shared.audit {
         audit.login_failed(LISTENER, peer, mechanism, None, reason);
     }

@@ -54,13 +54,15 @@ impl std::fmt::Display for Close {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Malformed(e) => write!(f, "malformed request: {e}"),
-            Self::UnknownApi(key) => write!(f, "API key {key} is not served"),
-            Self::UnsupportedVersion { key, version } => write!(f, "version {version} of API key {key} is not served"),
+            Self::UnknownApi(key) => write!(f, "API key {key} is not supported"),
+            Self::UnsupportedVersion { key, version } => {
+                write!(f, "version {version} of API key {key} is not supported")
+            }
             Self::FailedWithoutAcks => f.write_str("a produce request with acks=0 failed"),
             Self::Unencodable(e) => write!(f, "response cannot be encoded: {e}"),
             Self::Stopping => f.write_str("the broker is stopping"),
             Self::Unanswerable(what) => write!(f, "a request with {what}"),
-            Self::ShortFile => f.write_str("a segment is shorter than promised"),
+            Self::ShortFile => f.write_str("a segment file ended before the fetch response was fully sent"),
         }
     }
 }

@@ -108,7 +108,7 @@ impl AuditLog {
         let bytes_max = if event == Event::Changed { QUEUED_BYTES_MAX } else { QUEUED_REFUSAL_BYTES_MAX };
         let mut queue = self.lock();
         if queue.bytes + line.len() > bytes_max {
-            return queue.lose(1, "they come faster than the file takes them");
+            return queue.lose(1, "events arrive faster than they can be written to the file");
         }
         let writer_waits = queue.lines.is_empty() && queue.writing == 0;
         queue.bytes += line.len();

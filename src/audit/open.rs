@@ -24,7 +24,7 @@ pub fn open(config: &Config) -> Result<Option<Arc<AuditLog>>, String> {
     let path = given.map_or_else(|| config.metadata_log_dir.join(DEFAULT_NAME), PathBuf::from);
     let refusal = |reason: String| format!("{FILE}={}: {reason}", path.display());
     if is_among_partitions(&path, config) {
-        return Err(refusal("a directory inside a log dir is taken for a partition; choose another place".into()));
+        return Err(refusal("a directory inside a log dir would be read as a partition; choose another path".into()));
     }
     let file = RotatingFile {
         path: path.clone(),
@@ -38,7 +38,7 @@ pub fn open(config: &Config) -> Result<Option<Arc<AuditLog>>, String> {
         }
         Err(e) => return Err(refusal(format!("the audit log cannot be written: {e}"))),
     }
-    AuditLog::start(file).map(Some).map_err(|e| refusal(format!("its thread cannot be started: {e}")))
+    AuditLog::start(file).map(Some).map_err(|e| refusal(format!("cannot start the audit writer thread: {e}")))
 }
 
 fn is_enabled(config: &Config) -> bool {

@@ -90,7 +90,7 @@ mod tests {
                 ],
                 "group.consumer.heartbeat.interval.ms must be less than group.consumer.session.timeout.ms",
             ),
-            (&[("group.consumer.assignors", "com.example.Best")], "loads no Java class"),
+            (&[("group.consumer.assignors", "com.example.Best")], "cannot load Java class"),
             (&[("group.consumer.migration.policy", "sometimes")], "group.consumer.migration.policy"),
         ] {
             let error = Config::from_overrides(pairs).unwrap_err();

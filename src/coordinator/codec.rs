@@ -10,7 +10,7 @@ pub fn prefixed<M: Message>(number: i16, message: &M, version: i16) -> Bytes {
     let mut encoder = Encoder::with_capacity(64);
     encoder.i16(number);
     if let Err(error) = message.encode(&mut encoder, version) {
-        tracing::error!(%error, message = M::NAME, "a record could not be encoded");
+        tracing::error!(%error, record = M::NAME, "cannot encode a coordinator record");
         return Bytes::new();
     }
     let mut whole = BytesMut::new();

@@ -64,10 +64,12 @@ fn replay(
     let transactional = header.is_transactional();
     let producer = if transactional { header.producer_id() } else { ProducerId::NONE };
     let base = header.base_offset();
-    batch.check_crc().map_err(|_| unreadable(base, "the batch is damaged: its checksum is another"))?;
-    let body = batch.unpacked(UNPACKED_BYTES_MAX).map_err(|_| unreadable(base, "the batch cannot be unpacked"))?;
+    batch.check_crc().map_err(|e| unreadable(base, &format!("corrupt batch: {e}")))?;
+    let body = batch
+        .unpacked(UNPACKED_BYTES_MAX)
+        .map_err(|e| unreadable(base, &format!("cannot decompress the batch: {e}")))?;
     for record in crate::record::Records::new(&body, header.count()) {
-        let record = record.map_err(|_| unreadable(base, "a record of the batch cannot be read"))?;
+        let record = record.map_err(|e| unreadable(base, &format!("corrupt record: {e}")))?;
         let offset = header.base_offset().plus(i64::from(record.offset_delta));
         if offset < from {
             continue;

@@ -332,7 +332,7 @@ impl<M: Machine> Coordinator<M> {
         match error {
             // The leadership has just moved, and this coordinator is about to resign.
             LoadError::Read(ErrorCode::NotLeaderOrFollower) => {}
-            LoadError::Read(error) => tracing::error!(partition, ?error, "{} could not be loaded yet", M::WHAT),
+            LoadError::Read(error) => tracing::error!(partition, %error, "cannot load {}; retrying", M::WHAT),
             LoadError::Unreadable(Unreadable { offset, why }) => {
                 let (offset, file) = (offset.0, self.log.file_of(*offset));
                 tracing::error!(partition, offset, file, "{} cannot be loaded and are not served: {why}", M::WHAT);
@@ -394,7 +394,10 @@ impl<M: Machine> Coordinator<M> {
     fn complain(&self, error: ErrorCode, now: Instant) {
         if self.complained.get().is_none_or(|last| now.since(last) >= COMPLAINT_PAUSE) {
             self.complained.set(Some(now));
-            tracing::warn!(partition = self.config.name, ?error, "records could not be written; who waits is refused");
+            tracing::warn!(
+                partition = self.config.name, %error,
+                "coordinator append failed; rejecting pending requests"
+            );
         }
     }
 

@@ -151,7 +151,7 @@ fn kafkas_backlog_of_50_is_told_and_a_large_one_is_not() {
 fn a_report_is_text_json_and_an_exit_code() {
     let mut report = Report::default();
     report.compare("a", "x", "1", "1", true, "nothing");
-    assert_eq!((report.exit_code(), report.text().as_str()), (0, "a\n  ok        x: 1\nall as wanted\n"));
+    assert_eq!((report.exit_code(), report.text().as_str()), (0, "a\n  ok        x: 1\nall checks passed\n"));
     report.compare("a", "y", "2", "3", false, "mend it");
     assert!(
         report.exit_code() == 1 && report.text().contains("deviates  y: 2 (wanted: 3); mend it"),

@@ -127,7 +127,7 @@ impl Log {
         match check(records, terms, &self.config) {
             Ok(checked) => self.append_checked(checked.verified(verification), epoch, now),
             Err(Refusal::Append(error)) => Err(error),
-            Err(Refusal::TooMuch) => Err(AppendError::Unexpected("the check was given up".into())),
+            Err(Refusal::TooMuch) => Err(AppendError::Unexpected("batch validation exceeded its size limit".into())),
         }
     }
 

@@ -44,7 +44,7 @@ impl Check {
             Terms { origin: AppendOrigin::Client, epoch: LeaderEpoch::UNKNOWN, now: self.now, effort: Effort::Full };
         check(self.records, terms, &self.config).map_err(|refusal| match refusal {
             Refusal::Append(error) => error,
-            Refusal::TooMuch => AppendError::InvalidRecords("The batch takes too much to be checked".into()),
+            Refusal::TooMuch => AppendError::InvalidRecords("The batch is too large to validate".into()),
         })
     }
 }

@@ -92,7 +92,7 @@ impl OffsetCheckpoint {
             return Ok(Self::default()); // as Kafka creates them
         }
         Ok(Self::decode(&String::from_utf8_lossy(&bytes)).unwrap_or_else(|| {
-            tracing::warn!("{} is malformed and is left aside", path.display());
+            tracing::warn!(file = %path.display(), "ignoring a malformed checkpoint file");
             Self::default()
         }))
     }

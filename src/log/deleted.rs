@@ -69,7 +69,7 @@ pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
     runtime::spawn_background(async move {
         runtime::sleep(delay).await;
         if let Err(e) = runtime::blocking(move || paths.iter().try_for_each(|path| fs::remove_file(path))).await {
-            tracing::warn!("files that were deleted remain until the next start: {e}");
+            tracing::warn!(error = %e, "cannot remove deleted segment files; the next start removes them");
         }
     })
     .detach();

@@ -45,7 +45,7 @@ impl std::fmt::Display for LogDirError {
             Self::BadMetaProperties(path, why) => write!(f, "{}: {why}", path.join(META_PROPERTIES).display()),
             Self::HoldsTopics(path) => write!(
                 f,
-                "the log directory {} holds topic directories but no {META_PROPERTIES}; it is not formatted over them",
+                "the log directory {} holds topic directories but no {META_PROPERTIES}; refusing to format it",
                 path.display()
             ),
             Self::Io(path, error) => write!(f, "the log directory {}: {error}", path.display()),
@@ -53,7 +53,14 @@ impl std::fmt::Display for LogDirError {
     }
 }
 
-impl std::error::Error for LogDirError {}
+impl std::error::Error for LogDirError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Io(_, error) => Some(error),
+            _ => None,
+        }
+    }
+}
 
 /// One partition's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -374,7 +381,10 @@ impl LogDir {
     /// Puts the clean-shutdown file back, if there was one: the start is refused before any log was opened.
     pub fn restore_clean_shutdown(&self) {
         if let Some(Err(e)) = self.clean.map(|epoch| self.write_clean_shutdown(epoch)) {
-            tracing::warn!("{CLEAN_SHUTDOWN} cannot be written in {}: {e}", self.path.display());
+            tracing::warn!(
+                dir = %self.path.display(), error = %e,
+                "cannot write {CLEAN_SHUTDOWN}; the next start recovers this log directory"
+            );
         }
     }
 

@@ -50,7 +50,7 @@ fn parse(bytes: &[u8]) -> Result<Option<(BatchMeta, Option<BatchView<'_>>)>, App
             Ok(_) => None,
             Err(LegacyError::Truncated) => return Ok(None),
             Err(error) => {
-                return Err(AppendError::Malformed(format!("a message in an old format is corrupt: {error:?}")));
+                return Err(AppendError::Malformed(format!("corrupt message of format 0 or 1: {error}")));
             }
         }
     } else {
@@ -89,7 +89,7 @@ impl Log {
             incoming.push((meta, view, records.slice(len..len + meta.size as usize)));
             (len, expected) = (len + meta.size as usize, meta.last.plus(1));
         }
-        let first = incoming.first().ok_or_else(|| AppendError::Malformed("no whole batch to append".into()))?;
+        let first = incoming.first().ok_or_else(|| AppendError::Malformed("no complete batch to append".into()))?;
         let first_offset = first.0.base;
         for (meta, view, bytes) in incoming {
             let Some(batch) = view else {

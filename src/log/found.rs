@@ -65,7 +65,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
             (Some(segment), FileKind::TxnIndex) => segment.txn_index = Some(len),
             (Some(_), _) => {}
             (None, _) => {
-                tracing::warn!("deleting an index without its segment: {}", kind.path(dir, base).display());
+                tracing::warn!(file = %kind.path(dir, base).display(), "deleting an index file that has no segment");
                 fs::remove_file(&kind.path(dir, base))?;
             }
         }
@@ -106,7 +106,7 @@ fn finish_swaps(dir: &Path) -> io::Result<()> {
     }
     for entry in entries.iter().filter(|e| !e.is_dir) {
         if FileKind::parse(&entry.name).is_some_and(|(_, offset)| offset >= from && offset < to) {
-            tracing::info!("deleting {}: it was compacted, its successor is in place", entry.name);
+            tracing::info!(dir = %dir.display(), "deleting {}: a compacted segment replaces it", entry.name);
             fs::remove_file(&dir.join(&entry.name))?;
         }
     }

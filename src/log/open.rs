@@ -155,7 +155,7 @@ impl LogDirs {
                 Ok(())
             });
             if let Err(e) = done {
-                tracing::warn!("{} cannot be set aside: {e}", path.display());
+                tracing::warn!(dir = %path.display(), error = %e, "cannot rename the partition directory to -stray");
             }
         }
     }
@@ -180,15 +180,17 @@ impl LogDirs {
         let known = dir.checkpoint(&wanted.name);
         if known.high_watermark > Offset::ZERO && !fs::exists(&path) {
             tracing::error!(
-                "{}: its directory is gone from {}, where it had records up to offset {}: it begins anew, empty",
-                wanted.name,
-                dir.path().display(),
+                topic = %wanted.name.topic, partition = %wanted.name, dir = %dir.path().display(),
+                "the partition directory is missing; recreating it empty, without the records up to offset {}",
                 known.high_watermark
             );
         }
         let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
         if at_start && log.topic_id().is_none() && Self::is_lost_id(dir, &path, wanted)? {
-            tracing::warn!("{}: {PARTITION_METADATA} is empty after a power cut: written anew", path.display());
+            tracing::warn!(
+                topic = %wanted.name.topic, partition = %wanted.name, dir = %path.display(),
+                "{PARTITION_METADATA} is empty after an unclean shutdown; rewriting it"
+            );
             restore_partition_metadata(&path, wanted.id.topic_id)?;
         } else if log.topic_id() != Some(wanted.id.topic_id) {
             // A directory without id and data is one whose creation was interrupted.
@@ -221,7 +223,11 @@ impl LogDirs {
         let (ours, theirs) = (end_in(first)?, end_in(second)?);
         let (taken, left) = if theirs.0 > ours.0 { (second, ours) } else { (first, theirs) };
         let left_in = left.1.path().display();
-        tracing::warn!("{} is in two log directories: that in {left_in} is shorter or of another topic", wanted.name);
+        tracing::warn!(
+            topic = %wanted.name.topic, partition = %wanted.name, dir = %left_in,
+            "the partition is in two log directories; setting this copy aside because it is shorter or has another \
+             topic id"
+        );
         self.places().insert(wanted.name.clone(), taken);
         set_aside(left.1, &left.2, &wanted.name, Some(wanted.id.topic_id))
     }
@@ -231,8 +237,18 @@ impl LogDirs {
 fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, found: Option<Uuid>) -> io::Result<()> {
     let to = dir.path().join(names::suffixed(partition, random_id(), names::STRAY));
     match found {
-        Some(id) => tracing::warn!("{} is of the topic with id {id}: kept as {}", path.display(), to.display()),
-        None => tracing::warn!("{} has no topic id in {PARTITION_METADATA}: kept as {}", path.display(), to.display()),
+        Some(id) => tracing::warn!(
+            topic = %partition.topic, %partition,
+            "{} has the unexpected topic id {id}: kept as {}",
+            path.display(),
+            to.display()
+        ),
+        None => tracing::warn!(
+            topic = %partition.topic, %partition,
+            "{} has no topic id in {PARTITION_METADATA}: kept as {}",
+            path.display(),
+            to.display()
+        ),
     }
     fs::rename(path, &to)?;
     dir.forget(partition);

@@ -45,7 +45,7 @@ fn next_size(bytes: &[u8]) -> Result<Option<usize>, AppendError> {
         return Err(AppendError::Malformed(format!("Invalid magic found in record: {magic}")));
     }
     let Some(size) = length.checked_add(LOG_OVERHEAD as i32) else {
-        return Err(AppendError::Unexpected(format!("The batch claims the impossible length {length}")));
+        return Err(AppendError::Unexpected(format!("Invalid batch length {length}")));
     };
     let size = size as usize;
     Ok((size <= bytes.len()).then_some(size))

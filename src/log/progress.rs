@@ -71,7 +71,8 @@ impl Progress {
             all => bytes.min(all) as f64 / all as f64,
         };
         let took = now.since(self.begun).as_secs_f64();
-        let left = if share > 0.0 { format!("about {:.0} s left", took / share - took) } else { "just begun".into() };
+        let left =
+            if share > 0.0 { format!("about {:.0} s left", took / share - took) } else { "time left unknown".into() };
         format!(
             "recovering logs: {:.0} % done, {} of {} MB checked, {logs} of {} logs open, {left}",
             share * 100.0,

@@ -250,7 +250,10 @@ impl SegmentView {
     pub(super) fn distrust(&self, kind: FileKind) {
         if self.suspects.add(self.base) {
             let path = self.path_of(kind);
-            tracing::warn!("{} does not agree with its segment: the segment itself is gone through", path.display());
+            tracing::warn!(
+                file = %path.display(),
+                "the index does not match its segment; reads scan the segment until the index is rebuilt"
+            );
         }
     }
 

@@ -180,7 +180,7 @@ fn walk(file: &File, mut segment: Segment, upto: u64, interval: u32) -> io::Resu
 /// Bytes looked at on each side.
 const ZEROS_SEEN: u64 = 4096;
 
-const EPOCH_FELL: Unsound = Unsound::OutOfOrder("the leader epoch is lower than that of the batch before");
+const EPOCH_FELL: Unsound = Unsound::OutOfOrder("the leader epoch is lower than that of the previous batch");
 
 impl Order<'_> {
     /// Whether a sound batch also stands where it may.
@@ -192,7 +192,7 @@ impl Order<'_> {
         position: u64,
     ) -> Result<(), Unsound> {
         if last < base || base < self.next {
-            return Err(Unsound::OutOfOrder("the batch's offsets do not follow on the batch before"));
+            return Err(Unsound::OutOfOrder("the batch's offsets do not follow the previous batch"));
         }
         // An entry of an old format names its last offset alone.
         if self.exact && header.is_some() && base != self.next {
@@ -221,7 +221,7 @@ impl Order<'_> {
             self.epochs.note(epoch, base);
             self.raised_at = Some((position, base));
         } else if self.epochs.epoch_at(base).is_some_and(|at| at != epoch) {
-            return Err(Unsound::OutOfOrder("the leader epoch is not the one the epoch file has for the offset"));
+            return Err(Unsound::OutOfOrder("the batch's leader epoch does not match leader-epoch-checkpoint"));
         }
         self.latest = Some(epoch);
         Ok(())
@@ -266,7 +266,10 @@ pub(super) fn replay_producers(
                 (from, producers) = (from.max(offset), loaded);
                 break;
             }
-            None => tracing::warn!("{} is malformed", FileKind::Snapshot.path(dir, offset).display()),
+            None => tracing::warn!(
+                file = %FileKind::Snapshot.path(dir, offset).display(),
+                "ignoring a malformed producer snapshot; rebuilding producer state from the log"
+            ),
         }
     }
     for segment in segments.iter().filter(|s| s.written.next > from && s.written.size > 0) {

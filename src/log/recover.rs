@@ -94,7 +94,10 @@ impl UnrecoveredLog {
         }
         let mut start = recovery.log_start.max(segments.front().map_or(Offset::ZERO, |s| s.base));
         if segments.back().is_some_and(|s| s.written.next < start) {
-            tracing::warn!("{}: the log ends before its start offset {start}: it begins anew there", self.partition);
+            tracing::warn!(
+                topic = %self.partition.topic, partition = %self.partition,
+                "the log ends before its log start offset {start}; starting an empty log at that offset"
+            );
             for segment in segments.drain(..) {
                 delete_segment(&self.dir, segment.base)?;
             }
@@ -111,7 +114,10 @@ impl UnrecoveredLog {
         let mut producers = replay_producers(&self.dir, segments.make_contiguous(), &snapshots, end)?;
         if let Err(e) = super::recent_batches::restore(&self.dir, segments.make_contiguous(), &mut producers, now.wall)
         {
-            tracing::warn!("{}: the producers' last batches cannot be read: {e}", self.partition);
+            tracing::warn!(
+                topic = %self.partition.topic, partition = %self.partition, error = %e,
+                "cannot read the producers' latest batches to restore duplicate detection"
+            );
         }
         producers.recovered(now);
         txn_rebuild::restore(&self.dir, segments.make_contiguous(), &snapshots)?;
@@ -182,23 +188,23 @@ impl UnrecoveredLog {
                         check_segment(&self.dir, *base, found, &self.config, epochs, exact, now.wall, checked)?;
                     if let Some(Cut { why: Unsound::Zeros, bytes }) = cut_at {
                         tracing::info!(
-                            "{}: segment {base} ends at offset {}; {bytes} bytes of preallocated space behind it were cut off",
-                            self.partition,
+                            topic = %self.partition.topic, partition = %self.partition,
+                            "segment {base} ends at offset {}; truncated {bytes} bytes of preallocated space",
                             segment.written.next
                         );
                         cut = unflushed;
                     } else if let Some(Cut { bytes, why }) = cut_at {
                         tracing::warn!(
-                            "{}: cut {bytes} bytes off segment {base}, which now ends at offset {}: {why}",
-                            self.partition,
+                            topic = %self.partition.topic, partition = %self.partition,
+                            "recovery truncated {bytes} bytes from segment {base}, which now ends at offset {}: {why}",
                             segment.written.next
                         );
                         cut = unflushed;
                     } else if unflushed && !self.config.compact && next_base.is_some_and(|n| n > segment.written.next) {
                         // What reached the device of a file may end where a batch ends, and later files be whole.
                         tracing::warn!(
-                            "{}: segment {base} ends at offset {}: what follows its lost end is deleted",
-                            self.partition,
+                            topic = %self.partition.topic, partition = %self.partition,
+                            "segment {base} lost its records from offset {}; deleting all later segments",
                             segment.written.next
                         );
                         cut = true;
@@ -270,7 +276,7 @@ fn load_epochs(dir: &Path) -> Option<Epochs> {
     let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
     // Kafka creates it empty.
     if epochs.is_none() && !bytes.is_empty() {
-        tracing::warn!("{} is malformed: the leader epochs are read from the segments", path.display());
+        tracing::warn!(file = %path.display(), "malformed leader epoch checkpoint; rebuilding it from the segments");
     }
     epochs
 }

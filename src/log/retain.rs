@@ -29,7 +29,7 @@ pub enum Breach {
 impl std::fmt::Display for Breach {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::StartOffset => "the log start offset has passed them",
+            Self::StartOffset => "the log start offset",
             Self::Size => "retention.bytes",
             Self::Time => "retention.ms",
         })

@@ -98,11 +98,11 @@ impl Scanner {
         let Some(&magic) = bytes.get(MAGIC_AT) else { return Err(Unsound::Torn) };
         let size = if is_legacy(bytes) {
             LegacyEntry::parse_head(bytes)
-                .map_err(|_| Unsound::Corrupt("the head of an old-format entry is wrong"))?
+                .map_err(|_| Unsound::Corrupt("invalid header in a message of format 0 or 1"))?
                 .size
         } else if magic as i8 == MAGIC_V2 {
             let header = header_of(bytes).ok_or(Unsound::Torn)?;
-            header.size().ok_or(Unsound::Corrupt("the batch length is impossible"))?
+            header.size().ok_or(Unsound::Corrupt("invalid batch length"))?
         } else {
             return Err(Unsound::Corrupt("the magic byte is wrong"));
         };

@@ -31,7 +31,10 @@ impl LogDirs {
             match sync(dir, loose, threads) {
                 Ok(()) => entries.into_iter().for_each(|entry| dir.set_checkpoint(entry)),
                 Err(e) => {
-                    tracing::error!("log dir {}: syncing the closed logs failed: {e}", dir.path().display());
+                    tracing::error!(
+                        dir = %dir.path().display(), error = %e,
+                        "cannot flush the closed logs; the next start recovers them"
+                    );
                     dir.leave_unclean();
                 }
             }
@@ -47,7 +50,10 @@ fn finish(dir: &LogDir, (log, high_watermark): Open) -> Option<(CheckpointEntry,
             Some((entry, loose))
         }
         Err(e) => {
-            tracing::error!("{name}: closing the log failed: {e}");
+            tracing::error!(
+                topic = %name.topic, partition = %name, error = %e,
+                "closing the log failed; the next start recovers it"
+            );
             dir.leave_unclean();
             None
         }

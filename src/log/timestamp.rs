@@ -255,7 +255,7 @@ async fn record_in(
     Ok(match scan(&batch, UNPACKED_MAX, visit) {
         Ok(found) => found.map(|r| TimestampOffset { timestamp: r.timestamp, offset: r.offset }),
         Err(error) => {
-            tracing::warn!("a batch at offset {} cannot be looked into: {error}", place.base);
+            tracing::warn!(%error, "timestamp lookup skipped the unreadable batch at offset {}", place.base);
             Some(whole)
         }
     })

@@ -166,7 +166,10 @@ impl Log {
 
     fn assert_no_job(&self, what: &str) -> io::Result<()> {
         if self.writing || self.flushing || self.replacing {
-            return Err(io::Error::other(format!("{}: cannot be {what} while a job is out", self.partition)));
+            return Err(io::Error::other(format!(
+                "{}: cannot be {what} while I/O on the log is in progress",
+                self.partition
+            )));
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ fn as_found(dir: &Path, segment: &Segment) -> io::Result<Option<u32>> {
         Ok(entries) if entries.last().is_some_and(|txn| txn.last >= segment.written.next) => Ok(None),
         Ok(entries) => Ok(u32::try_from(entries.len()).ok()),
         Err(e) if e.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!("{e}: it is made anew");
+            tracing::warn!(dir = %dir.display(), error = %e, "rebuilding a transaction index");
             Ok(None)
         }
         Err(e) => Err(e),

@@ -219,7 +219,7 @@ fn validate_packed(
     }
     let max_timestamp = checks.finish()?;
     if in_place && !consecutive && terms.origin == AppendOrigin::Client {
-        let why = "The offsets of the records in a compressed batch do not follow each other";
+        let why = "The offsets of the records in a compressed batch are not consecutive";
         return Err(AppendError::InvalidRecords(why.into()).into());
     }
     Ok((max_timestamp, stream.unpacked()))
@@ -237,7 +237,7 @@ fn pack_anew(
         return Err(match terms.effort {
             Effort::Turn => Refusal::TooMuch,
             Effort::Full => {
-                let why = format!("The records take {unpacked} bytes unpacked, more than can be compressed anew");
+                let why = format!("The records are too large to recompress: {unpacked} bytes uncompressed");
                 AppendError::InvalidRecords(why).into()
             }
         });

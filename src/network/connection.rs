@@ -110,7 +110,7 @@ impl Connection {
                 return None;
             }
             Err(why) => {
-                self.warn(&shard, &why);
+                self.warn(&why);
                 None
             }
         };
@@ -125,7 +125,7 @@ impl Connection {
         match self.stream.detach(rest).await {
             Ok(detached) => Some((to, detached)),
             Err(e) => {
-                self.warn(&shard, &e.to_string());
+                self.warn(&e.to_string());
                 self.close();
                 None
             }
@@ -301,19 +301,18 @@ impl Connection {
             }
             match (end, sent) {
                 (None, Ok(())) => continue,
-                (Some(why), _) => self.warn(&shard, &why.to_string()),
-                (None, Err(e)) => self.warn(&shard, &quiet(&e)),
+                (Some(why), _) => self.warn(&why.to_string()),
+                (None, Err(e)) => self.warn(&quiet(&e)),
             }
             self.close();
             return;
         }
     }
 
-    fn warn(&self, shard: &Shard, why: &str) {
+    fn warn(&self, why: &str) {
         // A peer that went away says nothing; see `quiet`.
         if !why.is_empty() {
-            let text = format!("connection of {} closed: {why}", self.info.peer);
-            shard.shared.log_limits.warn("closed", &text, shard.now().mono);
+            tracing::warn!(peer = %self.info.peer, listener = %self.info.listener, "connection closed: {why}");
         }
     }
 

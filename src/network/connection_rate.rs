@@ -19,8 +19,7 @@ impl ConnectionRate {
     pub fn admit(&self, shard: &Shard, stream: Stream, peer: SocketAddr) -> Option<Stream> {
         let now = shard.now().mono;
         let Err(throttle_time) = shard.shared.quotas.admit_connection(peer.ip(), now) else { return Some(stream) };
-        let text = format!("connection from {peer} closed: its address exceeds connection_creation_rate");
-        shard.shared.log_limits.warn("limit", &text, now);
+        tracing::warn!(%peer, "connection closed: its address exceeds connection_creation_rate");
         if Rc::strong_count(&self.0) <= HELD_MAX {
             let held = (stream, self.0.clone());
             runtime::spawn(async move {

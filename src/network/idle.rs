@@ -54,9 +54,7 @@ impl Connections {
                 if !limits.begin_closing() {
                     break;
                 }
-                let text =
-                    format!("connection of {} closed: there are more than max.connections", connection.info.peer);
-                shard.shared.log_limits.warn("limit", &text, shard.now().mono);
+                tracing::warn!(peer = %connection.info.peer, "connection closed: there are more than max.connections");
                 connection.close();
             }
         }

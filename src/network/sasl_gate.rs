@@ -60,7 +60,7 @@ impl<'a> SaslGate<'a> {
         self.shard
             .large_login_frame_slot()
             .map(Some)
-            .ok_or("too many large requests of unauthenticated clients at once")
+            .ok_or("too many concurrent large requests from unauthenticated clients")
     }
 
     /// True where `frame` is a message of the mechanism after SaslHandshake v0, and no request.
@@ -90,8 +90,10 @@ impl<'a> SaslGate<'a> {
             }
             Admission::Expired => {
                 self.shard.count_authentication(&self.info.listener, AuthenticationEvent::Expired);
-                let text = format!("connection of {} closed: its SASL session has expired", self.info.peer);
-                self.shard.shared.log_limits.warn("session", &text, clock::mono());
+                tracing::warn!(
+                    peer = %self.info.peer, listener = %self.info.listener,
+                    "connection closed: its SASL session has expired"
+                );
             }
         }
         false

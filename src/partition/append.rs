@@ -176,7 +176,10 @@ impl Partition {
                 Some(WriteError::DiskFull(e)) => {
                     // Of a full disk whoever sees to it tells, once.
                     if !errno::is_disk_full(&e) {
-                        tracing::error!("{}: not written: {e}", self.name);
+                        tracing::error!(
+                            topic = %self.name.topic, partition = %self.name, error = %e,
+                            "cannot write to the log"
+                        );
                     }
                     self.state.borrow_mut().acks.fail_unwritten(written.end);
                     self.update_isr(|isr| isr.log_rolled_back(written.end));

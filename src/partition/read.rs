@@ -92,15 +92,18 @@ impl Partition {
     pub(super) fn note_failed(&self, place: Place, error: &ReadError) {
         match error {
             ReadError::OutOfRange { .. } => {}
-            _ if self.unreadable.failed(place) => tracing::error!("{} cannot be read: {error}", self.name),
-            _ => tracing::debug!("{} cannot be read: {error}", self.name),
+            _ if self.unreadable.failed(place) => tracing::error!(
+                topic = %self.name.topic, partition = %self.name, %error,
+                "the log cannot be read"
+            ),
+            _ => tracing::debug!(topic = %self.name.topic, partition = %self.name, %error, "the log cannot be read"),
         }
     }
 
     /// Says that the log can be read again, the first time.
     pub(super) fn note_read(&self, place: Place) {
         if self.unreadable.read(place) {
-            tracing::info!("{} can be read again", self.name);
+            tracing::info!(topic = %self.name.topic, partition = %self.name, "the log can be read again");
         }
     }
 

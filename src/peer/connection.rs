@@ -98,7 +98,7 @@ impl Connection {
         let deadline = clock::mono().plus(self.options.setup_timeout);
         let stream = match before(deadline, net::connect(&self.node.host, self.node.port)).await {
             Some(connected) => connected.map_err(|e| Cause::Connect(e.to_string()))?,
-            None => return Err(Cause::Connect("no answer within socket.connection.setup.timeout.ms".into())),
+            None => return Err(Cause::Connect("no response within socket.connection.setup.timeout.ms".into())),
         };
         let transport = match self.options.credentials.tls() {
             Some(config) => Transport::Tls(TlsStream::connect(stream, config, &self.node.host).await?),

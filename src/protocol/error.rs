@@ -35,14 +35,14 @@ impl From<VarintError> for DecodeError {
 impl std::fmt::Display for DecodeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Truncated => f.write_str("the bytes end inside a field"),
-            Self::CountTooLarge(count) => write!(f, "{count} elements do not fit the bytes left"),
+            Self::Truncated => f.write_str("the message ends inside a field"),
+            Self::CountTooLarge(count) => write!(f, "an array of {count} elements exceeds the remaining bytes"),
             Self::StringTooLong(length) => write!(f, "a string of {length} bytes is too long"),
-            Self::NullNotAllowed => f.write_str("null where the field has none"),
+            Self::NullNotAllowed => f.write_str("null in a non-nullable field"),
             Self::VarintTooLong => f.write_str("a variable-length integer is too long"),
             Self::TooMuchMemory => f.write_str("the message would take too much memory"),
             Self::UnsupportedVersion(name, version) => write!(f, "{name} has no version {version}"),
-            Self::TrailingBytes(count) => write!(f, "{count} bytes behind the message"),
+            Self::TrailingBytes(count) => write!(f, "{count} trailing bytes after the message"),
         }
     }
 }
@@ -68,10 +68,10 @@ impl std::fmt::Display for EncodeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::FieldLacking(field, version) => write!(f, "version {version} has no field {field}"),
-            Self::NullNotAllowed => f.write_str("null where this version has none"),
+            Self::NullNotAllowed => f.write_str("null in a field that is not nullable in this version"),
             Self::TooLong(length) => write!(f, "a length of {length} does not fit its field"),
             Self::UnsupportedVersion(name, version) => write!(f, "{name} has no version {version}"),
-            Self::Gap => f.write_str("the message has a gap to be filled from a file"),
+            Self::Gap => f.write_str("the message refers to records in a file and cannot be encoded in memory"),
         }
     }
 }

@@ -29,8 +29,8 @@ pub enum BatchError {
 impl std::fmt::Display for BatchError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Truncated { needed } => write!(f, "the batch is cut off: it takes {needed} bytes"),
-            Self::BadLength(length) => write!(f, "the batch has the impossible length {length}"),
+            Self::Truncated { needed } => write!(f, "the batch is truncated: expected {needed} bytes"),
+            Self::BadLength(length) => write!(f, "invalid batch length {length}"),
             Self::Magic(magic) => write!(f, "the batch has magic {magic}, not 2"),
             Self::Crc { stored, computed } => {
                 write!(f, "Record is corrupt (stored crc = {stored}, computed crc = {computed})")

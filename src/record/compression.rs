@@ -65,14 +65,21 @@ impl std::fmt::Display for DecompressError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::UnknownType => f.write_str("unknown compression type"),
-            Self::TooLarge { bytes_max } => write!(f, "the records take more than {bytes_max} bytes unpacked"),
+            Self::TooLarge { bytes_max } => write!(f, "the decompressed records exceed {bytes_max} bytes"),
             Self::Corrupt(why) => write!(f, "the compressed records are malformed: {why}"),
             Self::Record(why) => why.fmt(f),
         }
     }
 }
 
-impl std::error::Error for DecompressError {}
+impl std::error::Error for DecompressError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Record(error) => Some(error),
+            _ => None,
+        }
+    }
+}
 
 impl From<RecordError> for DecompressError {
     fn from(error: RecordError) -> Self {

@@ -39,6 +39,19 @@ pub enum LegacyError {
     Crc,
 }
 
+impl std::fmt::Display for LegacyError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Truncated => f.write_str("the message is truncated"),
+            Self::NotLegacy => f.write_str("the magic byte is not 0 or 1"),
+            Self::BadSize(size) => write!(f, "invalid message size {size}"),
+            Self::Crc => f.write_str("the checksum does not match"),
+        }
+    }
+}
+
+impl std::error::Error for LegacyError {}
+
 /// True when the batch or entry at the front of `bytes` is in format 0 or 1.
 pub fn is_legacy(bytes: &[u8]) -> bool {
     matches!(bytes.get(MAGIC_AT), Some(0 | 1))

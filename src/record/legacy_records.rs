@@ -68,10 +68,10 @@ impl<'a> LegacyView<'a> {
         if codec == Compression::None {
             return Ok(vec![LegacyRecord { offset: entry.offset, timestamp: entry.timestamp, key, value }]);
         }
-        let packed = value.ok_or_else(|| corrupt("a packed entry without a value"))?;
+        let packed = value.ok_or_else(|| corrupt("a compressed message has no value"))?;
         scratch.clear();
         match codec {
-            Compression::Zstd => return Err(corrupt("zstd in an old format")),
+            Compression::Zstd => return Err(corrupt("zstd is not allowed in message format 0 or 1")),
             Compression::Lz4 if entry.magic == 0 => {
                 unpack_into(codec, &lz4_with_true_flags_checksum(packed)?, bytes_max, scratch)?;
             }
@@ -85,11 +85,11 @@ impl<'a> LegacyView<'a> {
         // An entry that is cut off ends them, as in Kafka.
         while let Some(size) = rest.get(8..12).and_then(|b| b.try_into().ok()).map(i32::from_be_bytes) {
             let size = usize::try_from(size).ok().filter(|size| *size >= SIZE_MIN);
-            let size = size.ok_or_else(|| corrupt("an entry in a packed one has an impossible size"))?;
+            let size = size.ok_or_else(|| corrupt("an inner message has an invalid size"))?;
             let Some((bytes, behind)) = rest.split_at_checked(size.saturating_add(12)) else { break };
-            let inner = LegacyEntry::parse_head(bytes).map_err(|e| corrupt(&format!("a packed entry: {e:?}")))?;
+            let inner = LegacyEntry::parse_head(bytes).map_err(|e| corrupt(&format!("corrupt inner message: {e}")))?;
             if inner.compression() != Some(Compression::None) {
-                return Err(corrupt("a packed entry within a packed one"));
+                return Err(corrupt("nested compressed messages"));
             }
             let (key, value) = key_and_value(bytes, inner.magic)?;
             let stamped = inner.magic == 1 && self.entry.is_log_append_time();
@@ -97,12 +97,12 @@ impl<'a> LegacyView<'a> {
             records.push(LegacyRecord { offset: inner.offset, timestamp, key, value });
             rest = behind;
         }
-        let last = records.last().ok_or_else(|| corrupt("a packed entry with nothing inside"))?.offset;
+        let last = records.last().ok_or_else(|| corrupt("a compressed message has no inner messages"))?.offset;
         // Format 1 counts offsets inside from 0, and the wrapper has the last one's. Some clients left 0 there.
         if self.entry.magic == 1 && self.entry.offset != Offset::ZERO {
             let base = self.entry.offset.since(last);
             if base < 0 {
-                return Err(corrupt("a packed entry's offset is before its last record's"));
+                return Err(corrupt("a compressed message's offset is lower than that of its last inner message"));
             }
             records.iter_mut().for_each(|record| record.offset = record.offset.plus(base));
         }
@@ -121,7 +121,7 @@ fn key_and_value(bytes: &[u8], magic: i8) -> Result<KeyAndValue<'_>, DecompressE
 
 /// A length and so many bytes; null where the length is negative.
 fn delimited(bytes: &[u8]) -> Result<(Option<&[u8]>, &[u8]), DecompressError> {
-    let cut = || corrupt("a key or value of an old format is cut off");
+    let cut = || corrupt("truncated key or value in a message of format 0 or 1");
     let (len, rest) = bytes.split_first_chunk::<4>().ok_or_else(cut)?;
     match usize::try_from(i32::from_be_bytes(*len)) {
         Ok(len) => rest.split_at_checked(len).map(|(taken, rest)| (Some(taken), rest)).ok_or_else(cut),
@@ -141,7 +141,8 @@ pub fn convert(
     scratch: &mut Vec<u8>,
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "offsets in a packed entry do not ascend");
+    let invalid =
+        || io::Error::new(io::ErrorKind::InvalidData, "the offsets in a compressed message are not increasing");
     let (Some(first), Some(last)) = (kept.first(), kept.last()) else { return Ok(()) };
     let codec = entry.compression().unwrap_or(Compression::None);
     let base_timestamp = horizon.unwrap_or(first.timestamp);

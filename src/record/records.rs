@@ -19,8 +19,8 @@ impl std::fmt::Display for RecordError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Varint => "a record holds a malformed varint",
-            Self::Length => "a record holds an impossible length",
-            Self::SizeMismatch => "a record's length differs from what its fields take",
+            Self::Length => "a record has an invalid length",
+            Self::SizeMismatch => "a record's length does not match the size of its fields",
             Self::Count => "the number of records differs from the batch's count",
         })
     }

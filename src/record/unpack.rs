@@ -65,12 +65,12 @@ impl<'a> SnappyReader<'a> {
         }
         // Streams may follow each other.
         while self.rest.starts_with(&XERIAL_MAGIC) {
-            self.rest = self.rest.get(XERIAL_HEADER_LEN..).ok_or_else(|| corrupt("a snappy header is cut off"))?;
+            self.rest = self.rest.get(XERIAL_HEADER_LEN..).ok_or_else(|| corrupt("truncated snappy header"))?;
         }
         // Java takes less than a length for the end.
         let Some((len, rest)) = self.rest.split_first_chunk::<4>() else { return Ok(None) };
         // Lengths are compared as unsigned numbers with what is left: a negative one is too large (CVE-2023-34455).
-        let cut = || corrupt("a snappy frame is cut off");
+        let cut = || corrupt("truncated snappy frame");
         let (block, rest) = rest.split_at_checked(u32::from_be_bytes(*len) as usize).ok_or_else(cut)?;
         self.rest = rest;
         Ok(Some(block))
@@ -84,7 +84,7 @@ impl Read for SnappyReader<'_> {
             let len = snap::raw::decompress_len(block).map_err(io::Error::other)?;
             // A byte of snappy makes at most 64 of output (a copy of 64 takes 3): a claim beyond is a lie.
             if len > SNAPPY_BLOCK_MAX.max(block.len()) || len > block.len().saturating_mul(64) {
-                return Err(corrupt("a snappy block claims an impossible size"));
+                return Err(corrupt("invalid snappy block size"));
             }
             self.block.resize(len, 0);
             let written = snap::raw::Decoder::new().decompress(block, &mut self.block).map_err(io::Error::other)?;
@@ -101,7 +101,7 @@ impl Read for SnappyReader<'_> {
 
 /// An lz4 frame with the checksum of its flags put right: Kafka's clients of format 0 took it over the magic as well.
 pub(super) fn lz4_with_true_flags_checksum(body: &[u8]) -> io::Result<Vec<u8>> {
-    let cut = || corrupt("an lz4 frame is cut off");
+    let cut = || corrupt("truncated lz4 frame");
     let flags = *body.get(4).ok_or_else(cut)?;
     let end = if flags & LZ4_CONTENT_SIZE == 0 { 6 } else { 14 };
     let mut mended = body.to_vec();
@@ -116,13 +116,13 @@ pub(super) fn lz4_frame(body: &[u8]) -> io::Result<&[u8]> {
     const BLOCKS_INDEPENDENT: u8 = 0x20;
     const BLOCK_CHECKSUMS: u8 = 0x10;
     const CONTENT_CHECKSUM: u8 = 0x04;
-    let cut = || corrupt("an lz4 frame is cut off");
+    let cut = || corrupt("truncated lz4 frame");
     if !body.starts_with(&LZ4_MAGIC) {
-        return Err(corrupt("no lz4 frame"));
+        return Err(corrupt("not an lz4 frame"));
     }
     let flags = *body.get(4).ok_or_else(cut)?;
     if flags & BLOCKS_INDEPENDENT == 0 {
-        return Err(corrupt("an lz4 frame with blocks that depend on each other"));
+        return Err(corrupt("lz4 frames with dependent blocks are not supported"));
     }
     let trailer = if flags & BLOCK_CHECKSUMS == 0 { 0 } else { 4 };
     let mut at = if flags & LZ4_CONTENT_SIZE == 0 { 7 } else { 15 };

@@ -79,13 +79,11 @@ impl Shard {
             Ok(refused) => {
                 for result in refused {
                     let why = result.error_message.as_deref().unwrap_or("refused");
-                    let text = format!("topic {} could not be created on demand: {why}", result.name);
-                    self.shared.log_limits.warn("auto-create", &text, self.now().mono);
+                    tracing::warn!(topic = %result.name, error = %why, "automatic topic creation failed");
                 }
             }
             Err(error) => {
-                let text = format!("topics could not be created on demand: {error}");
-                self.shared.log_limits.warn("auto-create", &text, self.now().mono);
+                tracing::warn!(%error, "automatic topic creation failed");
             }
         }
     }

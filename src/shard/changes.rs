@@ -92,15 +92,11 @@ impl Shard {
             }
             // Nothing of it was written.
             Err(StoreError::Encode(e)) => {
-                tracing::error!("a change of the metadata cannot be written as records: {e}");
+                tracing::error!(error = %e, "rejecting a metadata change: its records cannot be encoded");
                 Err(ErrorCode::UnknownServerError)
             }
             Err(e) if e.is_disk_full() => {
-                self.shared.log_limits.warn(
-                    "metadata-disk-full",
-                    &format!("a change is refused: {e}"),
-                    self.now().mono,
-                );
+                tracing::warn!(error = %e, "rejecting a metadata change: the disk is full");
                 self.metadata_dir_full();
                 Err(ErrorCode::KafkaStorageError)
             }

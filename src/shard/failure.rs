@@ -25,7 +25,7 @@ impl Shard {
     pub fn end(&self, why: Ending) {
         self.post(CONTROLLER, move |first| {
             if let Ending::Failed(reason) = &why {
-                tracing::error!("corelog ends: {reason}");
+                tracing::error!("shutting down after a fatal error: {reason}");
             }
             first.stop.ending.borrow_mut().get_or_insert(why);
             first.stop.ended.notify();
@@ -62,14 +62,17 @@ impl Shard {
         if known.any(|one| !one.health().fails_first()) {
             return;
         }
-        tracing::error!("log dir {} failed and goes offline: {what}: {error}", dir.display());
+        tracing::error!(
+            dir = %dir.display(), %error,
+            "log dir failed ({what}); its partitions are offline until the disk is repaired and the broker restarted"
+        );
         if self.shared.config.metadata_log_dir == dir {
             self.end(Ending::Failed(format!(
                 "the log dir {}, which holds the metadata, failed: {error}",
                 dir.display()
             )));
         } else if self.shared.log_dirs.online_ids().is_empty() {
-            self.end(Ending::Failed(format!("all log dirs have failed, {} as the last: {error}", dir.display())));
+            self.end(Ending::Failed(format!("all log dirs have failed, the last was {}: {error}", dir.display())));
         } else {
             self.post(CONTROLLER, |first| first.tell_online_dirs());
         }

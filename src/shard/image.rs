@@ -122,12 +122,18 @@ impl Shard {
                 runtime::spawn_background(async move {
                     runtime::sleep(delay).await;
                     if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
-                        tracing::warn!("the files of deleted partition {name} remain: {e}");
+                        tracing::warn!(
+                            topic = %name.topic, partition = %name, error = %e,
+                            "cannot remove the files of a deleted partition"
+                        );
                     }
                 })
                 .detach();
             }
-            Err(e) => tracing::error!("partition {name} ({id:?}) cannot be deleted: {e}"),
+            Err(e) => tracing::error!(
+                topic = %name.topic, partition = %name, topic_id = %id.topic_id, error = %e,
+                "cannot delete the partition"
+            ),
         }
     }
 }

@@ -52,11 +52,16 @@ impl Shard {
                     let (id, name, _) = gained;
                     let dir = self.shared.log_dirs.of_partition(&name);
                     if let Some(dir) = dir.filter(|_| errno::is_disk_full(&e)) {
-                        let text = format!("partition {name} waits for space: {e}");
-                        self.shared.log_limits.warn("waits-for-space", &text, self.now().mono);
+                        tracing::warn!(
+                            topic = %name.topic, partition = %name, error = %e,
+                            "cannot open the log until the disk has free space"
+                        );
                         self.waits_for_space(id, dir);
                     } else {
-                        tracing::error!("partition {name} cannot be opened: {e}");
+                        tracing::error!(
+                            topic = %name.topic, partition = %name, error = %e,
+                            "the log cannot be opened; the partition is offline on this broker"
+                        );
                         // Nobody checked its files: a clean stop of the others must not vouch for them.
                         dir.into_iter().for_each(LogDir::leave_unclean);
                     }

@@ -50,7 +50,7 @@ impl Shard {
     async fn limit_connections(&self) {
         let (config, limits) = (&self.shared.config, &self.shared.connection_limits);
         let wanted = self.live().connection_limits(&config.listeners).unwrap_or_else(|why| {
-            tracing::warn!("{why}: the limits of connections that were set while the broker ran are ignored");
+            tracing::warn!(error = %why, "ignoring invalid dynamic connection limits");
             config.connection_limits.clone()
         });
         if wanted != limits.settings() {

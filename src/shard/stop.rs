@@ -118,6 +118,9 @@ pub(super) async fn into_log(mut partition: Rc<Partition>, tries: &mut u32) -> O
         *tries = left;
         runtime::sleep(RELEASE_PAUSE).await;
     }
-    tracing::error!("{}: still in use, its log is left as after a crash", partition.name);
+    tracing::error!(
+        topic = %partition.name.topic, partition = %partition.name,
+        "cannot close the log because it is still in use; the next start recovers it"
+    );
     None
 }

@@ -50,7 +50,7 @@ pub enum FormatError {
     /// A formatted directory belongs to another cluster or node.
     Foreign(String),
     /// The disk, or a file that cannot be understood.
-    Disk(PathBuf, String),
+    Disk(PathBuf, Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl std::fmt::Display for FormatError {
@@ -73,11 +73,18 @@ impl std::fmt::Display for FormatError {
     }
 }
 
-impl std::error::Error for FormatError {}
+impl std::error::Error for FormatError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Disk(_, cause) => Some(&**cause),
+            _ => None,
+        }
+    }
+}
 
 impl FormatError {
-    fn io(path: &Path, error: &io::Error) -> Self {
-        Self::Disk(path.to_owned(), error.to_string())
+    fn io(path: &Path, error: io::Error) -> Self {
+        Self::Disk(path.to_owned(), error.into())
     }
 }
 
@@ -87,7 +94,7 @@ pub fn format(request: &FormatRequest, now: TimestampMs) -> Result<Vec<String>, 
     let config = request.config;
     let mut blank = Vec::new();
     for path in all_dirs(config) {
-        match dir::state_of(&path).map_err(|e| FormatError::io(&path, &e))? {
+        match dir::state_of(&path).map_err(|e| FormatError::io(&path, e))? {
             DirState::HoldsTopics => return Err(FormatError::HoldsTopics(path)),
             DirState::Empty | DirState::Unformatted => blank.push(path),
             DirState::Formatted if !request.ignore_formatted => return Err(FormatError::AlreadyFormatted(path)),
@@ -124,9 +131,9 @@ fn format_one(request: &FormatRequest, path: &Path, now: TimestampMs) -> Result<
         _ => None,
     };
     let directory_id = own_id.unwrap_or_else(random_uuid);
-    fs::create_dir_all(path).map_err(|e| FormatError::io(path, &e))?;
+    fs::create_dir_all(path).map_err(|e| FormatError::io(path, e))?;
     // meta.properties is the last to be written: it says that the rest is there.
-    let disk = |e: store::StoreError| FormatError::Disk(path.to_owned(), e.to_string());
+    let disk = |e: store::StoreError| FormatError::Disk(path.to_owned(), e.into());
     store::write_bootstrap_checkpoint(path, request.bootstrap.clone(), now).map_err(disk)?;
     let voters = match &request.quorum {
         Quorum::NotInLog => None,
@@ -139,7 +146,7 @@ fn format_one(request: &FormatRequest, path: &Path, now: TimestampMs) -> Result<
     }
     let meta = MetaProperties { cluster_id: request.cluster_id.clone(), node_id, directory_id: Some(directory_id) };
     let file = path.join(META_PROPERTIES);
-    fs::write_atomic(&file, meta.text().as_bytes()).map_err(|e| FormatError::io(&file, &e))?;
+    fs::write_atomic(&file, meta.text().as_bytes()).map_err(|e| FormatError::io(&file, e))?;
     let kind = match (is_metadata, voters) {
         (true, Some(_)) => "dynamic metadata voter",
         (true, None) => "metadata",
@@ -162,8 +169,8 @@ fn this_voter(config: &Config, directory_id: Uuid) -> Voter {
 /// Reads a directory's `meta.properties`. Blocking.
 pub(super) fn read_meta(dir: &Path) -> Result<MetaProperties, FormatError> {
     let file = dir.join(META_PROPERTIES);
-    let bytes = fs::read(&file).map_err(|e| FormatError::io(&file, &e))?;
-    MetaProperties::parse(&bytes).map_err(|why| FormatError::Disk(file, why))
+    let bytes = fs::read(&file).map_err(|e| FormatError::io(&file, e))?;
+    MetaProperties::parse(&bytes).map_err(|why| FormatError::Disk(file, why.into()))
 }
 
 /// Whether a formatted directory is this cluster's and this node's; the error says whose it is.

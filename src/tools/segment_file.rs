@@ -90,7 +90,7 @@ impl SegmentFile {
         if length < LENGTH_MIN {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("a batch of length {length} at position {position}, less than the smallest, {LENGTH_MIN}"),
+                format!("the batch at position {position} has length {length}, below the minimum of {LENGTH_MIN}"),
             ));
         }
         let size = LOG_OVERHEAD + length as usize;

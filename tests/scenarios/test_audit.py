@@ -168,7 +168,7 @@ def test_lost_lines_are_counted_and_told(make_broker, tmp_path):
     assert f"{file} cannot be written" in broker.log.read_text()
 
 
-@pytest.mark.parametrize("path, reason", [("missing/audit", "No such file"), ("data", "not a regular file"), ("data/audit/file", "taken for a partition")])
+@pytest.mark.parametrize("path, reason", [("missing/audit", "No such file"), ("data", "not a regular file"), ("data/audit/file", "read as a partition")])
 def test_an_unusable_file_refuses_the_start(make_broker, path, reason):
     broker = make_broker()
     broker.properties["corelog.audit.file"] = broker.directory / path

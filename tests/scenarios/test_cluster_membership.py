@@ -196,7 +196,7 @@ def test_no_replica_is_placed_on_a_broker_whose_directories_are_cordoned(cluster
 def test_apache_kafka_and_corelog_take_turns_on_one_directory(cluster):
     broker = cluster[1]
     filled(cluster, "turns", [1, 2, 3], min_insync_replicas=3)
-    wait_for_log(broker, "the metadata log begins at offset")
+    wait_for_log(broker, "of the metadata log; its log start offset is now")
     for kind in (JAVA, CORELOG):
         broker.stop()
         for arguments in (["--config", broker.file], [broker.data]):

@@ -32,7 +32,7 @@ def test_a_small_container_goes_through_start_load_and_stop(container, make_brok
     broker.start()
     log = broker.tail()
     quotas = f"allows 1 CPU, 300 MiB of memory, {container.threads} threads"
-    for told in (quotas, r"cores: \[\d+\]\n", "mincore tells what is in the page cache"):
+    for told in (quotas, r"cores: \[\d+\]\n", "using mincore to detect cached pages"):
         assert re.search(told, log), log
 
     sent = broker.directory / "lines"

@@ -185,7 +185,7 @@ def test_an_offset_committed_beyond_what_a_power_cut_left_is_answered_as_the_log
     start_again(disk, broker)
     _, ends = read_all(broker)
     end = ends["parity", 0]
-    assert broker.log.read_text()[said:].count("beyond their logs' ends after a crash: ahead in parity-0:") == 1
+    assert broker.log.read_text()[said:].count("after a crash and are reset to it: ahead in parity-0:") == 1
     for _ in range(2):  # as soon as it is there, and from the record that was written then
         consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id="ahead", auto_offset_reset="none")
         consumer.assign([partition])

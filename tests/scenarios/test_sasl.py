@@ -231,7 +231,7 @@ def test_clients_that_have_not_logged_in_get_little_of_the_memory_for_large_fram
     for stranger in strangers:
         stranger.sendall(struct.pack(">i", 500_000))
     assert select.select(strangers, [], [], 30)[0]
-    eventually(lambda: broker.tail().count("too many large requests") == 1)
+    eventually(lambda: broker.tail().count("too many concurrent large requests") == 1)
     assert alice.ask(AUTHENTICATE, 2, AuthBytes=bytes(600_000))["ErrorCode"] == ILLEGAL_STATE
     for stranger in strangers:
         stranger.close()
@@ -245,9 +245,9 @@ UNUSABLE = [
     ("sasl.enabled.mechanisms", "SCRAM-SHA-256", "set listener.name.sasl.scram-sha-256.sasl.jaas.config"),
     ("plain.sasl.jaas.config", jaas("PLAIN", PLAIN_USERS)[:-1], "plain.sasl.jaas.config: JAAS config entry not terminated"),
     ("plain.sasl.jaas.config", "com.example.Ldap required;", "com.example.Ldap"),
-    ("plain.sasl.server.callback.handler.class", "com.example.Ldap", "handler.class: corelog loads no Java classes"),
-    ("plain.sasl.server.callback.handler.class", SIGNED_HANDLER, "handler.class: corelog loads no Java classes"),
-    ("plain.sasl.login.class", "com.example.Login", "sasl.login.class: corelog loads no Java classes"),
+    ("plain.sasl.server.callback.handler.class", "com.example.Ldap", "handler.class: corelog cannot load Java classes"),
+    ("plain.sasl.server.callback.handler.class", SIGNED_HANDLER, "handler.class: corelog cannot load Java classes"),
+    ("plain.sasl.login.class", "com.example.Login", "sasl.login.class: corelog cannot load Java classes"),
     ("plain.connections.max.reauth.ms", "soon", "plain.connections.max.reauth.ms"),
     ("oauthbearer.sasl.server.callback.handler.class", SIGNED_HANDLER, "jwks.endpoint.url must be set"),
     ("sasl.server.callback.handler.class", SIGNED_HANDLER, "accept unsecured tokens"),

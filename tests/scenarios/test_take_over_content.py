@@ -71,7 +71,7 @@ def test_everything_goes_there_and_back(make_node, release, kafka_ends, corelog_
     end(node, kafka_ends)
 
     told = check(node)
-    assert ("was stopped cleanly" in told) == (kafka_ends == "stop") and "nothing stands against" in told
+    assert ("was stopped cleanly" in told) == (kafka_ends == "stop") and "the node can be taken over" in told
     if kafka_ends == "stop":
         verify(node.data)
     node.start("corelog")

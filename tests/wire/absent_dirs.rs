@@ -138,12 +138,12 @@ fn a_directory_taken_out_of_log_dirs_keeps_its_partitions_and_a_new_one_takes_th
     fs::rename(&node.two, &node.away).expect("the disk is broken");
     node.broker.start_again_with(&Node::settings(&[&node.data]));
     assert_eq!(produce_to_all(&node.broker), node.expect(Ok(1), Err(KAFKA_STORAGE_ERROR)));
-    assert!(node.broker.log().contains("not in log.dirs any more"), "{}", node.broker.log());
+    assert!(node.broker.log().contains("no longer in log.dirs"), "{}", node.broker.log());
     node.stop();
     node.format();
     node.start_again();
     assert_eq!(produce_to_all(&node.broker), node.expect(Ok(2), Ok(0)));
-    assert!(node.broker.log().contains("begin anew"), "{}", node.broker.log());
+    assert!(node.broker.log().contains("partitions are recreated empty"), "{}", node.broker.log());
     // The declaration held for that disk alone.
     node.stop();
     fs::remove_dir_all(&node.two).expect("the new disk breaks too");
@@ -174,5 +174,5 @@ fn a_directory_that_was_replaced_hides_no_newer_records_when_it_is_back() {
     assert!(expected.contains(&Err(KAFKA_STORAGE_ERROR)), "{expected:?}");
     node.start_again();
     assert_eq!(produce_to_all(&node.broker), expected);
-    assert!(node.broker.log().contains("took its place"), "{}", node.broker.log());
+    assert!(node.broker.log().contains("was replaced by another log directory"), "{}", node.broker.log());
 }

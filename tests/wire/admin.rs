@@ -321,7 +321,7 @@ fn a_busy_port_is_told_and_the_broker_goes_on() {
         return;
     }
     let began = Instant::now();
-    while !broker.log().contains(&format!("corelog.admin.listener={address}: cannot listen")) {
+    while !broker.log().contains(&format!("cannot open corelog.admin.listener={address}")) {
         assert!(began.elapsed() < DEADLINE, "{}", broker.log());
     }
     broker.connect().create_topic("served");

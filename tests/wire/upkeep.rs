@@ -86,7 +86,13 @@ fn a_record_from_the_future_that_holds_up_retention_is_told_once() {
     create(&mut wire, "ahead", &[("retention.ms", "1"), any_time]);
     create(&mut wire, "old", &[("retention.ms", "1")]);
     produce(&mut wire, "ahead", TimestampMs(now().0 + 30 * 86_400_000));
-    let lines = || broker.log().lines().filter(|line| line.contains("ahead-0: retention.ms deletes nothing")).count();
+    let lines = || {
+        broker
+            .log()
+            .lines()
+            .filter(|line| line.contains("retention.ms deletes nothing") && line.contains("partition=ahead-0"))
+            .count()
+    };
     until(|| lines() > 0, "the reason is told");
     for n in 1..4 {
         produce(&mut wire, "old", TimestampMs(now().0 - 60_000));

@@ -40,9 +40,9 @@ fn requests(snapshot: &Snapshot, out: &mut Text) {
     }
     let families: [(&str, &str, fn(&ShareRequests) -> u64); 4] = [
         ("totalsharefetchrequests", "Share fetch requests", |r| r.fetches),
-        ("failedsharefetchrequests", "Those with an error", |r| r.fetches_failed),
+        ("failedsharefetchrequests", "Failed share fetch requests", |r| r.fetches_failed),
         ("totalshareacknowledgementrequests", "Share acknowledgement requests", |r| r.acknowledgements),
-        ("failedshareacknowledgementrequests", "Those with an error", |r| r.acknowledgements_failed),
+        ("failedshareacknowledgementrequests", "Failed share acknowledgement requests", |r| r.acknowledgements_failed),
     ];
     for (name, help, value) in families {
         let name = format!("kafka_server_brokertopicmetrics_{name}_total");

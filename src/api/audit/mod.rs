@@ -81,7 +81,7 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
         if let Reply::Send(Response::Memory(response)) = &reply
             && let Err(e) = describe(&mut changes, body, response.clone())
         {
-            tracing::error!("a {} request cannot be audited: {e}", ctx.api_key);
+            tracing::error!(api = %ctx.api_key, error = %e, "cannot write the request to the audit log");
         }
         changes.finish();
         reply

@@ -81,11 +81,11 @@ fn wrong_topics(topology: &Topology) -> Option<String> {
     let names = topic_names(topology);
     let list = |wrong: Vec<&str>| (!wrong.is_empty()).then(|| wrong.join(","));
     let reserved = list(names.iter().filter(|name| is_internal(name)).map(|name| &***name).collect());
-    let reserved = reserved.map(|names| format!("A topology cannot use the broker's own topics {names}."));
+    let reserved = reserved.map(|names| format!("A topology cannot use the broker's internal topics {names}."));
     reserved.or_else(|| {
         let invalid =
             list(names.iter().filter(|name| validate_topic_name(name).is_err()).map(|name| &***name).collect());
-        invalid.map(|names| format!("No topic can have the names {names}."))
+        invalid.map(|names| format!("Invalid topic names: {names}."))
     })
 }
 
@@ -93,7 +93,7 @@ fn summary(failures: &[(Str, String)]) -> String {
     let first: Vec<String> = failures.iter().take(NAMED_MAX).map(|(name, why)| format!("{name} ({why})")).collect();
     let more = failures.len().saturating_sub(NAMED_MAX);
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-    format!("They could not be created: {}{more}.", first.join(", "))
+    format!("Internal topic creation failed: {}{more}.", first.join(", "))
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn three_failures_are_told() {
         let all: Vec<(Str, String)> = (0..5).map(|i| (format!("t{i}").into(), "no".to_owned())).collect();
-        assert_eq!(summary(&all[..1]), "They could not be created: t0 (no).");
+        assert_eq!(summary(&all[..1]), "Internal topic creation failed: t0 (no).");
         assert!(summary(&all).ends_with("t2 (no) and 2 more."));
     }
 }

@@ -66,6 +66,6 @@ fn reassign(image: &MetadataImage, current: &PartitionRegistration, wanted: Opti
     if same {
         Ok(())
     } else {
-        Err(invalid("This node stands alone: its partitions cannot move to other brokers.".into()))
+        Err(invalid("This is a standalone node: its partitions cannot be reassigned to other brokers.".into()))
     }
 }

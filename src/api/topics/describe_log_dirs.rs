@@ -42,7 +42,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
                 is_cordoned: knows_cordons && shard.is_cordoned(path),
                 ..described(path, space, &logs, &wanted)
             }),
-            false => Err(io::Error::other("it is offline")),
+            false => Err(io::Error::other("the log directory is offline")),
         };
         results.push(described.unwrap_or_else(|_| DescribeLogDirsResult {
             error_code: ErrorCode::KafkaStorageError.code(),

@@ -36,7 +36,7 @@ fn wrong_listeners_are_told_with_key_and_value() {
         ("PLAINTEXT://127.0.0.1:65536", "port must be a number"),
         ("PLAINTEXT://127.0.0.1:-1", "port must be a number"),
         ("PLAINTEXT://[::1:9092", "NAME://host:port"),
-        ("PLAINTEXT://[host]:9092", "no IPv6 address"),
+        ("PLAINTEXT://[host]:9092", "not an IPv6 address"),
         ("://:9092", "NAME://host:port"),
         ("INSIDE://:9092", "listener.security.protocol.map"),
         ("", "at least one listener"),
@@ -114,7 +114,7 @@ fn clients_are_never_told_a_meta_address() {
 fn advertised_names_must_be_listened_on_and_stand_once() {
     for (text, why) in [
         ("OTHER://h:1", "listener.security.protocol.map"),
-        ("SSL://h:1", "no listener of the name SSL"),
+        ("SSL://h:1", "no listener named SSL"),
         ("PLAINTEXT://h:1,PLAINTEXT://g:1", "twice"),
     ] {
         let told = read(&[("advertised.listeners", text)]).unwrap_err();

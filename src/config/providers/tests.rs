@@ -52,7 +52,7 @@ fn what_cannot_be_provided_stops_the_start() {
         ("${file:/etc/rack.properties:none}", "no key none"),
         ("${dir:/run/secrets:none}", "cannot read"),
         ("${dir:/run/secrets:bytes}", "not UTF-8"),
-        ("${dir:/run:secrets/rack}", "no name of a file"),
+        ("${dir:/run:secrets/rack}", "not a file name"),
         ("${env:NONE}", "NONE is not set"),
     ] {
         let told = expanded(value, &[]).unwrap_err();

@@ -143,18 +143,20 @@ impl Groups {
         while let Some(timer) = self.timers.pop_due(step.now.mono) {
             match &timer {
                 Timer::Session(group, _) if self.streams.contains_key(group) => {
-                    self.streams_member_timer(&timer, "it was silent", step);
+                    self.streams_member_timer(&timer, "its session timed out", step);
                 }
                 Timer::Revocation(group, _) if self.streams.contains_key(group) => {
-                    self.streams_member_timer(&timer, "it did not give up its tasks in time", step);
+                    self.streams_member_timer(&timer, "it did not revoke its tasks within the rebalance timeout", step);
                 }
                 Timer::StreamsStart(group) => self.streams_start_timer(group, step),
                 Timer::Session(group, _) if self.consumers.contains_key(group) || self.is_busy(group) => {
-                    self.member_timer(timer, "it was silent", step);
+                    self.member_timer(timer, "its session timed out", step);
                 }
-                Timer::Revocation(..) => self.member_timer(timer, "it did not give up its partitions in time", step),
-                Timer::Rejoin(..) => self.member_timer(timer, "it did not join again in time", step),
-                Timer::Resync(..) => self.member_timer(timer, "it did not ask for its assignment in time", step),
+                Timer::Revocation(..) => {
+                    self.member_timer(timer, "it did not revoke its partitions within the rebalance timeout", step)
+                }
+                Timer::Rejoin(..) => self.member_timer(timer, "it did not rejoin in time", step),
+                Timer::Resync(..) => self.member_timer(timer, "it did not send SyncGroup in time", step),
                 Timer::Regex(group) => self.regex_timer(group, step),
                 Timer::Session(group, member) if self.shares.contains_key(group) => {
                     self.share_member_silent(group, member, step);

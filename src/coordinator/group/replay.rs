@@ -161,7 +161,7 @@ impl Groups {
                 self.timers.schedule(Timer::Session(id.clone(), member.id.clone()), until);
             }
             if group.members().len() > self.config.members_per_group_max {
-                tracing::info!(group = %id, "a loaded group is over group.max.size and rebalances");
+                tracing::info!(group = %id, "rebalancing a loaded group that exceeds group.max.size");
                 self.prepare_rebalance(id, step);
             }
         }
@@ -172,7 +172,7 @@ impl Groups {
         ids.iter().for_each(|id| self.schedule_streams(id, step.now));
         self.schedule_expiry(step.now);
         if self.passed_over > 0 {
-            tracing::info!(records = self.passed_over, "records of types that are not served were passed over");
+            tracing::warn!(records = self.passed_over, "skipped records of unsupported types in __consumer_offsets");
         }
     }
 

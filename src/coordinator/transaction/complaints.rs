@@ -27,19 +27,19 @@ impl Complaints {
         self.last = Some(now);
         let untold = std::mem::take(&mut self.untold);
         let what = match after {
-            After::Begun(_) => "InitProducerId is refused",
-            After::Ended(_) => "EndTxn is refused",
-            After::Added(..) => "partitions are refused to a transaction",
-            After::Fenced(_) => "a producer's epoch was raised and could not be written: nobody is told it",
-            After::TimedOut => "a transaction that was open for too long could not be aborted yet",
-            After::Completed => "the end of a transaction could not be written yet",
+            After::Begun(_) => "append failed; rejecting InitProducerId",
+            After::Ended(_) => "append failed; rejecting EndTxn",
+            After::Added(..) => "append failed; rejecting AddPartitionsToTxn",
+            After::Fenced(_) => "append failed; cannot fence the previous producer",
+            After::TimedOut => "append failed; the abort of a timed-out transaction will be retried",
+            After::Completed => "append failed; completing the transaction will be retried",
         };
         match after {
             After::Begun(_) | After::Ended(_) | After::Added(..) => {
-                tracing::info!(transactional_id = id, ?error, untold, "{what}");
+                tracing::info!(transactional_id = id, %error, suppressed = untold, "{what}");
             }
             After::Fenced(_) | After::TimedOut | After::Completed => {
-                tracing::warn!(transactional_id = id, ?error, untold, "{what}");
+                tracing::warn!(transactional_id = id, %error, suppressed = untold, "{what}");
             }
         }
         true

@@ -28,7 +28,7 @@ impl Transactions {
             Some(transaction) => judge_without_bump(transaction, &end),
         };
         if let Err(error) = verdict {
-            tracing::debug!(transactional_id = %id, commit = end.commit, ?error, "EndTxn is refused");
+            tracing::debug!(transactional_id = %id, commit = end.commit, %error, "rejecting EndTxn");
         }
         let Some(transaction) = self.by_id.get(&id).filter(|_| verdict == Ok(Verdict::Decide)) else {
             let answer = verdict.map(|_| self.by_id.get(&id).filter(|_| bumps).map_or(UNTOLD, current));

@@ -33,7 +33,7 @@ impl Transactions {
         };
         let ids: Vec<Arc<str>> = self.by_id.iter().filter(|(_, t)| old(t)).map(|(id, _)| id.clone()).collect();
         if !ids.is_empty() {
-            tracing::info!(ids = ids.len(), "expired transactional ids are removed");
+            tracing::info!(ids = ids.len(), "removing expired transactional ids");
         }
         let mut chunk = Vec::new();
         let mut bytes = 0;

@@ -117,7 +117,7 @@ impl Transactions {
             }
             After::TimedOut => {
                 self.counts.timed_out += 1;
-                tracing::info!(transactional_id = %id, "a transaction was open for too long and is aborted");
+                tracing::info!(transactional_id = %id, "aborting a transaction that exceeded its timeout");
                 self.write_markers(&id, step);
             }
             After::Completed => {

@@ -36,12 +36,15 @@ impl Transactions {
         match self.course(&request, timeout_ms, step) {
             Ok(Course::Begin(to)) => self.transit(&id, to, After::Begun(step.token), step),
             Ok(Course::Fence(to)) => {
-                tracing::info!(transactional_id = %id, "a new producer ends the transaction of the one before");
+                tracing::info!(
+                    transactional_id = %id,
+                    "fencing the previous producer and aborting its open transaction"
+                );
                 self.transit(&id, to, After::Fenced(step.token), step);
             }
             Ok(Course::NeedsId) => self.wait_for_id(Request::Init(request), step),
             Err(error) => {
-                tracing::debug!(transactional_id = %id, ?error, "InitProducerId is refused");
+                tracing::debug!(transactional_id = %id, %error, "rejecting InitProducerId");
                 step.answer(Answer::Producer(Err(error)));
             }
         }

@@ -30,12 +30,18 @@ fn outcome(id: &str, partition: &TopicPartition, error: ErrorCode) -> Outcome {
         ErrorCode::None => Outcome::Done,
         ErrorCode::InvalidProducerEpoch => {
             // A newer epoch writes there, which begins only after the end of this transaction.
-            tracing::warn!(transactional_id = id, %partition, "the producer has gone on: no marker is written");
+            tracing::warn!(
+                transactional_id = id, topic = %partition.topic, %partition,
+                "skipping the transaction marker: the partition has a newer producer epoch"
+            );
             Outcome::Done
         }
         ErrorCode::TransactionCoordinatorFenced => Outcome::Fenced,
         error => {
-            tracing::debug!(transactional_id = id, %partition, ?error, "a marker could not be written yet");
+            tracing::debug!(
+                transactional_id = id, topic = %partition.topic, %partition, %error,
+                "cannot write a transaction marker; retrying"
+            );
             Outcome::Again
         }
     }
@@ -75,7 +81,10 @@ impl Transactions {
                 Outcome::Done => drop(metadata.partitions.remove(&partition)),
                 Outcome::Again => {}
                 Outcome::Fenced => {
-                    tracing::info!(transactional_id = %id, %partition, "a newer coordinator ended this transaction");
+                    tracing::info!(
+                        transactional_id = %id, topic = %partition.topic, %partition,
+                        "cancelling transaction markers: fenced by a newer coordinator"
+                    );
                     return;
                 }
             }

@@ -40,7 +40,7 @@ impl Transactions {
         }
         self.schedule_expiry(step.now);
         if self.passed_over > 0 {
-            tracing::warn!(records = self.passed_over, "records of unknown versions were passed over");
+            tracing::warn!(records = self.passed_over, "skipped records of unknown versions in __transaction_state");
         }
     }
 

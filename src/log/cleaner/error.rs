@@ -30,10 +30,17 @@ impl std::fmt::Display for CleanError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Uncleanable { segment, why } => write!(f, "segment {segment}: {why}"),
-            Self::Read(error) => write!(f, "reading: {error}"),
-            Self::Write(error) => write!(f, "writing: {error}"),
+            Self::Read(error) => write!(f, "cannot read a segment: {error}"),
+            Self::Write(error) => write!(f, "cannot write the compacted segment: {error}"),
         }
     }
 }
 
-impl std::error::Error for CleanError {}
+impl std::error::Error for CleanError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Read(error) | Self::Write(error) => Some(error),
+            Self::Uncleanable { .. } => None,
+        }
+    }
+}

@@ -62,7 +62,7 @@ impl Output {
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), CleanError> {
         let at = u64::from(self.segment.written.size);
         if at + bytes.len() as u64 > SIZE_MAX {
-            return Err(CleanError::uncleanable(self.segment.base, "what stays of it does not fit one segment"));
+            return Err(CleanError::uncleanable(self.segment.base, "the retained records do not fit in one segment"));
         }
         let written = if self.passing { self.file.write_at_passing(bytes, at) } else { self.file.write_at(bytes, at) };
         written.map_err(CleanError::Write)?;

@@ -61,7 +61,7 @@ impl Source {
             Some(size) => size,
             None => {
                 self.load(HEADER_LEN)?;
-                self.size_here().ok_or_else(|| self.broken("no batch begins there"))?
+                self.size_here().ok_or_else(|| self.broken("invalid batch header"))?
             }
         };
         if size as u64 > self.end - self.position {
@@ -73,7 +73,9 @@ impl Source {
         let from = self.at;
         let (bytes, position) = (self.window.get(from..from + size).unwrap_or_default(), self.position);
         let found = if is_legacy(bytes) {
-            LegacyView::parse_checked(bytes).map(Found::Legacy).map_err(|e| format!("an entry of an old format: {e:?}"))
+            LegacyView::parse_checked(bytes)
+                .map(Found::Legacy)
+                .map_err(|e| format!("corrupt message of format 0 or 1: {e}"))
         } else {
             BatchView::parse_checked(bytes).map(Found::Batch).map_err(|e| e.to_string())
         };

@@ -42,7 +42,15 @@ impl std::fmt::Display for BatchContentError {
     }
 }
 
-impl std::error::Error for BatchContentError {}
+impl std::error::Error for BatchContentError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Record(_, error) => Some(error),
+            Self::Control(_, error) => Some(error),
+            Self::Batch(_) => None,
+        }
+    }
+}
 
 /// What the raft layer writes between the records.
 #[derive(Clone, Debug, PartialEq)]

@@ -97,7 +97,7 @@ pub fn decode(bytes: &[u8]) -> Result<Content, BatchContentError> {
     if begun && ended {
         Ok(content)
     } else {
-        Err(BatchContentError::Batch("the snapshot has no header or no footer: it was never finished".into()))
+        Err(BatchContentError::Batch("the snapshot is incomplete: its header or footer is missing".into()))
     }
 }
 

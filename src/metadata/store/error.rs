@@ -52,12 +52,12 @@ impl std::fmt::Display for StoreError {
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Damaged(path, why) => write!(f, "{}: {why}", path.display()),
             Self::Content(error) => write!(f, "the metadata log cannot be read: {error}"),
-            Self::Apply(error) => write!(f, "the metadata log contradicts itself: {error}"),
+            Self::Apply(error) => write!(f, "the metadata log is inconsistent: {error}"),
             Self::Encode(error) => write!(f, "a metadata record cannot be written: {error}"),
-            Self::Append(error) => write!(f, "the metadata log takes no batch: {error}"),
+            Self::Append(error) => write!(f, "cannot append to the metadata log: {error}"),
             Self::Write(error) => write!(f, "the metadata log cannot be written: {error}"),
             Self::NoSnapshot(start) => {
-                write!(f, "the metadata log begins at offset {start} and there is no snapshot of what came before")
+                write!(f, "the metadata log starts at offset {start}, but no snapshot covers the earlier records")
             }
             Self::ForeignVoters(voters) => write!(
                 f,
@@ -66,7 +66,7 @@ impl std::fmt::Display for StoreError {
             ),
             Self::MetadataVersion(version) => write!(
                 f,
-                "the metadata log has metadata.version {version}; this corelog knows {METADATA_VERSION_MIN} to \
+                "the metadata log has metadata.version {version}; this corelog supports {METADATA_VERSION_MIN} to \
                  {METADATA_VERSION_LATEST}"
             ),
             Self::NoVoters => f.write_str(
@@ -77,7 +77,19 @@ impl std::fmt::Display for StoreError {
     }
 }
 
-impl std::error::Error for StoreError {}
+impl std::error::Error for StoreError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Io(_, error) => Some(error),
+            Self::Content(error) => Some(error),
+            Self::Apply(error) => Some(error),
+            Self::Encode(error) => Some(error),
+            Self::Append(error) => Some(error),
+            Self::Write(error) => Some(error),
+            _ => None,
+        }
+    }
+}
 
 impl From<BatchContentError> for StoreError {
     fn from(error: BatchContentError) -> Self {

@@ -214,8 +214,9 @@ impl ObservedLog {
             return Ok(());
         }
         Err(self.error(format!(
-            "this copy is committed up to offset {}, but the controllers' log differs from offset {end} on: they have lost \
-             metadata or were formatted again. Restore them, or remove this directory to accept what they have",
+            "this copy is committed up to offset {}, but the controllers' log differs from offset {end} on: they \
+             have lost metadata or were formatted again. Restore them, or remove this directory to accept their \
+             metadata",
             self.committed
         )))
     }

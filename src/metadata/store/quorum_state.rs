@@ -25,7 +25,7 @@ pub struct QuorumState {
 impl QuorumState {
     /// Reads the file. The error is a clause saying what is wrong.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let json: Value = serde_json::from_slice(bytes).map_err(|error| format!("it is no JSON: {error}"))?;
+        let json: Value = serde_json::from_slice(bytes).map_err(|error| format!("invalid JSON: {error}"))?;
         let number = |key: &str| json.get(key).and_then(Value::as_i64).ok_or_else(|| format!("{key} is missing"));
         let id = |key: &str| i32::try_from(number(key)?).map_err(|_| format!("{key} is too large"));
         let version = number("data_version")?;
@@ -36,7 +36,7 @@ impl QuorumState {
                 Some(ids.filter_map(|id| i32::try_from(id).ok()).map(BrokerId).collect())
             }
             1 => None,
-            other => return Err(format!("data_version {other} is not known")),
+            other => return Err(format!("unknown data_version {other}")),
         };
         let directory = json.get("votedDirectoryId").and_then(Value::as_str).and_then(Uuid::parse);
         Ok(Self {

@@ -50,7 +50,7 @@ impl MetadataLog {
         let from = peeked.snapshot.map_or(Offset::ZERO, |id| id.end_offset);
         if log.end_offset() < from {
             tracing::warn!(
-                "the metadata log ends at {} before its snapshot {from}: it begins anew there",
+                "the metadata log ends at offset {}, before its snapshot at {from}; continuing from the snapshot",
                 log.end_offset()
             );
             log.truncate_fully_and_start_at(from).map_err(failed)?;
@@ -103,7 +103,10 @@ pub(super) fn newest_snapshot(dir: &Path, kraft: &mut KRaftState) -> Result<(Loa
         let content = match checkpoint::decode(&bytes) {
             Ok(content) => content,
             Err(error) => {
-                tracing::error!("{}: {error}; an older snapshot is tried", path.display());
+                tracing::error!(
+                    file = %path.display(), %error,
+                    "cannot read the metadata snapshot; trying an older one"
+                );
                 continue;
             }
         };

@@ -48,7 +48,7 @@ impl MetadataLog {
         let old: Vec<SnapshotFile> = old;
         let snapshots: Vec<_> = old.into_iter().map(|snapshot| snapshot.id).collect();
         tracing::info!(
-            "the metadata log begins at offset {start} now: {} segments and {} snapshots go",
+            "deleting {} segments and {} snapshots of the metadata log; its log start offset is now {start}",
             segments.len(),
             snapshots.len()
         );

@@ -123,7 +123,7 @@ impl MetadataLog {
                     self.snapshots.push(snapshot);
                 }
             }
-            Err(error) => tracing::warn!("the metadata snapshot failed: {error}"),
+            Err(error) => tracing::warn!(%error, "cannot write a metadata snapshot; retrying after a later change"),
         }
     }
 }

@@ -108,9 +108,9 @@ impl Mapping {
         for piece in pieces {
             let (digits, literal) = piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
             let part = digits.parse::<usize>().ok().and_then(|index| parts.get(index));
-            name.push_str(
-                part.ok_or_else(|| format!("${digits} in the rule's format {} is no component", self.format))?,
-            );
+            name.push_str(part.ok_or_else(|| {
+                format!("${digits} in the rule's format {} is not a component of the principal", self.format)
+            })?);
             name.push_str(literal);
         }
         if let Some(filter) = &self.filter

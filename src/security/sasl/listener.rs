@@ -16,7 +16,8 @@ use std::time::Duration;
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 const KAFKA_PACKAGE: &str = "org.apache.kafka.common.security.";
-const NO_JAVA: &str = "corelog loads no Java classes, and knows only Apache Kafka's own for this mechanism";
+const NO_JAVA: &str =
+    "corelog cannot load Java classes and supports only Apache Kafka's built-in ones for this mechanism";
 
 /// Callback handlers, below [`KAFKA_PACKAGE`]. The `secured` package is that of Kafka 3.
 const SIGNED_HANDLERS: [&str; 2] =

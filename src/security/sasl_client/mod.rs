@@ -72,7 +72,7 @@ impl Login {
         let (settings, java) = (settings.of_mechanism(mechanism), JavaOptions::from_environment());
         for key in ["sasl.login.class", "sasl.login.callback.handler.class", "sasl.client.callback.handler.class"] {
             if settings.text(key).is_some_and(|class| !class.starts_with("org.apache.kafka.")) {
-                return Err(settings.invalid(key, "corelog loads no Java classes"));
+                return Err(settings.invalid(key, "corelog cannot load Java classes"));
             }
         }
         let modules = jaas::server_modules(&settings, listener, mechanism, &java)?;
@@ -137,7 +137,11 @@ impl Credentials {
             ("PLAIN", _) => Self::Plain(Password::load(settings, module(jaas::PLAIN_MODULE))?),
             ("OAUTHBEARER", _) => Self::OAuthBearer(OAuthBearer::load(settings, &module(jaas::OAUTHBEARER_MODULE)?)?),
             ("GSSAPI", _) => Self::Kerberos(Initiator::load(settings, &module(jaas::KERBEROS_MODULE)?, java)?),
-            _ => return Err("supported are PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI".into()),
+            _ => {
+                return Err(
+                    "the supported mechanisms are PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI".into()
+                );
+            }
         })
     }
 }

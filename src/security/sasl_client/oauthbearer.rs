@@ -60,7 +60,7 @@ impl OAuthBearer {
     pub fn first_message(&self, now: TimestampMs) -> Result<Vec<u8>, String> {
         let token = self.source.token(now)?;
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("{URL} gave something that is not a bearer token"));
+            return Err(format!("{URL} did not return a bearer token"));
         }
         Ok(["n,,\x01auth=Bearer ", &token, "\x01", &self.extensions, "\x01"].concat().into_bytes())
     }
@@ -94,7 +94,7 @@ fn require_class(settings: &SecuritySettings, key: &str, known: &[&str]) -> Resu
     let Some(class) = settings.text(key) else { return Ok(()) };
     match class.strip_prefix(KAFKA_PACKAGE).and_then(|rest| rest.rsplit('.').next()) {
         Some(name) if known.contains(&name) => Ok(()),
-        _ => Err(settings.invalid(key, format!("supported are Kafka's {}", known.join(", ")))),
+        _ => Err(settings.invalid(key, format!("corelog supports Kafka's {}", known.join(", ")))),
     }
 }
 

@@ -19,7 +19,9 @@ impl Password {
     /// options: existing client files of corelog's tools rely on that.
     pub fn load(settings: &SecuritySettings, module: Result<LoginModule, String>) -> Result<Self, String> {
         let option = |name: &str| match &module {
-            Ok(module) => module.option(name).map(str::to_owned).ok_or(format!("sasl.jaas.config names no {name}")),
+            Ok(module) => {
+                module.option(name).map(str::to_owned).ok_or(format!("sasl.jaas.config has no {name} option"))
+            }
             Err(why) => settings.text("sasl.jaas.config").and_then(|line| find_option(line, name)).ok_or(why.clone()),
         };
         let is_token = option("tokenauth").is_ok_and(|value| value.eq_ignore_ascii_case("true"));

@@ -55,7 +55,10 @@ impl ServerTls {
             Some(is_required) => {
                 let store = stores::trust_store(settings)?;
                 if store.is_none() {
-                    warnings.push("no trust store is set: client certificates of all public authorities count".into());
+                    warnings.push(
+                        "no trust store is set: client certificates from any public certificate authority are accepted"
+                            .into(),
+                    );
                 }
                 let trusted = infos(store.as_deref().unwrap_or_default())?;
                 let mut trust = Trust::new(store, &provider)?;

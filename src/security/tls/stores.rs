@@ -91,7 +91,10 @@ pub fn fingerprint(settings: &SecuritySettings) -> Vec<u8> {
 fn check_type(settings: &SecuritySettings, key: &str) -> Result<(), String> {
     match settings.text(key).map(str::to_ascii_uppercase).as_deref() {
         None | Some("JKS" | "PKCS12" | "PEM") => Ok(()),
-        Some(_) => Err(settings.invalid(key, "corelog reads JKS, PKCS12 and PEM; keytool -importkeystore converts")),
+        Some(_) => {
+            Err(settings
+                .invalid(key, "corelog reads JKS, PKCS12 and PEM; convert the store with keytool -importkeystore"))
+        }
     }
 }
 

@@ -71,7 +71,7 @@ fn choose<T: Copy>(
     }
     names.retain(|name| find(name).is_none());
     if !names.is_empty() {
-        warnings.push(format!("{}: not supported, and not offered: {}", settings.name(key), names.join(", ")));
+        warnings.push(format!("{}: ignoring unsupported values: {}", settings.name(key), names.join(", ")));
     }
     Ok(chosen)
 }

@@ -58,8 +58,7 @@ impl Shard {
     }
 
     fn forwarding_failed(&self, request: &str, error: &PeerError) -> ErrorCode {
-        let text = format!("forwarding a {request} to the controller failed: {error}");
-        self.shared.log_limits.warn("forwarding", &text, self.now().mono);
+        tracing::warn!(%error, "forwarding a {request} to the controller failed");
         if error.is_retriable() && !matches!(error.cause, Cause::InvalidResponse(_)) {
             ErrorCode::RequestTimedOut
         } else {

@@ -56,8 +56,7 @@ impl Shard {
         match self.allocate_producer_id_block().await {
             Ok(block) => state.blocks.borrow_mut().push_back(block),
             Err(why) => {
-                let text = format!("cannot get producer ids from the controller: {why}");
-                self.shared.log_limits.warn("producer-ids", &text, self.now().mono);
+                tracing::warn!(error = %why, "cannot get producer ids from the controller");
                 runtime::sleep(RETRY_BACKOFF).await;
             }
         }

@@ -109,7 +109,7 @@ impl<C: Call> Channel<C> {
                     let now = shard.now().mono;
                     if warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
                         warned_at = Some(now);
-                        tracing::warn!("{} request failed: {error}", C::PURPOSE);
+                        tracing::warn!(%error, "{} request failed", C::PURPOSE);
                     }
                     drop(waiters);
                     self.queue.borrow_mut().clear();

@@ -122,7 +122,10 @@ impl CoordinatorLog for PartitionLog {
             }
             let Some(range) = fetched.records else { return Ok(Bytes::new()) };
             range.file.read(range.position, range.len as usize).await.map_err(|error| {
-                tracing::error!(partition = %partition.name, %error, "a coordinator's log cannot be read");
+                tracing::error!(
+                    topic = %partition.name.topic, partition = %partition.name, %error,
+                    "a coordinator's log cannot be read"
+                );
                 ErrorCode::KafkaStorageError
             })
         })

@@ -162,7 +162,11 @@ impl Shard {
     fn reload_coordinator<M: Hosted>(self: &Rc<Self>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
         let running = &M::family(&self.coordinators).running;
         let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
-        tracing::warn!(partition = %partition.name, "an append failed but may still commit; loading {} again", M::WHAT);
+        tracing::warn!(
+            topic = %partition.name.topic, partition = %partition.name,
+            "an append failed but may still commit; loading {} again",
+            M::WHAT
+        );
         previous.resign(self.now());
         let coordinator = self.start_coordinator::<M>(partition, epoch);
         running.borrow_mut().insert(partition.id, (epoch, coordinator));

@@ -91,8 +91,7 @@ impl Shard {
         };
         let now = self.now().mono;
         for (name, why) in failures {
-            let text = format!("internal topic {name} of a streams application could not be created: {why}");
-            self.shared.log_limits.warn("streams-topics", &text, now);
+            tracing::warn!(topic = %name, error = %why, "cannot create an internal topic of a streams application");
             self.streams_topics.failures.borrow_mut().put(name.copied(), why, now, now.plus_ms(keep_failures_ms));
         }
         self.streams_topics.asked.finish(&names);

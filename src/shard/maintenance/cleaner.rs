@@ -134,7 +134,10 @@ impl Shard {
                 Ok(None) => continue,
                 // Its files changed under the look: it will be looked at again.
                 Err(e) => {
-                    tracing::debug!("{}: the cleaner cannot look at it: {e}", partition.name);
+                    tracing::debug!(
+                        topic = %partition.name.topic, partition = %partition.name, error = %e,
+                        "the log cleaner cannot inspect the log; retrying later"
+                    );
                     continue;
                 }
             };
@@ -303,18 +306,23 @@ impl Shard {
         match error {
             // Deleted or replaced meanwhile: the next round sees what is there.
             CleanError::Read(e) | CleanError::Write(e) if e.kind() == io::ErrorKind::NotFound => {
-                tracing::info!("{}: its cleaning was given up, segments went meanwhile", partition.name);
+                tracing::debug!(
+                    topic = %partition.name.topic, partition = %partition.name,
+                    "compaction aborted because segments were deleted meanwhile"
+                );
             }
             CleanError::Write(e) if errno::is_disk_full(e) || errno::is_out_of_descriptors(e) => {
-                let text = format!("{}: its cleaning was given up and will be tried again: {e}", partition.name);
-                self.shared.log_limits.warn("cleaner", &text, self.now().mono);
+                tracing::warn!(
+                    topic = %partition.name.topic, partition = %partition.name, error = %e,
+                    "compaction aborted; retrying later"
+                );
             }
             CleanError::Write(e) => self.disk_failed(&partition, e),
             CleanError::Read(_) | CleanError::Uncleanable { .. } => {
                 self.maintenance.cleaner.uncleanable.borrow_mut().insert(id);
                 tracing::error!(
-                    "{} is uncleanable and will not be compacted until the next start: {error}",
-                    partition.name
+                    topic = %partition.name.topic, partition = %partition.name, %error,
+                    "the partition is uncleanable and will not be compacted until the next start"
                 );
             }
         }
@@ -323,7 +331,7 @@ impl Shard {
 
 async fn abandon(round: Round) {
     if let Err(e) = runtime::blocking(move || round.abandon()).await {
-        tracing::debug!("the cleaner's unfinished files remain until the next start: {e}");
+        tracing::debug!(error = %e, "cannot remove the log cleaner's temporary files; the next start removes them");
     }
 }
 
@@ -334,11 +342,12 @@ fn earlier(one: Option<TimestampMs>, other: Option<TimestampMs>) -> Option<Times
 fn tell(name: &TopicPartition, (from, to): (Offset, Offset), stats: RoundStats, took: Duration) {
     let RoundStats { mapped_bytes, keys, bytes_before, bytes_after, records_before, records_after, keyless } = stats;
     tracing::info!(
-        "cleaned {name}, dirty from {from} to {to}, in {:.1} s: {mapped_bytes} bytes with {keys} keys mapped; \
-         {records_before} records in {bytes_before} bytes became {records_after} in {bytes_after}",
+        topic = %name.topic, partition = %name,
+        "cleaned {name} (dirty offsets {from} to {to}) in {:.1} s: {mapped_bytes} bytes with {keys} keys mapped; \
+         {records_before} records in {bytes_before} bytes reduced to {records_after} in {bytes_after} bytes",
         took.as_secs_f64()
     );
     if keyless > 0 {
-        tracing::warn!("{name}: {keyless} records without a key were dropped: a compacted log cannot keep them");
+        tracing::warn!(topic = %name.topic, partition = %name, "compaction dropped {keyless} records without a key");
     }
 }

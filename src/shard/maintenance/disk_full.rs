@@ -56,7 +56,11 @@ impl Shard {
     }
 
     fn recover_space(self: &Rc<Self>, dir: &Path) {
-        tracing::error!("log dir {} is full: writes are refused until there is space", dir.display());
+        tracing::error!(
+            dir = %dir.display(),
+            "log dir is full: writes are refused until there is space; lower retention, delete topics or enlarge \
+             the disk"
+        );
         let (shard, dir) = (self.clone(), dir.to_path_buf());
         runtime::spawn_background(async move {
             let path = dir.clone();
@@ -79,7 +83,7 @@ impl Shard {
                 }
             }
             if let Err(e) = released {
-                shard.dir_failed(&dir, "its reserve", &e);
+                shard.dir_failed(&dir, "writing the reserve file", &e);
             }
         })
         .detach();
@@ -88,7 +92,7 @@ impl Shard {
     fn has_space(&self, dir: &Path) {
         if let Some(known) = self.shared.log_dirs.dirs().iter().find(|one| one.path() == dir) {
             known.health().set_space();
-            tracing::info!("log dir {} has space again: it takes writes", dir.display());
+            tracing::info!(dir = %dir.display(), "log dir has space again; accepting writes");
         }
     }
 
@@ -98,7 +102,10 @@ impl Shard {
         let hold = move || {
             for dir in dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
                 if let Err(e) = reserve::hold(dir.path()) {
-                    tracing::warn!("log dir {} has no room for a reserve: {e}", dir.path().display());
+                    tracing::warn!(
+                        dir = %dir.path().display(), error = %e,
+                        "cannot create the reserve file that keeps space for recovering from a full disk"
+                    );
                 }
             }
         };
@@ -111,7 +118,7 @@ impl Shard {
         let release = move || dirs.dirs().iter().try_for_each(|dir| reserve::release(dir.path()));
         let released: io::Result<()> = runtime::blocking(release).await;
         if let Err(e) = released {
-            tracing::warn!("the reserve of a log dir remains: {e}");
+            tracing::warn!(error = %e, "cannot remove the reserve file of a log dir");
         }
     }
 }

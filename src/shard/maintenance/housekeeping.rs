@@ -48,9 +48,12 @@ impl Shard {
         for (dir, e) in write.await {
             if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) {
                 // Until there is space the next start only reads more than it had to.
-                self.shared.log_limits.warn("checkpoint", &format!("checkpoints: {e}"), self.now().mono);
+                tracing::warn!(
+                    dir = %dir.display(), error = %e,
+                    "cannot write the checkpoint files; recovery after a crash may take longer"
+                );
             } else {
-                self.dir_failed(&dir, "its checkpoints", &e);
+                self.dir_failed(&dir, "writing checkpoints", &e);
             }
         }
     }

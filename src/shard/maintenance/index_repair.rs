@@ -38,22 +38,33 @@ impl Shard {
         };
         let void = partition.with_log(|log| log.complete_mend(job, mended));
         match failed {
-            None if void.is_none() => tracing::info!("{name}: the indexes of segment {base} were written anew"),
+            None if void.is_none() => tracing::info!(
+                topic = %name.topic, partition = %name,
+                "rebuilt the indexes of segment {base}"
+            ),
             None => {}
             Some(e) if e.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!("{name}: the indexes of segment {base} cannot be made: {e}");
+                tracing::error!(
+                    topic = %name.topic, partition = %name, error = %e,
+                    "cannot rebuild the indexes of segment {base}; check the log with `corelog verify`"
+                );
             }
             Some(e) if e.kind() == io::ErrorKind::NotFound => {}
             Some(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {
-                let text = format!("{name}: the indexes of segment {base} cannot be written now: {e}");
-                self.shared.log_limits.warn("mender", &text, self.now().mono);
+                tracing::warn!(
+                    topic = %name.topic, partition = %name, error = %e,
+                    "cannot write the rebuilt indexes of segment {base}"
+                );
             }
             Some(e) => self.disk_failed(&partition, &e),
         }
         if let Some(job) = void
             && let Err(e) = runtime::blocking(move || job.remove()).await
         {
-            tracing::debug!("{name}: indexes of a segment that is gone remain until the next start: {e}");
+            tracing::debug!(
+                topic = %name.topic, partition = %name, error = %e,
+                "cannot remove the indexes of a deleted segment; the next start removes them"
+            );
         }
         true
     }

@@ -41,7 +41,10 @@ impl Shard {
         let Some(Some(shortening)) = self.with_metadata_log(|log| log.shorten(now)).await else { return };
         match runtime::blocking(move || shortening.run()).await {
             Ok(renamed) => remove_after(renamed, DELETE_DELAY),
-            Err(e) => tracing::warn!("old files of the metadata log remain until the next start: {e}"),
+            Err(e) => tracing::warn!(
+                error = %e,
+                "cannot remove old files of the metadata log; they remain until the next start"
+            ),
         }
     }
 

@@ -87,13 +87,13 @@ impl Shard {
         let now = self.now();
         if let Some(until) = partition.note_held_up(now) {
             let days = (until.0 - now.wall.0) / MS_PER_DAY;
-            let text = format!(
-                "{}: retention.ms deletes nothing before {} ({days} days from now): its oldest segment has a record with that \
-                 timestamp, which lies in the future. Was a producer's clock wrong? kafka-delete-records.sh deletes it earlier",
-                partition.name,
+            tracing::warn!(
+                topic = %partition.name.topic, partition = %partition.name,
+                "retention.ms deletes nothing before {} ({days} days from now): the oldest segment has a record \
+                 with that future timestamp. Check the producers' clocks; use kafka-delete-records.sh to delete it \
+                 earlier",
                 until.utc()
             );
-            self.shared.log_limits.warn("future-record", &text, now.mono);
         }
     }
 
@@ -125,7 +125,12 @@ impl Shard {
             return Ok(());
         }
         let start = partition.start_offset();
-        tracing::info!("{}: {} segments go, the log begins at {start}: {}", partition.name, bases.len(), expired.why);
+        tracing::info!(
+            topic = %partition.name.topic, partition = %partition.name,
+            "deleting {} segments due to {}; the log start offset is now {start}",
+            bases.len(),
+            expired.why
+        );
         delete_segments(dir, bases, Snapshots::Go, delay).await?;
         self.checkpoint_soon(partition);
         Ok(())

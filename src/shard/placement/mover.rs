@@ -120,9 +120,12 @@ impl Shard {
             let Some(topic) = image.topic_by_name(&name.topic) else { continue };
             let id = TopicIdPartition { topic_id: topic.id, partition: name.partition };
             if self.owner_of(&id) == self.index && self.partition(&id).is_some() {
-                tracing::info!("{name}: its move to another log dir goes on");
+                tracing::info!(topic = %name.topic, partition = %name, "resuming the move to another log dir");
                 if let Err(e) = self.move_log(id, target) {
-                    tracing::warn!("{name}: its move to another log dir cannot go on: {e:?}");
+                    tracing::warn!(
+                        topic = %name.topic, partition = %name, error = %e,
+                        "cannot resume the move to another log dir"
+                    );
                 }
             }
         }
@@ -141,12 +144,18 @@ impl Shard {
         self.finish_move(id, &partition, &one);
         let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
         match ended {
-            Ok(()) => tracing::info!("{name} was moved to another log dir"),
+            Ok(()) => tracing::info!(partition = %name, "the partition was moved to another log dir"),
             Err(Ended::ShardStopped | Ended::Cancelled) => {}
-            Err(Ended::Failed(why)) => tracing::error!("{name} cannot be moved to another log dir: {why}"),
+            Err(Ended::Failed(why)) => tracing::error!(
+                partition = %name, error = %why,
+                "the partition cannot be moved to another log dir"
+            ),
             Err(Ended::Target(e)) => match self.shared.log_dirs.dirs().get(one.target) {
-                Some(dir) => self.dir_failed(dir.path(), &format!("the move of {name}"), &e),
-                None => tracing::error!("{name} cannot be moved: {e}"),
+                Some(dir) => self.dir_failed(dir.path(), &format!("moving {name}"), &e),
+                None => tracing::error!(
+                    partition = %name, error = %e,
+                    "the partition cannot be moved to another log dir"
+                ),
             },
         }
     }
@@ -298,7 +307,8 @@ impl Shard {
         let bytes = read.map_err(|e| Ended::Failed(e.to_string()))?;
         one.copied.set(one.copied.get() + bytes.len() as u64);
         let log = copy.as_mut().ok_or(Ended::ShardStopped)?;
-        log.append_as_follower(bytes, self.now()).map_err(|e| Ended::Failed(format!("{e:?}")))?;
+        log.append_as_follower(bytes, self.now())
+            .map_err(|e| Ended::Failed(format!("cannot append to the future log: {e}")))?;
         write(log).await?;
         one.end.set(log.end_offset());
         one.bytes.set(log.size_bytes());
@@ -328,7 +338,7 @@ impl Shard {
                     return Ok(Some(old));
                 }
                 Ok(Err(log)) => *copy = Some(log),
-                Err(e) => return Err(Ended::Failed(format!("what was accepted does not fit: {e:?}"))),
+                Err(e) => return Err(Ended::Failed(format!("cannot append pending records to the future log: {e}"))),
             }
             drop(held);
             runtime::sleep(HOLD_PAUSE).await;
@@ -364,11 +374,12 @@ impl Shard {
             }
             dirs.retire(old)
         });
-        let path = retired.await.map_err(|e| Ended::Failed(format!("its old directory remains: {e}")))?;
+        let path =
+            retired.await.map_err(|e| Ended::Failed(format!("cannot remove the old partition directory: {e}")))?;
         runtime::spawn_background(async move {
             runtime::sleep(Duration::from_millis(delay)).await;
             if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
-                tracing::warn!("the files of a log that was moved remain: {e}");
+                tracing::warn!(error = %e, "cannot remove the old files of a partition that moved to another log dir");
             }
         })
         .detach();
@@ -378,7 +389,8 @@ impl Shard {
         } else if let Some(directory) = directory {
             let node = self.shared.identity.node_id;
             let told = self.change_metadata(move |image, _| assign_directory(image, id, node, directory));
-            told.await.map_err(|e| Ended::Failed(format!("its new directory could not be noted: {e:?}")))?;
+            told.await
+                .map_err(|e| Ended::Failed(format!("cannot record the new log directory in the metadata: {e}")))?;
         }
         Ok(())
     }
@@ -397,7 +409,7 @@ impl Shard {
             if keep && gone { Ok(()) } else { delete_dir(&path) }
         });
         if let Err(e) = undone.await {
-            tracing::warn!("what a move left behind cannot be removed: {e}");
+            tracing::warn!(error = %e, "cannot remove the future log of an aborted move between log dirs");
         }
     }
 }
@@ -417,7 +429,7 @@ async fn write(log: &mut Log) -> Result<(), Ended> {
         match log.complete_write(job, outcome).failed {
             None => {}
             Some(WriteError::DiskFull(e)) => {
-                return Err(Ended::Failed(format!("the log dir it moves to is full: {e}")));
+                return Err(Ended::Failed(format!("the destination log dir is full: {e}")));
             }
             Some(WriteError::Failed(e)) => return Err(Ended::Target(e)),
         }

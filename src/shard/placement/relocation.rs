@@ -190,7 +190,7 @@ impl Shard {
                 return true;
             }
             if pause > QUIET_PAUSE_MAX || self.is_stopping() {
-                tracing::debug!(?id, "a partition does not move: the cores are busy");
+                tracing::debug!(?id, "partition move between cores skipped: the cores are busy");
                 return false;
             }
             runtime::sleep(pause).await;
@@ -216,7 +216,7 @@ impl Shard {
         let leaving = match closed {
             true => self.call(from, move |owner| async move { owner.hand_over(id, until).await }).await,
             false => {
-                tracing::debug!(?id, "a partition does not move: a core was late to close its gate");
+                tracing::debug!(?id, "partition move between cores aborted: a core did not pause its requests in time");
                 Ok(None)
             }
         };
@@ -280,7 +280,10 @@ impl Shard {
         }
         // All connections have waited for it: it is not tried again soon.
         let partition = self.partition(&id)?;
-        tracing::debug!(partition = %partition.name, users = Rc::strong_count(&partition) - 2, "it is in use and does not move");
+        tracing::debug!(
+            partition = %partition.name, users = Rc::strong_count(&partition) - 2,
+            "partition move between cores aborted: the partition is in use"
+        );
         partition.askers.raise_threshold();
         None
     }

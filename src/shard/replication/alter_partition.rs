@@ -51,8 +51,7 @@ impl Shard {
                 continue;
             }
             let response = self.alter_partitions(&proposals).await.unwrap_or_else(|cause| {
-                let text = format!("the ISR of {} partitions cannot be changed, retrying: {cause}", proposals.len());
-                self.shared.log_limits.warn("alter-partition", &text, self.now().mono);
+                tracing::warn!(error = %cause, "cannot update the ISR of {} partitions; retrying", proposals.len());
                 AlterPartitionResponse::default()
             });
             let mut all_accepted = true;
@@ -100,7 +99,7 @@ impl Shard {
         let response = response.map_err(|error| error.to_string())?;
         match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None => Ok(response),
-            error => Err(format!("the controller answered {error}")),
+            error => Err(format!("the controller returned {error}")),
         }
     }
 
@@ -111,14 +110,19 @@ impl Shard {
         let (name, to) = (&partition.name, &result.isr);
         if !matches!(error, ErrorCode::None | ErrorCode::NewLeaderElected) {
             stats.failed_isr_updates.update(|n| n + 1);
-            let text = format!("{name}: the controller refused a change of the ISR {from:?}: {error}");
-            self.shared.log_limits.warn("isr-refused", &text, self.now().mono);
+            tracing::warn!(
+                topic = %name.topic, partition = %name, %error,
+                "the controller refused a change of the ISR {from:?}"
+            );
         } else if change.members.len() < from.len() {
             stats.isr_shrinks.update(|n| n + 1);
-            tracing::warn!("{name}: ISR shrunk from {from:?} to {to:?}: not caught up within replica.lag.time.max.ms");
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "ISR shrunk from {from:?} to {to:?}: not caught up within replica.lag.time.max.ms"
+            );
         } else if error == ErrorCode::None {
             stats.isr_expands.update(|n| n + 1);
-            tracing::info!("{name}: ISR expanded from {from:?} to {to:?}");
+            tracing::info!(topic = %name.topic, partition = %name, "ISR expanded from {from:?} to {to:?}");
         }
         partition.update_isr(|isr| match error {
             // The metadata log was faster.

@@ -117,9 +117,10 @@ impl Shard {
         let failures = fetcher.session.borrow_mut().partition_failed(id, self.live().replication.fetch_backoff, now);
         if let Some(partition) = self.partition(&id).filter(|_| failures >= FAILURES_BEFORE_WARNING) {
             let (name, offset, leader) = (&partition.name, partition.end_offset(), fetcher.leader);
-            let text =
-                format!("{name}: fetch of offset {offset} from broker {leader} failed {failures} times: {cause}");
-            self.shared.log_limits.warn("replica-fetch-partition", &text, now);
+            tracing::warn!(
+                topic = %name.topic, partition = %name, broker = %leader, error = %cause,
+                "fetch of offset {offset} from the leader failed {failures} times"
+            );
         }
     }
 

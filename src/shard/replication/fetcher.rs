@@ -105,8 +105,7 @@ impl Shard {
             }
             failures = failures.saturating_add(1);
             self.replication.stats.failed_fetches.update(|n| n + 1);
-            let text = format!("fetch from broker {leader} failed, retrying: {cause}");
-            self.shared.log_limits.warn("replica-fetch", &text, self.now().mono);
+            tracing::warn!(broker = %leader, error = %cause, "fetch from broker {leader} failed, retrying");
             let backoff = (BACKOFF_STEP * failures).min(self.live().replication.fetch_backoff).max(BACKOFF_STEP);
             or(runtime::sleep(backoff), fetcher.partition_added.listen()).await;
         }
@@ -114,7 +113,9 @@ impl Shard {
     }
 
     async fn fetch_once(self: &Rc<Self>, fetcher: &Fetcher, connection: &mut Option<Connection>) -> Result<(), String> {
-        let node = self.broker_node(fetcher.leader).ok_or("it has no listener named as inter.broker.listener.name")?;
+        let node = self
+            .broker_node(fetcher.leader)
+            .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
         connection.take_if(|connection| *connection.node() != node);
         let connection = connection.get_or_insert_with(|| self.broker_connection(node, "replica-fetcher"));
         let live = self.live();
@@ -146,7 +147,7 @@ impl Shard {
                     .await
                     .map_err(|error| error.to_string());
             }
-            Some((error, _)) if next.session_epoch == 0 => return Err(format!("it answered {error}")),
+            Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}")),
             _ => fetcher.session.borrow_mut().request_failed(),
         }
         Ok(())

@@ -83,10 +83,11 @@ impl Shard {
         if unclean {
             self.replication.stats.unclean_elections.update(|n| n + 1);
             tracing::warn!(
-                "{name}: leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"
+                topic = %name.topic, partition = %name,
+                "became leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"
             );
         } else if epoch.0 > 0 {
-            tracing::info!("{name}: leader in epoch {epoch} from offset {end}");
+            tracing::info!(topic = %name.topic, partition = %name, "became leader in epoch {epoch} from offset {end}");
         }
     }
 

@@ -39,7 +39,10 @@ impl Shard {
             if let Some(target) = shard.cancel_move(&partition.id).or(moving_to)
                 && let Err(error) = shard.move_log(partition.id, target)
             {
-                tracing::warn!("{}: its move to another log dir cannot start again: {error}", partition.name);
+                tracing::warn!(
+                    topic = %partition.name.topic, partition = %partition.name, %error,
+                    "cannot restart the move to another log dir after truncation"
+                );
             }
         })
         .detach();
@@ -62,15 +65,20 @@ fn log_truncation(partition: &Partition, truncation: Truncation) {
     let (name, end, high_watermark) = (&partition.name, partition.end_offset(), partition.high_watermark());
     match truncation {
         Truncation::To(offset) if offset < high_watermark => tracing::warn!(
-            "{name}: truncating from offset {end} to {offset}, below the high watermark {high_watermark}: \
-             the leader lacks committed records, as after an unclean election"
+            topic = %name.topic, partition = %name,
+            "truncating from offset {end} to {offset}, below the high watermark {high_watermark}: the leader lacks \
+             committed records, as after an unclean election"
         ),
         Truncation::To(offset) => {
-            tracing::info!("{name}: truncating from offset {end} to {offset} to match the leader")
+            tracing::info!(
+                topic = %name.topic, partition = %name,
+                "truncating from offset {end} to {offset} to match the leader"
+            )
         }
         Truncation::StartAt(offset) => {
             tracing::info!(
-                "{name}: the log ends at offset {end} and starts again at {offset}, where the leader's begins"
+                topic = %name.topic, partition = %name,
+                "discarding the log, which ends at offset {end}, to restart at the leader's log start offset {offset}"
             );
         }
     }

@@ -88,8 +88,7 @@ impl Shard {
         let user =
             failure.user.as_deref().map(|user| format!(" as \"{}\"", escaped(user, &['\'']))).unwrap_or_default();
         let reason = escaped(&failure.reason, &['\'', '"']);
-        let text = format!("Failed {what} with {peer} on {listener}{by}{user}: {reason}");
-        self.shared.log_limits.warn("authentication", &text, self.now().mono);
+        tracing::warn!(%peer, %listener, "Failed {what} with {peer} on {listener}{by}{user}: {reason}");
     }
 
     /// Room for one large frame before a login, until the result is dropped.

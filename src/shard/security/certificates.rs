@@ -69,9 +69,9 @@ impl Shard {
                 self.shared.outbound.brokers.renew_tls(client.clone());
             }
             for own in tls.chains.iter().filter_map(|chain| chain.first()) {
-                tracing::info!("listener {listener}: loaded the certificate {:?}", own.subject);
+                tracing::info!(%listener, "listener {listener}: loaded the certificate {:?}", own.subject);
             }
-            tls.warnings.iter().for_each(|warning| tracing::warn!("listener {listener}: {warning}"));
+            tls.warnings.iter().for_each(|warning| tracing::warn!(%listener, "listener {listener}: {warning}"));
             self.warn_of_expiry(listener, &tls);
         }
         let of_controllers =
@@ -98,7 +98,7 @@ impl Shard {
         let now = self.now().wall.0 / 1000;
         let certificates = tls.chains.iter().flatten().chain(&tls.trusted);
         for warning in certificates.filter_map(|one| one.validity_warning(now)).take(EXPIRY_WARNINGS_MAX) {
-            tracing::warn!("listener {listener}: {warning}");
+            tracing::warn!(%listener, "listener {listener}: {warning}");
         }
     }
 }

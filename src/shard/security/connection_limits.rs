@@ -24,8 +24,8 @@ impl Bounds {
             match net::resolve(host, 0) {
                 Ok(address) => drop(overrides.insert(address.ip().to_canonical(), *limit)),
                 Err(e) => tracing::warn!(
-                    "max.connections.per.ip.overrides: the address of {host} cannot be found ({e}), its limit of \
-                     {limit} does not act"
+                    error = %e,
+                    "max.connections.per.ip.overrides: cannot resolve {host}; ignoring its limit of {limit}"
                 ),
             }
         }

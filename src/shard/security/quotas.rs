@@ -28,9 +28,9 @@ impl Shard {
         }
         let (rules, now) = (QuotaRules::new(next.client_quotas()), clock::mono());
         for quota in &rules.ignored {
-            let text =
-                format!("quota {quota} is not enforced: it needs a positive value, and an IP address for a host");
-            self.shared.log_limits.warn("quota", &text, now);
+            tracing::warn!(
+                "quota {quota} is not enforced: its value must be positive, and an ip entity must be an IP address"
+            );
         }
         self.shared.quotas.set_rules(rules, now);
     }

@@ -85,7 +85,7 @@ impl Shard {
 
     fn warn_of_keys(&self, outcome: Result<(), String>) {
         if let Err(reason) = outcome {
-            self.shared.log_limits.warn("jwks", &reason, self.now().mono);
+            tracing::warn!(error = %reason, "cannot refresh the OAUTHBEARER signing keys");
         }
     }
 }

@@ -199,7 +199,10 @@ impl Shard {
         // Between `from` and what is new there may be records that others hold.
         let Some(new_from) = queue.with(|share| share.end_offset()) else { return Ok(ShareFetched::default()) };
         let placed = batches_in(&range, from.max(new_from).plus(budget.records)).await.map_err(|error| {
-            tracing::error!(partition = %partition.name, %error, "a segment cannot be read");
+            tracing::error!(
+                topic = %partition.name.topic, partition = %partition.name, %error,
+                "share fetch failed: cannot read a segment"
+            );
             ErrorCode::KafkaStorageError
         })?;
         let aborted = aborted_batches(&placed, fetched.aborted.as_deref().unwrap_or_default());

@@ -56,7 +56,10 @@ impl Shard {
         let start = if start == -1 { self.first_offset(partition, settings.auto_offset_reset).await? } else { start };
         let limits = super::fetch::limits(&settings);
         SharePartition::new(limits, Offset(start), &batches).ok_or_else(|| {
-            tracing::error!(group = &*queue.key.group, partition = %partition.name, start, "the state of a share partition contradicts itself");
+            tracing::error!(
+                topic = %partition.name.topic, group = &*queue.key.group, partition = %partition.name, start,
+                "cannot load the share partition: its stored state is inconsistent"
+            );
             ErrorCode::UnknownServerError
         })
     }

@@ -147,7 +147,7 @@ fn partitions_begin_anew_only_where_their_directory_was_given_up() {
     let both = image(&[A, B], &[A, B, B]);
     assert_eq!(find(&both, &[(A, &[0]), (B, &[1, 2])], false, false), (vec![], 0));
     assert_eq!(find(&both, &[(A, &[0])], true, false), (vec![1, 2], 0), "unmounted");
-    assert_eq!(find(&both, &[(A, &[0])], false, false), (vec![1, 2], 0), "not in log.dirs any more");
+    assert_eq!(find(&both, &[(A, &[0])], false, false), (vec![1, 2], 0), "no longer in log.dirs");
     assert_eq!(find(&both, &[(A, &[0]), (C, &[])], false, true), (vec![], 2), "replaced");
     assert_eq!(find(&image(&[A, B, C], &[A, B, C]), &[(A, &[0])], true, true), (vec![2], 1), "C is away");
     assert_eq!(find(&both, &[(A, &[0, 1, 2])], false, false), (vec![], 0), "they lie elsewhere than recorded");

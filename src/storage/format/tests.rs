@@ -127,7 +127,7 @@ fn initial_controllers_give_this_node_its_directory_id() {
     let scene = Scene::new("controller.quorum.bootstrap.servers=localhost:9093\n");
     let own = "JEXY6aqzQY-32P5TStzaFg";
     for (text, why) in [
-        (format!("2@h:1:{own}"), "node 1 is none of them"),
+        (format!("2@h:1:{own}"), "node 1 is not in the list"),
         ("1@h:1".into(), "id@host:port:directory"),
         ("1@h:1:short".into(), "id@host:port:directory"),
         (format!("1@:1:{own}"), "id@host:port:directory"),

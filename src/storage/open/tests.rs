@@ -130,7 +130,7 @@ fn partitions_without_their_metadata_log_stop_the_start() {
     assert!(told.contains("2 partitions") && told.contains("__cluster_metadata-0"), "{told}");
     std::fs::rename(dir.path().join("kept"), dir.path().join("a/__cluster_metadata-0")).unwrap();
     let told = open(&node(dir.path(), &["b", "a"], true), NOW).unwrap_err();
-    assert!(told.contains("another order"), "{told}");
+    assert!(told.contains("the order of log.dirs has changed"), "{told}");
     assert!(open(&node(dir.path(), &["a", "b"], true), NOW).is_ok());
 }
 

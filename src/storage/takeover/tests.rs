@@ -129,7 +129,7 @@ fn a_directory_in_use_and_one_of_an_unknown_time_stand_against_it() {
     drop(lock);
     std::fs::write(dir.path().join("data/meta.properties"), "version=9\n").unwrap();
     let done = takeover(dir.path(), &[], &["--check"]).unwrap();
-    assert!(!done.clear && done.lines.iter().any(|line| line.contains("version 9 is not known")));
+    assert!(!done.clear && done.lines.iter().any(|line| line.contains("version 9 is not supported")));
 }
 
 /// A ZooKeeper-era directory with these partitions.
@@ -183,12 +183,12 @@ fn a_zookeeper_era_node_is_refused_until_it_is_taken_over() {
 fn a_partition_that_others_held_and_configs_of_others_stand_against_it() {
     let dir = of_zookeepers_time(&["a-0", "a-2"]);
     let check = takeover(dir.path(), &[], &["--check"]).unwrap();
-    assert!(!check.clear && check.lines.iter().any(|line| line.contains("a-1 is in none of the directories")));
+    assert!(!check.clear && check.lines.iter().any(|line| line.contains("a-1 is missing although")));
     let dir = of_zookeepers_time(&["a-0"]);
     let file = dir.path().join("configs.txt");
     std::fs::write(&file, "other retention.ms=-1\n").unwrap();
     let told = takeover(dir.path(), &[], &["--topic-configs", file.to_str().unwrap()]).unwrap_err();
-    assert!(told.contains("other, which has no folder"), "{told}");
+    assert!(told.contains("other, which has no partition directory"), "{told}");
     let meta = std::fs::read_to_string(dir.path().join("data/meta.properties")).unwrap();
     assert!(meta.contains("version=0"), "nothing is converted: {meta}");
 }

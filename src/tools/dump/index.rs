@@ -29,7 +29,7 @@ fn segment_of(path: &Path, base: Offset) -> Result<SegmentFile, FileError> {
 /// What a start asks of an index (`AbstractIndex.sanityCheck`).
 fn check_sanity(path: &Path, whole: bool, last: Option<Offset>, base: Offset) -> Result<(), FileError> {
     if !whole {
-        return Err(FileError::new(path, "Index file is corrupt: its size is no multiple of an entry's"));
+        return Err(FileError::new(path, "Index file is corrupt: its size is not a multiple of the entry size"));
     }
     match last {
         Some(last) if last < base => Err(FileError::new(

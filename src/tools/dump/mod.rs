@@ -48,7 +48,9 @@ impl DumpRequest {
     pub fn of(arguments: &DumpArguments) -> Result<Self, String> {
         for class in [&arguments.value_decoder_class, &arguments.key_decoder_class].into_iter().flatten() {
             if class != STRING_DECODER {
-                return Err(format!("decoder {class} cannot be loaded without a JVM; there is {STRING_DECODER}"));
+                return Err(format!(
+                    "decoder {class} cannot be loaded without a JVM; only {STRING_DECODER} is supported"
+                ));
             }
         }
         let decoders = [

@@ -79,7 +79,7 @@ fn control(record: &Record<'_>) -> Result<String, String> {
     };
     let (name, shape) = match kind {
         ControlType::Abort | ControlType::Commit => {
-            let marker = EndTxnMarker::of(record).ok_or("a transaction marker that cannot be read")?;
+            let marker = EndTxnMarker::of(record).ok_or("malformed transaction marker")?;
             let kind = if marker.commit { "COMMIT" } else { "ABORT" };
             return Ok(format!(" endTxnMarker: {kind} coordinatorEpoch: {}", marker.coordinator_epoch));
         }
@@ -96,7 +96,7 @@ fn control(record: &Record<'_>) -> Result<String, String> {
 /// Records that carry their version as their first field.
 fn versioned(name: &'static str, value: &[u8]) -> Result<Json, String> {
     let version = value.get(..2).and_then(|b| b.try_into().ok()).map(i16::from_be_bytes);
-    let version = version.ok_or_else(|| format!("a {name} that is too short"))?;
-    let shape = Shape::named(name).ok_or_else(|| format!("{name} is not known"))?;
+    let version = version.ok_or_else(|| format!("truncated {name}"))?;
+    let shape = Shape::named(name).ok_or_else(|| format!("unknown record type {name}"))?;
     shape.read(Bytes::copy_from_slice(value), version).map_err(|e| format!("{name}: {e}"))
 }

@@ -54,7 +54,7 @@ fn title(path: &Path, base: Option<Offset>, out: &mut dyn Write) -> Result<(), D
         _ if name == BOOTSTRAP_CHECKPOINT => writeln!(out, "KRaft bootstrap snapshot")?,
         (None, Some(id)) => writeln!(out, "Snapshot end offset: {}, epoch: {}", id.end_offset, id.epoch)?,
         (None, None) => {
-            return Err(Error::new(path, "the name is not that of a snapshot: <offset>-<epoch>.checkpoint").into());
+            return Err(Error::new(path, "not a snapshot file name: expected <offset>-<epoch>.checkpoint").into());
         }
     }
     Ok(())
@@ -151,7 +151,7 @@ fn records(
     seen: &mut dyn FnMut(i64),
 ) -> Result<(), DumpError> {
     let Format::V2(header, view) = batch.format() else {
-        return Ok(writeln!(out, "| records of the formats 0 and 1 are not looked into")?);
+        return Ok(writeln!(out, "| records of message formats 0 and 1 are not printed")?);
     };
     let broken = |why: String| FileError::new(path, format!("batch at offset {}: {why}", header.base_offset()));
     let body = view.unpacked(UNPACKED_BYTES_MAX).map_err(|e| broken(e.to_string()))?;

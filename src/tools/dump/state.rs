@@ -68,6 +68,6 @@ pub fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), DumpError> {
     }
     match left {
         0 => Ok(()),
-        left => Err(FileError::new(path, format!("{left} bytes behind the last whole entry")).into()),
+        left => Err(FileError::new(path, format!("{left} trailing bytes after the last complete entry")).into()),
     }
 }

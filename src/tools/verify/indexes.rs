@@ -30,26 +30,29 @@ impl<E: Entry + PartialEq> Entries<E> {
         if !fs::exists(&path) {
             // corelog writes them when there is something to write.
             if !active {
-                report.finding(&path, "is missing: a start makes it anew");
+                report.finding(&path, "is missing: the next start rebuilds it");
             }
             return Ok(none);
         }
         let bytes = fs::read(&path).map_err(FileError::of(&path))?;
         if bytes.len() % E::SIZE != 0 {
-            report.finding(&path, format_args!("{} bytes are no whole entries of {}", bytes.len(), E::SIZE));
+            report.finding(
+                &path,
+                format_args!("its size of {} bytes is not a multiple of the entry size {}", bytes.len(), E::SIZE),
+            );
         }
         let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
         let entries = |len: usize| len.div_ceil(E::SIZE).min(bytes.len() / E::SIZE);
         // One entry of zeros is one: the first batch, at the front, of one record.
         let (used, all) = (entries(used), entries(bytes.len()));
         if used + 1 < all && !active {
-            report.finding(&path, format_args!("{} entries of zeros at the end", all - used));
+            report.finding(&path, format_args!("{} zero-filled entries at the end", all - used));
         }
         let kept = if used + 1 == all { all } else { used };
         none.entries = bytes.chunks_exact(E::SIZE).take(kept).map(|chunk| E::parse(chunk, base)).collect();
         for (before, after) in none.entries.iter().zip(none.entries.iter().skip(1)) {
             if after.key() <= before.key() {
-                report.finding(&path, "its entries do not ascend");
+                report.finding(&path, "its entries are out of order");
                 break;
             }
         }
@@ -96,7 +99,10 @@ impl OffsetIndex {
 
     fn abandon(&mut self, report: &mut Report<'_>) {
         if let Some(entry) = self.begun.take() {
-            let what = format_args!("offset {} at position {}: no batch there ends so", entry.offset, entry.position);
+            let what = format_args!(
+                "offset {} at position {}: no batch there ends at this offset",
+                entry.offset, entry.position
+            );
             report.finding(&self.inner.path, what);
         }
     }
@@ -135,7 +141,7 @@ impl TimeIndex {
                 report.finding(
                     &self.inner.path,
                     format_args!(
-                        "timestamp {} at offset {}; the log says {}",
+                        "timestamp {} at offset {}; the log has {}",
                         entry.timestamp, entry.offset, self.newest
                     ),
                 );
@@ -170,7 +176,10 @@ impl Aborted {
         let bytes = fs::read(&path).map_err(FileError::of(&path))?;
         let chunks = bytes.chunks_exact(ABORTED_LEN);
         if !chunks.remainder().is_empty() {
-            report.finding(&path, format_args!("{} bytes are no whole entries of {ABORTED_LEN}", bytes.len()));
+            report.finding(
+                &path,
+                format_args!("its size of {} bytes is not a multiple of the entry size {ABORTED_LEN}", bytes.len()),
+            );
         }
         let mut before = -1;
         for chunk in chunks {
@@ -182,7 +191,8 @@ impl Aborted {
                 report.finding(
                     &path,
                     format_args!(
-                        "producer {producer}, offsets {first} to {last}, stable to {stable}: not in this segment"
+                        "the aborted transaction of producer {producer} (offsets {first} to {last}, last stable \
+                         offset {stable}) is not in this segment"
                     ),
                 );
             }

@@ -21,7 +21,7 @@ pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
     meta_properties(dir, report)?;
     if !report.in_use && !fs::exists(&dir.join(CLEAN_SHUTDOWN)) {
         report.note(format_args!(
-            "{} was not stopped cleanly: a start repairs what a torn write left at the logs' ends",
+            "{} was not stopped cleanly: the next start truncates incomplete writes at the end of its logs",
             dir.display()
         ));
     }
@@ -30,8 +30,10 @@ pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
         let path = dir.join(&entry.name);
         let Some((kind, partition)) = names::parse(&entry.name) else { continue };
         match kind {
-            DirKind::Delete => report.note(format_args!("{} was deleted and waits to be removed", path.display())),
-            DirKind::Stray => report.note(format_args!("{} is a stray: the metadata does not know it", path.display())),
+            DirKind::Delete => report.note(format_args!("{} is marked for deletion", path.display())),
+            DirKind::Stray => {
+                report.note(format_args!("{} is a stray partition: it is not in the metadata", path.display()))
+            }
             DirKind::Future => report.note(format_args!("{} was being moved here", path.display())),
             DirKind::Live => {}
         }
@@ -49,13 +51,13 @@ pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
 fn meta_properties(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
     let path = dir.join(META_PROPERTIES);
     if !fs::exists(&path) {
-        report.finding(&path, "is missing: whose the directory is is not known");
+        report.finding(&path, "is missing: the directory's cluster and node are unknown");
         return Ok(());
     }
     let bytes = fs::read(&path).map_err(FileError::of(&path))?;
     match AnyMeta::parse(&bytes) {
         Ok(AnyMeta::ZooKeeper(_)) => {
-            report.note(format_args!("{} is of the time of ZooKeeper (version 0)", path.display()));
+            report.note(format_args!("{} belongs to a ZooKeeper-era node (version 0)", path.display()));
         }
         Ok(AnyMeta::KRaft(_)) => {}
         Err(why) => report.finding(&path, why),
@@ -74,8 +76,10 @@ fn checkpoints(dir: &Path, ends: &Ends, report: &mut Report<'_>) -> Result<(), F
             continue; // as Kafka creates them
         }
         let Some(checkpoint) = OffsetCheckpoint::decode(&String::from_utf8_lossy(&bytes)) else {
-            report
-                .finding(&path, "is malformed: not version 0, a count, and as many lines of topic, partition, offset");
+            report.finding(
+                &path,
+                "is malformed: expected version 0, a count, and that many lines of topic, partition, offset",
+            );
             continue;
         };
         let mut entries: Vec<_> = checkpoint.iter().collect();
@@ -88,10 +92,13 @@ fn checkpoints(dir: &Path, ends: &Ends, report: &mut Report<'_>) -> Result<(), F
             match ends.get(partition) {
                 None => report.finding(&path, format_args!("names {partition}, which is not in this directory")),
                 Some((_, end)) if offset > *end => {
-                    report.finding(&path, format_args!("{partition} stands at {offset}, beyond its log's end {end}"));
+                    report.finding(
+                        &path,
+                        format_args!("{partition} is checkpointed at offset {offset}, beyond its log end offset {end}"),
+                    );
                 }
                 Some(_) if offset < Offset::ZERO => {
-                    report.finding(&path, format_args!("{partition} stands at the impossible offset {offset}"));
+                    report.finding(&path, format_args!("{partition} is checkpointed at the invalid offset {offset}"));
                 }
                 Some(_) => {}
             }

@@ -42,7 +42,7 @@ pub fn verify(request: &VerifyRequest, out: &mut dyn Write) -> Result<Summary, F
     if in_use && !request.running {
         return Err(FileError::new(
             &root,
-            "a broker uses this directory (its .lock is held): stop it, or ask for a look with --running",
+            "a broker uses this directory (its .lock is held): stop it, or check anyway with --running",
         ));
     }
     let mut report = Report::new(out, in_use);
@@ -53,7 +53,7 @@ pub fn verify(request: &VerifyRequest, out: &mut dyn Write) -> Result<Summary, F
             partition::verify(dir, &partition, gaps, &mut report)?;
         }
         (false, None) => {
-            return Err(FileError::new(dir, "neither a log directory nor one of a partition, <topic>-<number>"));
+            return Err(FileError::new(dir, "neither a log directory nor a partition directory (<topic>-<number>)"));
         }
     }
     report.finish().map_err(FileError::of(dir))

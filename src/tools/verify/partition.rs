@@ -60,14 +60,14 @@ fn leftovers(dir: &Path, entries: &[DirEntry], segments: &[Offset], report: &mut
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         let path = dir.join(&entry.name);
         let what = match entry.name.as_str() {
-            name if name.ends_with(DELETED_SUFFIX) => "waits to be removed",
-            name if name.ends_with(CLEANED_SUFFIX) => "an unfinished compaction, which a start removes",
-            name if name.ends_with(SWAP_SUFFIX) => "a finished compaction, which a start puts in its place",
+            name if name.ends_with(DELETED_SUFFIX) => "marked for deletion",
+            name if name.ends_with(CLEANED_SUFFIX) => "output of an unfinished compaction; the next start removes it",
+            name if name.ends_with(SWAP_SUFFIX) => "output of a finished compaction; the next start swaps it in",
             name => {
                 let beside =
                     FileKind::parse(name).filter(|(kind, _)| !matches!(kind, FileKind::Log | FileKind::Snapshot));
                 if beside.is_some_and(|(_, base)| !segments.contains(&base)) {
-                    report.finding(&path, "an index without its segment, which a start removes");
+                    report.finding(&path, "an index without its segment; the next start removes it");
                 }
                 continue;
             }
@@ -82,7 +82,7 @@ fn topic_id(dir: &Path, report: &mut Report<'_>) {
         Ok(Some(_)) => {}
         Ok(None) if fs::exists(&path) => report.finding(&path, "is empty"),
         Ok(None) => report.note(format_args!("{} has no topic id (no {})", dir.display(), files::PARTITION_METADATA)),
-        Err(error) => report.finding(&path, format_args!("is not as Kafka writes it: {error}")),
+        Err(error) => report.finding(&path, format_args!("cannot be read: {error}")),
     }
 }
 
@@ -91,7 +91,10 @@ fn epochs(dir: &Path, report: &mut Report<'_>) -> Option<Epochs> {
     let bytes = fs::read(&path).ok()?;
     let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
     if epochs.is_none() {
-        report.finding(&path, "is malformed: not version 0, a count, and as many ascending lines of epoch and offset");
+        report.finding(
+            &path,
+            "is malformed: expected version 0, a count, and that many ascending lines of epoch and offset",
+        );
     }
     epochs
 }
@@ -99,16 +102,22 @@ fn epochs(dir: &Path, report: &mut Report<'_>) -> Option<Epochs> {
 fn producers(path: &Path, offset: Offset, end: Option<Offset>, report: &mut Report<'_>) -> Result<(), FileError> {
     let bytes = fs::read(path).map_err(FileError::of(path))?;
     let Some(entries) = snapshot::entries(&bytes) else {
-        report.finding(path, "its version, checksum or size is wrong: a start leaves it aside");
+        report.finding(path, "its version, checksum or size is wrong: the next start ignores it");
         return Ok(());
     };
     if end.is_some_and(|end| offset > end) {
-        report.finding(path, format_args!("is of an offset beyond the log's end {}", end.unwrap_or_default()));
+        report.finding(path, format_args!("the snapshot is beyond the log end offset {}", end.unwrap_or_default()));
     }
     for (id, entry) in entries {
         let last = entry.batches.back().map(|batch| batch.last_offset).max(entry.txn_first_offset);
         if last.is_some_and(|last| last >= offset) {
-            report.finding(path, format_args!("knows offset {} of producer {id}", last.unwrap_or_default()));
+            report.finding(
+                path,
+                format_args!(
+                    "last offset {} of producer {id} is not below the snapshot's offset",
+                    last.unwrap_or_default()
+                ),
+            );
         }
     }
     Ok(())

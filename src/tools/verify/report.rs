@@ -47,7 +47,9 @@ impl<'a> Report<'a> {
         self.of_file.1 += 1;
         match self.of_file.1 {
             ..=PER_FILE => self.line(format_args!("{}: {what}", path.display())),
-            n if n == PER_FILE + 1 => self.line(format_args!("{}: and more of this file", path.display())),
+            n if n == PER_FILE + 1 => {
+                self.line(format_args!("{}: further findings in this file are omitted", path.display()))
+            }
             _ => {}
         }
     }
@@ -69,7 +71,7 @@ impl<'a> Report<'a> {
         self.line(format_args!(
             "{partitions} partitions, {segments} segments, {batches} batches, {bytes} bytes read: {}",
             match findings {
-                0 => "all is whole".to_owned(),
+                0 => "no problems found".to_owned(),
                 1 => "1 finding".to_owned(),
                 n => format!("{n} findings"),
             }

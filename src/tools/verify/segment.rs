@@ -49,11 +49,17 @@ impl Walk {
     fn follow(&mut self, path: &Path, spot: &Spot, header: Option<&BatchHeader>, report: &mut Report<'_>) {
         let at = spot.position;
         if spot.last < spot.base {
-            report.finding(path, format_args!("position {at}: a batch from {} to {}", spot.base, spot.last));
+            report.finding(
+                path,
+                format_args!("position {at}: invalid batch offset range {} to {}", spot.base, spot.last),
+            );
         }
         match self.next {
             Some(next) if spot.base < next => {
-                report.finding(path, format_args!("position {at}: offset {} after {}", spot.base, next.plus(-1)));
+                report.finding(
+                    path,
+                    format_args!("position {at}: out-of-order offset {} after {}", spot.base, next.plus(-1)),
+                );
             }
             Some(next) if spot.base > next && !self.gaps => {
                 report
@@ -64,7 +70,7 @@ impl Walk {
         self.next = Some(spot.last.plus(1).max(self.next.unwrap_or_default()));
         let Some(epoch) = header.map(BatchHeader::leader_epoch).filter(|epoch| epoch.0 >= 0) else { return };
         if epoch < self.epoch {
-            report.finding(path, format_args!("position {at}: leader epoch {epoch} after {}", self.epoch));
+            report.finding(path, format_args!("position {at}: out-of-order leader epoch {epoch} after {}", self.epoch));
         }
         self.epoch = epoch.max(self.epoch);
         let Some(epochs) = &self.epochs else { return };
@@ -123,8 +129,10 @@ pub fn verify(
         };
         report.summary.batches += 1;
         if spot.base < base {
-            report
-                .finding(&path, format_args!("position {}: offset {} before the segment's", spot.position, spot.base));
+            report.finding(
+                &path,
+                format_args!("position {}: offset {} is below the segment's base offset", spot.position, spot.base),
+            );
         }
         if let Some(why) = unreadable(&batch) {
             report.finding(&path, format_args!("position {}: its records cannot be read: {why}", spot.position));
@@ -135,7 +143,7 @@ pub fn verify(
     }
     let left = file.len() - position.min(file.len());
     if left > 0 && !(active && report.in_use) {
-        report.finding(&path, format_args!("{left} bytes at the end are no whole batch"));
+        report.finding(&path, format_args!("{left} bytes at the end are not a complete batch"));
     }
     if position == file.len() || active {
         offsets.end(report);
@@ -154,7 +162,7 @@ fn sound(batch: &RawBatch<'_>) -> Result<(Option<BatchHeader>, Spot), String> {
             Ok((Some(*header), at))
         }
         Format::Legacy(entry) => {
-            LegacyEntry::parse_checked(batch.bytes).map_err(|_| "the checksum does not match".to_owned())?;
+            LegacyEntry::parse_checked(batch.bytes).map_err(|e| e.to_string())?;
             Ok((None, spot(entry.offset, entry.offset, entry.timestamp.0)))
         }
         Format::Unknown(magic) => Err(format!("a batch of unknown magic {magic}")),
@@ -174,7 +182,7 @@ fn unreadable(batch: &RawBatch<'_>) -> Option<String> {
         match record {
             Err(error) => return Some(format!("record {n}: {error}")),
             Ok(record) if record.offset_delta < next || i64::from(record.offset_delta) > span => {
-                return Some(format!("record {n} lies {} offsets behind the first", record.offset_delta));
+                return Some(format!("record {n} has the invalid offset delta {}", record.offset_delta));
             }
             Ok(record) => next = record.offset_delta.saturating_add(1),
         }

@@ -45,7 +45,7 @@ fn what_kafka_wrote_is_whole() {
     let (summary, text) = look(dir.path());
     assert_eq!(summary.findings, 0, "{text}");
     assert!(summary.partitions == 2 && summary.segments == 4 && summary.batches > 100, "{text}");
-    assert!(text.ends_with("all is whole\n"), "{text}");
+    assert!(text.ends_with("no problems found\n"), "{text}");
     let (summary, text) = look(&dir.path().join("plain-0"));
     assert_eq!((summary.partitions, summary.findings), (1, 0), "{text}");
 }
@@ -74,20 +74,22 @@ fn damage_is_found_and_named() {
         let crc = crc32c::crc32c(&bytes[21..end]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     });
-    damage(LOG, "no whole batch", |bytes| bytes.truncate(bytes.len() - 7));
+    damage(LOG, "not a complete batch", |bytes| bytes.truncate(bytes.len() - 7));
     damage(LOG, "offset 12", |bytes| bytes[..8].copy_from_slice(&12i64.to_be_bytes()));
     damage("plain-0/00000000000000000697.log", "are missing", |bytes| bytes[7] += 1);
     damage(LOG, "leader-epoch-checkpoint says epoch", |bytes| bytes[15] += 1);
     damage("plain-0/00000000000000000395.index", "where no batch begins", |bytes| bytes[15] ^= 1);
-    damage("plain-0/00000000000000000395.index", "no whole entries", |bytes| bytes.truncate(bytes.len() - 1));
-    damage("plain-0/00000000000000000395.index", "entries of zeros", |bytes| bytes.extend([0; 80]));
-    damage("plain-0/00000000000000000395.timeindex", "the log says", |bytes| bytes[7] ^= 1);
+    damage("plain-0/00000000000000000395.index", "not a multiple of the entry size", |bytes| {
+        bytes.truncate(bytes.len() - 1)
+    });
+    damage("plain-0/00000000000000000395.index", "zero-filled entries", |bytes| bytes.extend([0; 80]));
+    damage("plain-0/00000000000000000395.timeindex", "the log has", |bytes| bytes[7] ^= 1);
     damage("plain-0/00000000000000000900.snapshot", "checksum", |bytes| bytes[20] ^= 1);
     damage("plain-0/leader-epoch-checkpoint", "malformed", |bytes| bytes[0] = b'7');
-    damage("plain-0/partition.metadata", "not as Kafka writes it", |bytes| bytes[0] = b'x');
+    damage("plain-0/partition.metadata", "is malformed", |bytes| bytes[0] = b'x');
     damage("meta.properties", "version is missing", Vec::clear);
     damage("recovery-point-offset-checkpoint", "malformed", |bytes| bytes[0] = b'x');
-    damage("replication-offset-checkpoint", "beyond its log's end", |bytes| {
+    damage("replication-offset-checkpoint", "beyond its log end offset", |bytes| {
         *bytes = String::from_utf8(bytes.clone()).unwrap().replace(" 900\n", " 901\n").into_bytes();
     });
 }

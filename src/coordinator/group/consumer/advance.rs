@@ -228,7 +228,10 @@ impl Plan {
             owned,
         };
         let next = reconcile.step(&self.member).map_err(|_| {
-            Refusal::new(ErrorCode::FencedMemberEpoch, "The member's state is unknown: it must give up all and rejoin")
+            Refusal::new(
+                ErrorCode::FencedMemberEpoch,
+                "The member's state is unknown: it must abandon all its partitions and rejoin",
+            )
         })?;
         if next != self.member {
             self.stepped = true;

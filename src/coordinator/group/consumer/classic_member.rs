@@ -125,7 +125,7 @@ impl Groups {
         let group = self.consumer_group(id)?;
         let inconsistent = |text: &str| Refusal::new(ErrorCode::InconsistentGroupProtocol, text);
         if self.config.consumer.migration.is_disabled() {
-            return Err(inconsistent("The migration of groups is disabled."));
+            return Err(inconsistent("Group migration is disabled by group.consumer.migration.policy."));
         }
         let unknown = request.member_id.is_empty();
         let member_id: Arc<str> = match unknown {

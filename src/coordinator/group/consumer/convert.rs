@@ -82,7 +82,10 @@ impl Groups {
         group.commits_in_flight = classic.commits_in_flight;
         entries.iter().for_each(|entry| drop(group.apply(entry)));
         all.extend(entries);
-        tracing::info!(group = %id, members = classic.members().len(), "a classic group becomes a consumer group");
+        tracing::info!(
+            group = %id, members = classic.members().len(),
+            "converting a classic group to a consumer group"
+        );
         let mut records: Vec<Record> = vec![records::group_tombstone(id)];
         records.extend(all.iter().map(|entry| entry.record(id)));
         self.replace(id, Before::Classic(Box::new(classic)), After::Consumer(group), records, step.fx);
@@ -95,7 +98,7 @@ impl Groups {
             let text = format!("Cannot upgrade classic group {id} to consumer group because {why}.");
             Refusal::new(ErrorCode::GroupIdNotFound, text)
         };
-        let Some(classic) = self.groups.get(id) else { return Err(refuse("it is not there")) };
+        let Some(classic) = self.groups.get(id) else { return Err(refuse("the group does not exist")) };
         if !self.config.consumer.migration.upgrade {
             return Err(refuse("online upgrade is disabled"));
         }
@@ -218,7 +221,7 @@ impl Groups {
             let target = target.clone().unwrap_or_default();
             own.assignment = assignment_bytes(&target, &self.image, &metadata);
         }
-        tracing::info!(group = %id, members = members.len(), "a consumer group becomes a classic group");
+        tracing::info!(group = %id, members = members.len(), "converting a consumer group to a classic group");
         let mut written: Vec<Record> = ends.iter().map(|entry| entry.record(id)).collect();
         written.push(records::group(&classic, &classic.assignments()));
         self.replace(id, Before::Consumer(Box::new(group)), After::Classic(Box::new(classic)), written, step.fx);

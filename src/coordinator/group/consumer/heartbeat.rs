@@ -308,7 +308,8 @@ fn check_epoch(member: &ConsumerMember, epoch: i32, owned: Option<&Partitions>) 
         return Ok(());
     }
     let text = format!(
-        "The member's epoch {epoch} is not the {} that the coordinator knows: it must give up all and rejoin.",
+        "The member epoch {epoch} does not match the coordinator's ({}): the member must abandon all its \
+         partitions and rejoin.",
         member.epoch
     );
     Err(Refusal::new(ErrorCode::FencedMemberEpoch, text))

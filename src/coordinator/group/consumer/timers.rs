@@ -73,7 +73,7 @@ impl Groups {
         if self.would_convert(&id, &[member]) && self.is_writing(&id) {
             return self.timers.schedule(timer, step.now.mono.plus_ms(BUSY_MS));
         }
-        tracing::info!(group = %id, member = %member_id, why, "a member is out of its group");
+        tracing::info!(group = %id, member = %member_id, "removing a member from the consumer group: {why}");
         self.fence(&id, &[member_id], step);
     }
 
@@ -103,7 +103,7 @@ impl Groups {
         self.scan_requesters.remove(id);
         let Some(group) = self.consumers.get_mut(id) else { return };
         let entries = group.take_resolved(found, &self.image, &mut self.hashes, step.now);
-        tracing::debug!(group = %str_of(id), patterns = entries.len(), "patterns of topics looked up");
+        tracing::debug!(group = %str_of(id), patterns = entries.len(), "resolved regular expression subscriptions");
         self.change(id, entries, step.fx);
     }
 }

@@ -47,7 +47,9 @@ impl Groups {
             return;
         }
         let more = if count > NAMED_MAX { format!(" and {} more", count - NAMED_MAX) } else { String::new() };
-        tracing::warn!("{count} committed offsets lie beyond their logs' ends after a crash:{named}{more}");
+        tracing::warn!(
+            "{count} committed offsets are beyond the log end offset after a crash and are reset to it:{named}{more}"
+        );
         for (group, entries) in beyond {
             let records = entries
                 .iter()

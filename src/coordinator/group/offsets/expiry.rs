@@ -105,7 +105,7 @@ impl Groups {
             }
         }
         if expired.offsets.len() > before {
-            tracing::debug!(group = %id, count = expired.offsets.len() - before, "offsets expire");
+            tracing::debug!(group = %id, count = expired.offsets.len() - before, "expiring committed offsets");
         }
     }
 

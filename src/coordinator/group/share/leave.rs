@@ -39,7 +39,7 @@ impl Groups {
             tracing::info!(
                 group = &**group,
                 member = &**id,
-                "a member of a share group was silent for too long: it is out"
+                "removing a member from the share group: its session timed out"
             );
             self.share_write(group, entries, None, step);
         }

@@ -95,7 +95,10 @@ impl Plan {
         let topology = take_topology(group, word.topology, &mut entries)?;
         let mut told = Vec::new();
         if let Some(old) = group.topology.as_ref().filter(|old| metadata.topology_epoch < old.epoch) {
-            let detail = format!("The member runs topology {}, the group runs {}.", metadata.topology_epoch, old.epoch);
+            let detail = format!(
+                "The member's topology epoch {} differs from the group's topology epoch {}.",
+                metadata.topology_epoch, old.epoch
+            );
             told.push(Status::StaleTopology.told(detail));
         }
         let (configured, hash, refresh) = configure(ground, &topology, &mut bump)?;
@@ -164,7 +167,7 @@ impl Plan {
     fn retarget(&mut self, ground: &Ground, metadata: &Metadata) -> (i32, Rc<Tasks>) {
         let group = ground.group;
         if ground.is_delayed {
-            self.told.push(Status::AssignmentDelayed.told("The group waits for more members to come."));
+            self.told.push(Status::AssignmentDelayed.told("Assignment is delayed by the initial rebalance delay."));
             return (group.target_epoch(), Rc::default());
         }
         let standing = || (group.target_epoch(), group.target.get(&self.id).cloned().unwrap_or_default());
@@ -173,7 +176,7 @@ impl Plan {
         }
         if !group.is_target_due(ground.assignment_interval_ms, ground.now) {
             let standing = standing();
-            self.told.push(Status::AssignmentDelayed.told("The next assignment waits for its time."));
+            self.told.push(Status::AssignmentDelayed.told("Assignment is delayed by the assignment interval."));
             return standing;
         }
         let standbys = usize::try_from(ground.standbys).unwrap_or(0);
@@ -199,7 +202,10 @@ impl Plan {
         let process = &metadata.process_id;
         let reconcile = Reconcile { holders: &ground.group.holders, process, target_epoch, target, owned };
         let next = reconcile.step(&self.before).map_err(|_| {
-            Refusal::new(ErrorCode::FencedMemberEpoch, "The member's state is unknown: it must give up all and rejoin")
+            Refusal::new(
+                ErrorCode::FencedMemberEpoch,
+                "The member's state is unknown: it must abandon all its tasks and rejoin",
+            )
         })?;
         if next != self.before {
             self.entries.push(Entry::Current(self.id.clone(), Some(Rc::new(next.clone()))));
@@ -254,7 +260,7 @@ fn configure(
             let configured = Configured::new(topology, ground.image);
             let configured = configured.map_err(|(code, text)| Refusal::new(code, text))?;
             if let Some((status, why)) = &configured.problem {
-                tracing::info!(group = %group.id, ?status, why, "a streams group is not ready");
+                tracing::info!(group = %group.id, ?status, "the streams group is not ready: {why}");
             }
             Ok((Rc::new(configured), hash, refresh))
         }

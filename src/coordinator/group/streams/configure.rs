@@ -72,7 +72,7 @@ impl Configured {
         absent.sort_unstable();
         absent.dedup();
         if !absent.is_empty() {
-            let detail = format!("There are no source topics {}.", summary(absent.iter().map(|name| &***name)));
+            let detail = format!("Source topics are missing: {}.", summary(absent.iter().map(|name| &***name)));
             return Ok(stuck(Status::MissingSourceTopics, detail));
         }
         let counts = match decide(topology, image)? {
@@ -89,7 +89,7 @@ impl Configured {
         };
         let problem = (!missing.is_empty()).then(|| {
             let names = summary(missing.iter().map(|topic| &*topic.name));
-            (Status::MissingInternalTopics, format!("There are no internal topics {names} yet."))
+            (Status::MissingInternalTopics, format!("Internal topics are missing: {names}."))
         });
         Ok(Self { epoch: topology.epoch, subtopologies: Some(subtopologies), missing, problem })
     }
@@ -121,7 +121,7 @@ fn configured(subtopology: &Subtopology, counts: &Counts) -> Result<ConfiguredSu
 }
 
 fn unknown(topic: &str) -> Invalid {
-    (ErrorCode::StreamsInvalidTopology, format!("How many partitions topic {topic} has follows from nothing."))
+    (ErrorCode::StreamsInvalidTopology, format!("Cannot determine the number of partitions of topic {topic}."))
 }
 
 /// Internal topics that do not exist; in words where one that does has other partitions than it must.

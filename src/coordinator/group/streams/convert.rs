@@ -70,7 +70,7 @@ impl Groups {
         entries.iter().for_each(|entry| drop(group.apply(entry)));
         let mut records: Vec<Record> = vec![records::group_tombstone(id)];
         records.extend(entries.iter().map(|entry| entry.record(id)));
-        tracing::info!(group = %id, "a classic group without members becomes a streams group");
+        tracing::info!(group = %id, "converting an empty classic group to a streams group");
         self.replace(id, Before::Classic(Box::new(classic)), After::Streams(group), records, step.fx);
     }
 
@@ -98,7 +98,7 @@ impl Groups {
         classic.commits_in_flight = group.commits_in_flight;
         let mut written: Vec<Record> = group.end().iter().map(|entry| entry.record(id)).collect();
         written.push(records::empty_group(&classic));
-        tracing::info!(group = %id, "a streams group without members becomes a classic group");
+        tracing::info!(group = %id, "converting an empty streams group to a classic group");
         self.replace(id, Before::Streams(Box::new(group)), classic.into(), written, step.fx);
         false
     }

@@ -102,7 +102,8 @@ fn repartition_counts(
             break;
         }
         if !progress {
-            let text = "The partitions of some repartition topics follow from nothing: is there a loop?";
+            let text =
+                "Cannot determine the number of partitions of some repartition topics: check the topology for a cycle.";
             return Err(invalid(text.to_owned()));
         }
     }
@@ -170,7 +171,8 @@ fn copartition(
     for (name, count) in &mut repartitioned {
         if kinds.fixed.contains(name) && *count != number {
             return Ok(Err(format!(
-                "Repartition topic {name} was asked for with {count} partitions, those it is joined with have {number}."
+                "Repartition topic {name} is configured with {count} partitions, but its copartitioned topics have \
+                 {number}."
             )));
         }
         *count = number;
@@ -180,5 +182,5 @@ fn copartition(
 
 fn unequal(topics: &BTreeMap<Str, i32>) -> String {
     let each: Vec<String> = topics.iter().map(|(name, count)| format!("{name}={count}")).collect();
-    format!("Topics that are joined have different numbers of partitions: {}.", each.join(", "))
+    format!("Copartitioned topics have different numbers of partitions: {}.", each.join(", "))
 }

@@ -88,7 +88,7 @@ impl Groups {
         group.configured = Some(plan.configured);
         group.refresh = plan.refresh.or(group.refresh);
         if request.shutdown_application && group.shutdown_by.is_none() {
-            tracing::info!(group = %id, member = %member_id, "a member asks its streams application to stop");
+            tracing::info!(group = %id, member = %member_id, "a member requested shutdown of its streams application");
             group.shutdown_by = Some(member_id.clone());
         }
         if let Some(by) = &group.shutdown_by {
@@ -174,7 +174,7 @@ impl Groups {
     fn check_size(&self, topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
         let (bytes, max) = (topology::size_of(topology), self.config.topology_bytes_max);
         if bytes > max {
-            let text = format!("The topology takes {bytes} bytes, at most {max} are kept.");
+            let text = format!("The topology has {bytes} bytes, more than the limit of {max}.");
             return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, text));
         }
         Ok(())
@@ -215,7 +215,8 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
         return Ok(());
     }
     let text = format!(
-        "The member's epoch {epoch} is not the {} that the coordinator knows: it must give up all and rejoin.",
+        "The member epoch {epoch} does not match the coordinator's ({}): the member must abandon all its tasks and \
+         rejoin.",
         current.epoch
     );
     Err(Refusal::new(ErrorCode::FencedMemberEpoch, text))

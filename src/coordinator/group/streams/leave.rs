@@ -25,7 +25,10 @@ impl Groups {
             return Err(unknown(id, &member_id));
         };
         if request.shutdown_application && group.shutdown_by.is_none() {
-            tracing::info!(group = %id, member = %member_id, "a member asks its streams application to stop and goes");
+            tracing::info!(
+                group = %id, member = %member_id,
+                "a leaving member requested shutdown of its streams application"
+            );
             group.shutdown_by = Some(member_id.clone());
         }
         self.fence_streams(id, &member_id, step);

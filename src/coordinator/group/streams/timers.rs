@@ -49,7 +49,7 @@ impl Groups {
         if matches!(timer, Timer::Revocation(..)) && group.current_of(member_id).state != MemberState::UnrevokedTasks {
             return;
         }
-        tracing::info!(group = %id, member = %member_id, why, "a member is out of its streams group");
+        tracing::info!(group = %id, member = %member_id, "removing a member from the streams group: {why}");
         self.fence_streams(id, member_id, step);
     }
 

@@ -29,7 +29,7 @@ pub fn of_request(topology: &Topology) -> Result<StreamsGroupTopologyValue, (Err
         }
         if let Some(topic) = subtopology.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             return invalid(format!(
-                "Changelog topic {} has {} partitions: how many it gets is not the client's to say.",
+                "Changelog topic {} must not specify a partition count, but specifies {}.",
                 topic.name, topic.partitions
             ));
         }
@@ -40,7 +40,7 @@ pub fn of_request(topology: &Topology) -> Result<StreamsGroupTopologyValue, (Err
                 || beyond(&group.repartition_source_topics, subtopology.repartition_source_topics.len())
         });
         if outside {
-            return invalid(format!("A copartition group of subtopology {id} names a topic that is not there."));
+            return invalid(format!("A copartition group of subtopology {id} refers to an unknown topic."));
         }
     }
     let subtopologies = topology.subtopologies.iter().map(subtopology_of).collect();

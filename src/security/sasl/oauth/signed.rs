@@ -29,7 +29,9 @@ pub struct SignedValidator {
 impl SignedValidator {
     pub fn new(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
         if settings.text(VALIDATOR).is_some_and(|class| !VALIDATORS.contains(&class)) {
-            return Err(settings.invalid(VALIDATOR, "corelog loads no Java classes; it has Kafka's BrokerJwtValidator"));
+            return Err(
+                settings.invalid(VALIDATOR, "corelog cannot load Java classes; it supports Kafka's BrokerJwtValidator")
+            );
         }
         let claim = |key| settings.text(key).map(str::to_owned).ok_or_else(|| settings.invalid(key, "it is empty"));
         Ok(Self {

@@ -24,7 +24,9 @@ impl UnsecuredValidator {
             principal_claim: option("unsecuredValidatorPrincipalClaimName", "sub").into(),
             scope_claim: option("unsecuredValidatorScopeClaimName", "scope").into(),
             required_scopes: option("unsecuredValidatorRequiredScope", "").split_whitespace().map(Into::into).collect(),
-            clock_skew_ms: skew.map_err(|_| format!("the JAAS option {CLOCK_SKEW} must be a number from 0 up"))?.into(),
+            clock_skew_ms: skew
+                .map_err(|_| format!("the JAAS option {CLOCK_SKEW} must be a non-negative number"))?
+                .into(),
         })
     }
 
