@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Compares this machine with tuning/ and sets what deviates.
-#   tune.sh check                 each value now and wanted; changes nothing, needs no rights
-#   tune.sh apply  [--dry-run]    sets the kernel's values, installs sysctl.d and limits.d files; keeps what was before
-#   tune.sh revert [--dry-run]    puts back what apply found
-#   --strict                      check and apply end with 1 when something deviates afterwards
-#   --lower                       apply also lowers maxima that are higher than wanted (else they stay)
+#   tune.sh check                 shows current and recommended values; changes nothing, needs no root
+#   tune.sh apply  [--dry-run]    sets the kernel's values, installs sysctl.d and limits.d files; saves the old values
+#   tune.sh revert [--dry-run]    restores the values from before apply
+#   --strict                      check and apply exit with 1 if a setting still deviates
+#   --lower                       apply also lowers maxima that are higher than recommended
 #   --profile large-memory        bytes instead of ratios for dirty pages (tuning/profiles); apply remembers the profile
 #   --interface NAME              also: spread the network card's interrupts and RPS over --irq-cpus
 #   --irq-cpus LIST               CPUs for that, for example 0-1: those that corelog.cores leaves free
-# Applying twice changes nothing more, and revert still knows the values from before the first time.
+# apply is idempotent; revert restores the values from before the first apply.
 # TUNE_ROOT is a directory that stands for / (for tests).
 set -euo pipefail
 here=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
@@ -134,7 +134,7 @@ to_keep() {
 set_value() {
   if [ -n "$dry" ]; then return; fi
   if ! { echo "$2" >"$(path_of "$1")"; } 2>/dev/null; then
-    printf '  %-48s cannot be set here (a container, or no rights)\n' "$1"
+    printf '  %-48s cannot be set here (in a container, or not root)\n' "$1"
     return 1
   fi
 }
@@ -146,7 +146,7 @@ check_values() { # counts into deviating
   local key value now
   while read -r key value; do
     now=$(now_of "$key")
-    if [ -z "$now" ]; then line "$key" - "$value" "not on this kernel, or hidden from here"
+    if [ -z "$now" ]; then line "$key" - "$value" "not supported by this kernel, or not visible here"
     elif fits "$key" "$now" "$value"; then line "$key" "$now" "$value" "ok"
     else line "$key" "$now" "$value" "deviates"; deviating=$((deviating + 1)); fi
   done < <(settings)
@@ -185,8 +185,8 @@ check() {
   check_values
   check_tcp_maxima
   check_machine
-  if [ "$deviating" -eq 0 ]; then echo "all as wanted"
-  else echo "$deviating deviate; mend with: sudo $0 apply"; fi
+  if [ "$deviating" -eq 0 ]; then echo "all checks passed"
+  else echo "$deviating deviate; fix with: sudo $0 apply"; fi
   [ -z "$strict" ] || [ "$deviating" -eq 0 ]
 }
 
@@ -209,7 +209,7 @@ apply() {
   [ -n "$dry" ] || mkdir -p "$state" "$(dirname "$sysctl_file")" "$(dirname "$limits_file")" "$(dirname "$udev_file")" "$(dirname "$boot_file")"
   while read -r key value; do
     now=$(now_of "$key")
-    if [ -z "$now" ]; then line "$key" - "$value" "not on this kernel, or hidden from here"; continue; fi
+    if [ -z "$now" ]; then line "$key" - "$value" "not supported by this kernel, or not visible here"; continue; fi
     if fits "$key" "$now" "$value"; then
       line "$key" "$now" "$value" "stays"; case $key in /*) ;; *) lines+=("$key = $now") ;; esac; continue
     fi
@@ -224,13 +224,13 @@ apply() {
     keep_file "$sysctl_file" sysctl && keep_file "$limits_file" limits
     keep_file "$udev_file" udev && keep_file "$boot_file" boot
     echo "$profile" >"$state/profile"
-    { echo "# Written by corelog's scripts/tune.sh apply; the reasons stand in tuning/sysctl.d."; printf '%s\n' "${lines[@]}"; } >"$sysctl_file"
+    { echo "# Written by corelog's scripts/tune.sh apply; the values are explained in tuning/sysctl.d."; printf '%s\n' "${lines[@]}"; } >"$sysctl_file"
     cp "$tuning/limits.d/90-corelog.conf" "$limits_file"
     cp "$tuning/udev/60-corelog.rules" "$udev_file"
     cp "$tuning/tmpfiles.d/corelog.conf" "$boot_file"
     echo "  written: $sysctl_file, $limits_file, $udev_file (in force after udevadm trigger or a boot), $boot_file"
   fi
-  [ "$unset" -eq 0 ] || echo "$unset could not be set: run this on the host, as root"
+  [ "$unset" -eq 0 ] || echo "$unset settings could not be set: run this on the host, as root"
   [ -z "$strict" ] || [ "$unset" -eq 0 ]
 }
 

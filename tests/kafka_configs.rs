@@ -60,8 +60,8 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("file max.connections=0", "takes", "nobody could connect"),
     ("file max.connection.creation.rate=0", "takes", "nobody could connect"),
     ("broker =listener.name.plaintext.max.connections=3 | =max.connections=0", "takes", "nobody could connect"),
-    ("file authorizer.class.name=", "takes", "corelog loads no Java classes"),
-    ("broker =ssl.provider=", "takes", "corelog loads no Java classes"),
+    ("file authorizer.class.name=", "takes", "corelog cannot load Java classes"),
+    ("broker =ssl.provider=", "takes", "corelog cannot load Java classes"),
     ("file sasl.kerberos.ticket.renew.", "takes", "NaN is no factor; nobody writes hexadecimals"),
     ("file sasl.login.refresh.window.", "takes", "NaN is no factor; nobody writes hexadecimals"),
     ("broker =sasl.kerberos.ticket.renew.", "takes", "NaN is no factor; nobody writes hexadecimals"),
@@ -109,7 +109,7 @@ fn compare(questions: &[Question], answer: impl Fn(&Question) -> String) {
 }
 
 /// What Kafka refuses and corelog starts with is told as a warning that begins so.
-const TOLERATED: &str = "Apache Kafka does not start with these properties";
+const TOLERATED: &str = "Apache Kafka would refuse to start with these properties";
 
 const NODE: &str = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers=localhost:9093\n\
     controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\nlog.dirs=/a,/b\n";

@@ -65,7 +65,7 @@ impl Usage {
         }
         let nanos = |name: &str| number(name).map(|nanos| nanos as f64 / 1e9);
         let cpu = nanos("cpuacct.usage");
-        let cpu = cpu.ok_or_else(|| io::Error::other(format!("{} tells no CPU time", dir.display())))?;
+        let cpu = cpu.ok_or_else(|| io::Error::other(format!("{} reports no CPU time", dir.display())))?;
         Ok(Self { cpu, user: nanos("cpuacct.usage_user"), system: nanos("cpuacct.usage_sys"), memory_bytes })
     }
 }
@@ -79,7 +79,7 @@ fn root() -> io::Result<(&'static Path, &'static str)> {
     let v2 = Path::new("/sys/fs/cgroup");
     let controllers = fs::read_to_string(v2.join("cgroup.controllers")).unwrap_or_default();
     if !controllers.split_whitespace().any(|name| name == "memory") {
-        return Err(io::Error::other("there is no memory cgroup here"));
+        return Err(io::Error::other("no memory cgroup is available"));
     }
     fs::write(v2.join("cgroup.subtree_control"), "+memory")?;
     Ok((v2, "memory.max"))

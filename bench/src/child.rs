@@ -15,9 +15,9 @@ pub enum Kind {
     RingEcho,
     /// Small requests: receive, crc, reply.
     SmallCrc,
-    /// The same, and one append per turn for all requests of it.
+    /// Small requests, with one append per loop iteration.
     SmallAppend,
-    /// The same, with an append and an fdatasync for each request.
+    /// Small requests, with an append and an fdatasync for each.
     SmallSync,
     /// Frames of a known size: receive, crc, append, reply.
     Produce,
@@ -30,7 +30,7 @@ pub enum Kind {
 /// Arguments of the hidden `serve`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ServeArgs {
-    /// Which server.
+    /// The server to run.
     #[arg(long)]
     pub kind: Kind,
     /// Core to run on.
@@ -76,7 +76,8 @@ impl Server {
         let mut line = String::new();
         let stdout = child.stdout.take().ok_or_else(|| io::Error::other("no stdout"))?;
         BufReader::new(stdout).read_line(&mut line)?;
-        let address = line.trim().parse().map_err(|_| io::Error::other(format!("the server said {line:?}")))?;
+        let address =
+            line.trim().parse().map_err(|_| io::Error::other(format!("unexpected server output {line:?}")))?;
         Ok(Self { child, address })
     }
 

@@ -15,7 +15,7 @@ pub struct Args {
     /// Directory for the file of the server that takes large requests.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Runs of each; the best counts, as other work only ever adds.
+    /// Runs of each workload; the best is reported.
     #[arg(long, default_value_t = 3)]
     runs: usize,
 }
@@ -86,18 +86,14 @@ pub fn run(args: &Args) -> io::Result<()> {
     let large = Case { kind: Kind::Produce, bytes: 1 << 20, connections: 4, in_flight: 2, requests: 1000 };
     let (clock, core) = large.best(args)?;
     let gb = large.bytes as f64 / 1e9;
-    println!(
-        "1 MiB requests: {:.2} GB/s by the clock, {:.2} GB for a second of CPU (goal: 1.5)",
-        clock * gb,
-        core * gb
-    );
+    println!("1 MiB requests: {:.2} GB/s wall clock, {:.2} GB per CPU second (goal: 1.5)", clock * gb, core * gb);
     for in_flight in [1, 16] {
         let requests = 1_000_000;
         let small = Case { kind: Kind::BareEcho, bytes: 100, connections: 64, in_flight, requests };
         let (clock, core) = small.best(args)?;
         let goal = if in_flight > 1 { " (goal: 300,000)" } else { "" };
         println!(
-            "100 bytes, 64 connections, {in_flight} in flight: {clock:.0}/s by the clock, {core:.0} for a second of CPU{goal}"
+            "100 bytes, 64 connections, {in_flight} in flight: {clock:.0}/s wall clock, {core:.0} per CPU second{goal}"
         );
     }
     Ok(())

@@ -15,19 +15,19 @@ use std::path::PathBuf;
 /// What to measure.
 #[derive(clap::Args, Clone)]
 pub struct Args {
-    /// corelog.
+    /// Path of the corelog binary.
     #[arg(long, default_value = "target/release/corelog")]
     binary: PathBuf,
-    /// Where log dirs shall lie.
+    /// Directory in which log dirs are created.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Bytes of a batch before it is packed.
+    /// Uncompressed batch size, in bytes.
     #[arg(long, default_value_t = 256 << 10)]
     size: usize,
-    /// MB of text, before it is packed, in each run.
+    /// Uncompressed text per run, in MB.
     #[arg(long, default_value_t = 250)]
     data: u64,
-    /// Runs of each, in turn.
+    /// Runs of each variant, interleaved.
     #[arg(long, default_value_t = 3)]
     runs: usize,
 }
@@ -49,7 +49,7 @@ pub fn run(args: &Args) -> io::Result<()> {
         let (checked, trusted) = (cpu::median(&mut checked), cpu::median(&mut trusted));
         let packed = codec.map(|codec| kafka::packed_text(args.size, 1000, codec)).transpose()?;
         let share = packed.map_or(1.0, |(batch, _)| batch.len() as f64 / args.size as f64);
-        println!("  {:<6} packed to {share:.2}: checked {checked:.2} s/GB, trusted {trusted:.2} s/GB", name(codec));
+        println!("  {:<6} compressed to {share:.2}: checked {checked:.2} s/GB, trusted {trusted:.2} s/GB", name(codec));
     }
     Ok(())
 }

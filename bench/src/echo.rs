@@ -13,7 +13,7 @@ pub struct Args {
     /// Requests per run.
     #[arg(long, default_value_t = 300_000)]
     requests: u64,
-    /// Runs of each server, in turn.
+    /// Runs of each server, interleaved.
     #[arg(long, default_value_t = 5)]
     runs: usize,
     /// Connections, one request in flight on each.

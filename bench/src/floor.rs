@@ -12,7 +12,7 @@ pub struct Args {
     /// Directory on the file system to measure.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Runs of each.
+    /// Runs of each workload.
     #[arg(long, default_value_t = 5)]
     runs: usize,
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// A workload with all its flags.
 #[derive(clap::Args, Clone, Debug)]
 pub struct With<W: clap::Args> {
-    /// What it does.
+    /// Options of the workload.
     #[command(flatten)]
     pub work: W,
     #[command(flatten)]
@@ -36,18 +36,18 @@ impl<W: clap::Args> With<W> {
 
 /// How servers of our own stand, for one workload.
 #[derive(clap::Args, Clone, Debug)]
-#[command(next_help_heading = "Servers of our own")]
+#[command(next_help_heading = "Brokers started by the bench")]
 pub struct Setting {
-    /// Cores they may use, from the first on; without it: all.
+    /// Number of cores a broker may use, starting at the first; default: all.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub cores: Option<u32>,
-    /// MB of memory, page cache included, in a memory group (root).
+    /// Memory limit in MB, including page cache, enforced by a cgroup (needs root).
     #[arg(long)]
     pub memory: Option<u64>,
-    /// How the load connects to them.
+    /// Security protocol of the client connections.
     #[arg(long, value_enum, default_value_t)]
     pub security: Security,
-    /// A line of their file, KEY=VALUE; may be given several times.
+    /// A broker property, KEY=VALUE; may be repeated.
     #[arg(long = "property", value_parser = key_value)]
     pub properties: Vec<(String, String)>,
 }
@@ -56,44 +56,44 @@ pub struct Setting {
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Servers and results")]
 pub struct Once {
-    /// A broker that runs already, instead of servers of our own.
+    /// Address of a running broker to measure, instead of starting one.
     #[arg(long)]
     pub address: Option<SocketAddr>,
-    /// Client properties with TLS and SASL for it, as for the tools.
+    /// Client properties file with the TLS and SASL settings for --address.
     #[arg(long, requires = "address")]
     pub command_config: Option<PathBuf>,
-    /// Its process on this machine, for CPU and memory.
+    /// Process id of that broker on this machine, to measure CPU and memory.
     #[arg(long, requires = "address", conflicts_with_all = ["metrics", "cgroup"])]
     pub pid: Option<u32>,
-    /// Its /metrics, for CPU and memory (host:port).
+    /// Address of that broker's /metrics (host:port), to measure CPU and memory.
     #[arg(long, requires = "address", conflicts_with = "cgroup")]
     pub metrics: Option<SocketAddr>,
-    /// Its group of processes on this machine (a directory below /sys/fs/cgroup), for CPU and memory.
+    /// Control group of that broker (a directory below /sys/fs/cgroup), to measure CPU and memory.
     #[arg(long, requires = "address")]
     pub cgroup: Option<PathBuf>,
-    /// Its name in tables.
+    /// Name of that broker in result tables.
     #[arg(long, default_value = "broker")]
     pub label: String,
     #[command(flatten)]
     pub servers: Servers,
-    /// Leaves the floor out.
+    /// Do not measure the floor (a bare loop that does the same I/O).
     #[arg(long)]
     pub no_floor: bool,
-    /// Runs that count; one more before them warms up.
+    /// Measured runs, after one warm-up run.
     #[arg(long)]
     pub runs: Option<usize>,
-    /// Takes each run as a line of JSON, behind what is there.
+    /// Append each run to this file as a line of JSON.
     #[arg(long)]
     pub json: Option<PathBuf>,
     /// Nodes (`bench node`) that drive the load together, instead of this process.
     #[arg(long, value_delimiter = ',')]
     pub nodes: Vec<SocketAddr>,
-    /// Counts system calls and io_uring requests in the run that warms up (perf).
+    /// Count system calls and io_uring requests during the warm-up run (needs perf).
     #[arg(long)]
     pub syscalls: bool,
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("KEY=VALUE is wanted")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }

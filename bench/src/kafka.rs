@@ -57,7 +57,7 @@ fn invalid(error: impl std::fmt::Debug) -> io::Error {
 pub fn parse<M: Message>(key: ApiKey, version: i16, reply: &[u8]) -> io::Result<M> {
     // Correlation id, and from header version 1 on an empty set of tagged fields.
     let header = if key.response_header_version(version) >= 1 { 5 } else { 4 };
-    let body = reply.get(header..).ok_or_else(|| io::Error::other("a reply shorter than its header"))?;
+    let body = reply.get(header..).ok_or_else(|| io::Error::other("the response is shorter than its header"))?;
     decode_all(Bytes::copy_from_slice(body), version).map_err(invalid)
 }
 
@@ -116,7 +116,7 @@ fn more_partitions(address: SocketAddr, name: &str, count: i32) -> io::Result<()
     let reply: CreatePartitionsResponse = parse(api, version, &call(address, &frame(api, version, &request)?)?)?;
     match reply.results.first() {
         Some(topic) if topic.error_code == 0 => Ok(()),
-        topic => Err(io::Error::other(format!("more partitions of {name}: {topic:?}"))),
+        topic => Err(io::Error::other(format!("cannot add partitions to {name}: {topic:?}"))),
     }
 }
 
@@ -236,7 +236,7 @@ pub fn packed_text(unpacked: usize, record: usize, codec: Codec) -> io::Result<(
         builder.append(TimestampMs(1_700_000_000_000), None, Some(value), &[]);
     }
     let plain = builder.build();
-    let failed = |why: String| io::Error::other(format!("the batch cannot be packed: {why}"));
+    let failed = |why: String| io::Error::other(format!("the batch cannot be compressed: {why}"));
     let batch = BatchView::parse(&plain).map_err(|e| failed(e.to_string()))?;
     let packing = Packing { codec, level: None };
     let (header, body) = rebuild(&batch, packing, None, plain.len()).map_err(|e| failed(format!("{e:?}")))?;
@@ -328,7 +328,7 @@ pub fn check_produced(reply: &[u8]) -> io::Result<()> {
     let reply: ProduceResponse = parse(ApiKey::Produce, PRODUCE_VERSION, reply)?;
     let codes = reply.responses.iter().flat_map(|topic| &topic.partition_responses).map(|p| p.error_code);
     match codes.into_iter().find(|&code| code != 0) {
-        Some(code) => Err(io::Error::other(format!("produce was answered with error {code}"))),
+        Some(code) => Err(io::Error::other(format!("produce failed with error {code}"))),
         None => Ok(()),
     }
 }

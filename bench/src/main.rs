@@ -38,7 +38,7 @@ use clap::{Parser, Subcommand};
 use std::io;
 
 #[derive(Parser)]
-#[command(about = "Load and measurements for brokers that speak Kafka's protocol")]
+#[command(about = "Load generator and benchmarks for Kafka-compatible brokers")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -48,34 +48,34 @@ struct Args {
 enum Command {
     #[command(flatten)]
     Workload(Box<workload::Workload>),
-    /// Workloads out of a file, side by side in turn on corelog, Apache Kafka and the floors.
+    /// Runs the workloads of a file on corelog, Apache Kafka and the floors (bare I/O loops), interleaved.
     Campaign(campaign::Args),
-    /// Tables and plots of what campaigns measured.
+    /// Renders campaign results as tables and plots.
     Report(campaign::ReportArgs),
-    /// Two files of runs: what got better or worse beyond noise.
+    /// Compares two result files and shows changes beyond noise.
     #[command(alias = "diff")]
     Compare(campaign::DiffArgs),
-    /// A campaign whose ratios to the floors are compared with recorded ones.
+    /// Runs a campaign and compares its ratios to the floors with recorded ones.
     Judge(campaign::JudgeArgs),
-    /// corelog on one core against the floors, in turn, with ratios.
+    /// Compares corelog on one core with the floors.
     Ratios(ratios::Args),
     /// Bare loops: receive + crc + append, sendfile, read + send, small requests with and without append.
     Floor(floor::Args),
     /// Echo of 100 bytes over 64 connections: bare io_uring against corelog's runtime; and the runtime idle.
     Echo(echo::Args),
-    /// What the load itself costs: GB and requests that one core drives.
+    /// Measures the load generator itself: GB and requests per second on one core.
     Client(client::Args),
-    /// Time from the start of a server to its first connection, its memory, and its CPU then.
+    /// Measures a broker's time to accept its first connection, then its idle memory and CPU.
     Start(start::Args),
     /// Recovery of a log after an unclean stop, from the page cache: GB/s on one core.
     Recovery(recovery::Args),
-    /// CPU for compressed batches that are looked into, and that are trusted.
+    /// Measures CPU for compressed batches with and without record validation.
     Compressed(compressed::Args),
     /// Heartbeats, commits, rebalances and loading of groups: the campaign `campaigns/groups.toml`.
     Groups(campaign::GroupsArgs),
     /// Three replicas on corelog and on Apache Kafka: CPU, latency, catching up, pauses, idle partitions.
     Replication(replication::Args),
-    /// Drives shares of loads for other machines (`--nodes` of a workload or a campaign), until it is ended.
+    /// Generates load on behalf of another machine (`--nodes` of a workload or a campaign) until stopped.
     Node(node::Args),
     /// One of the bare loops (started by the commands above as their own process).
     #[command(hide = true)]
@@ -113,7 +113,7 @@ fn main() {
     match outcome {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-            eprintln!("interrupted; what was measured until then is kept");
+            eprintln!("interrupted; the results so far are kept");
             std::process::exit(130);
         }
         Err(error) => {

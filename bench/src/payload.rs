@@ -10,10 +10,10 @@ pub struct Payload {
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=16 << 20))]
     pub record: u32,
-    /// Keys of the records, in turn; 0: records have no key.
+    /// Number of distinct record keys, used round-robin; 0 for no keys.
     #[arg(long, default_value_t = 0)]
     pub keys: u64,
-    /// Packs the batches, which then hold text.
+    /// Compression codec; compressed batches contain text.
     #[arg(long, value_enum)]
     pub compression: Option<Codec>,
     /// Required acknowledgements: -1 (all), 1 or 0.

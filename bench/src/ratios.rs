@@ -17,13 +17,13 @@ use std::path::{Path, PathBuf};
 /// Arguments of `ratios`.
 #[derive(clap::Args, Clone)]
 pub struct Args {
-    /// corelog.
+    /// Path of the corelog binary.
     #[arg(long, default_value = "target/release/corelog")]
     binary: PathBuf,
-    /// Where its log dir, and the floors' files, shall lie.
+    /// Directory for the log dir and the floors' files.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Runs of each, in turn.
+    /// Runs of each workload, interleaved.
     #[arg(long, default_value_t = 5)]
     runs: usize,
     /// Only workloads whose name contains this (produce, fetch, small, start).
@@ -44,7 +44,7 @@ const WORKLOADS: &[(&str, &str, f64)] = &[
 pub fn run(args: &Args) -> io::Result<()> {
     on_last_core();
     let kind = corelog::ring::fs::fs_kind(&args.dir)?;
-    println!("corelog on one core against the floors on {kind}, medians of {} runs in turn:", args.runs);
+    println!("corelog on one core against the floors on {kind}, medians of {} interleaved runs:", args.runs);
     let wanted = |name: &str| name.to_lowercase().contains(&args.only.to_lowercase());
     for (name, flags, goal) in WORKLOADS.iter().filter(|(name, ..)| wanted(name)) {
         let flags: Vec<String> = flags.split(' ').chain(["--closed"]).map(str::to_owned).collect();

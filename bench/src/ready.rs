@@ -107,11 +107,11 @@ pub fn find(connection: &mut Connection, kind: i8, key: &str) -> io::Result<()> 
 pub fn not_yet(began: Instant, what: &str, code: i16) -> io::Result<()> {
     interrupt::check()?;
     if !(14..=16).contains(&code) {
-        return Err(io::Error::other(format!("{what} was answered with error {code}")));
+        return Err(io::Error::other(format!("{what} failed with error {code}")));
     }
     if began.elapsed() > WAIT_MAX {
         let seconds = WAIT_MAX.as_secs();
-        return Err(io::Error::other(format!("{what} is still answered with error {code} after {seconds} s")));
+        return Err(io::Error::other(format!("{what} still fails with error {code} after {seconds} s")));
     }
     Ok(())
 }

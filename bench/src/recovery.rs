@@ -43,7 +43,10 @@ pub fn run(args: &Args) -> io::Result<()> {
             UnrecoveredLog::open(log.clone(), TopicPartition::new("t", 0), config)?.recover(recovery, now)?;
         let took = begun.elapsed().as_secs_f64();
         if recovered.end_offset() != end {
-            return Err(io::Error::other(format!("it ends at {}, not {end}", recovered.end_offset())));
+            return Err(io::Error::other(format!(
+                "the recovered log ends at offset {}, expected {end}",
+                recovered.end_offset()
+            )));
         }
         if run > 0 {
             println!(

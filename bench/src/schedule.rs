@@ -6,22 +6,22 @@ use std::time::Duration;
 /// Flags of every workload that sends requests.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Schedule {
-    /// Requests a second in all, by a schedule that does not wait for answers; without it each workload has its own rate.
+    /// Total requests per second, sent without waiting for responses; the default depends on the workload.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "closed")]
     pub rate: Option<u64>,
     /// Closed loop instead: each connection keeps some requests in flight.
     #[arg(long)]
     pub closed: bool,
-    /// How many, in the closed loop.
+    /// Requests in flight per connection in the closed loop.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub in_flight: u32,
-    /// Connections; without it each workload has its own number.
+    /// Number of connections; the default depends on the workload.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub connections: Option<u32>,
-    /// Seconds that are measured; a quarter more before them warms up.
+    /// Seconds to measure, after a warm-up of a quarter of that time.
     #[arg(long, default_value_t = 5.0)]
     pub seconds: f64,
-    /// Requests that are measured, instead of seconds.
+    /// Number of requests to measure, instead of a duration.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub requests: Option<u64>,
 }

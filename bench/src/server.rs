@@ -35,13 +35,13 @@ impl Kind {
 /// The servers that are measured in turn.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Servers {
-    /// corelog.
+    /// Path of the corelog binary.
     #[arg(long, default_value = "target/release/corelog")]
     pub binary: PathBuf,
-    /// Jars of Apache Kafka; it is measured too where they are given.
+    /// Directory with Apache Kafka's jars; if given, Apache Kafka is measured too.
     #[arg(long)]
     kafka_libs: Option<PathBuf>,
-    /// Where log dirs shall lie.
+    /// Directory in which log dirs are created.
     #[arg(long, default_value = ".")]
     pub dir: PathBuf,
 }
@@ -158,7 +158,7 @@ impl Server {
         let began = Instant::now();
         while TcpStream::connect(address).is_err() {
             if began.elapsed() > Duration::from_secs(60) || self.child.try_wait()?.is_some() {
-                return Err(io::Error::other("the server does not come up"));
+                return Err(io::Error::other("the server did not start"));
             }
             std::thread::sleep(Duration::from_millis(1));
         }

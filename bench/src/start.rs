@@ -11,7 +11,7 @@ use std::time::Duration;
 pub struct Args {
     #[command(flatten)]
     servers: Servers,
-    /// Runs.
+    /// Number of runs.
     #[arg(long, default_value_t = 5)]
     runs: usize,
 }

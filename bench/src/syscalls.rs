@@ -18,8 +18,8 @@ impl Counter {
     pub fn start(contender: &Contender) -> Self {
         let pid = match contender {
             Contender::Own { server, .. } => Ok(server.pid()),
-            Contender::Other(_, target) => target.gauge.pid().ok_or("it is no process of this machine"),
-            Contender::Floor(_) => Err("it is started for each run"),
+            Contender::Other(_, target) => target.gauge.pid().ok_or("the broker is not a process on this machine"),
+            Contender::Floor(_) => Err("the server is restarted for each run"),
         };
         Self(pid.map_err(str::to_owned).and_then(|pid| {
             let mut command = Command::new("perf");
@@ -39,7 +39,7 @@ impl Counter {
             let read = child.stderr.take().map(|mut pipe| pipe.read_to_string(&mut text));
             let _ = child.wait();
             read.transpose().map_err(|error| error.to_string())?;
-            count(&text).ok_or_else(|| format!("perf says {}", text.trim()))
+            count(&text).ok_or_else(|| format!("unexpected perf output: {}", text.trim()))
         });
         match counts {
             Ok((calls, submitted)) => {

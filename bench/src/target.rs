@@ -133,7 +133,7 @@ impl<'a> Meter<'a> {
     /// What was used since the measured part began, until it was over, or until now.
     pub fn end(&self) -> io::Result<Used> {
         let now = self.after.get().map_or_else(|| self.gauge.read(), Ok)?;
-        let before = self.before.get().ok_or_else(|| io::Error::other("the load never began to be measured"))?;
+        let before = self.before.get().ok_or_else(|| io::Error::other("the measurement never started"))?;
         Ok(now.since(before))
     }
 }
@@ -166,7 +166,7 @@ fn scrape(address: SocketAddr) -> io::Result<String> {
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let status = answer.lines().next().unwrap_or_default().to_owned();
     if status.split(' ').nth(1) != Some("200") {
-        return Err(io::Error::other(format!("{address}/metrics answers {status:?}")));
+        return Err(io::Error::other(format!("{address}/metrics returned {status:?}")));
     }
     Ok(answer)
 }

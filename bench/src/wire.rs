@@ -38,7 +38,7 @@ impl Connection {
 
     /// Waits for the reply to the oldest request without one.
     pub fn receive(&mut self) -> io::Result<Reply> {
-        let (key, version) = self.asked.pop_front().ok_or_else(|| io::Error::other("nothing was asked"))?;
+        let (key, version) = self.asked.pop_front().ok_or_else(|| io::Error::other("no request is in flight"))?;
         let bytes = self.socket.read_frame()?;
         Ok(Reply { key, version, bytes })
     }

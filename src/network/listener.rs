@@ -94,7 +94,7 @@ impl Served {
                         };
                     self.begin(stream, peer, name, permit, probation);
                 }
-                Err(e) => self.warn("accept", &format!("cannot accept connections on {name}: {e}")),
+                Err(e) => tracing::warn!(listener = %name, error = %e, "cannot accept connections"),
             }
         }
     }
@@ -112,7 +112,7 @@ impl Served {
                         self.begin(stream, peer, name, permit, None);
                     }
                 }
-                Err(e) => self.warn("accept", &format!("cannot accept connections on {name}: {e}")),
+                Err(e) => tracing::warn!(listener = %name, error = %e, "cannot accept connections"),
             }
         }
     }
@@ -132,9 +132,10 @@ impl Served {
             match limits.admit(acceptor, name, ip, self.shard.now().mono) {
                 Admission::Admitted(permit) => return Some(permit),
                 Admission::Refused(limit) => {
-                    let text =
-                        format!("connection from {peer} closed: max.connections.per.ip allows its address {limit}");
-                    self.warn("limit", &text);
+                    tracing::warn!(
+                        %peer,
+                        "connection closed: its address has reached max.connections.per.ip ({limit})"
+                    );
                     let refused = &self.shard.stats.connections_refused;
                     refused.set(refused.get() + 1);
                     return None;
@@ -142,7 +143,7 @@ impl Served {
                 Admission::Waits(until) => {
                     if is_first {
                         listener.pause();
-                        self.warn("limit", &format!("connections to {name} wait: a limit of connections is reached"));
+                        tracing::warn!(listener = %name, "new connections must wait: a connection limit is reached");
                     }
                     is_first = false;
                     let until = until.min(self.shard.now().mono.plus(ASK_AGAIN_AFTER));
@@ -150,10 +151,6 @@ impl Served {
                 }
             }
         }
-    }
-
-    fn warn(&self, kind: &'static str, text: &str) {
-        self.shard.shared.log_limits.warn(kind, text, self.shard.now().mono);
     }
 
     fn begin(
@@ -168,7 +165,7 @@ impl Served {
         let Some(security_protocol) = shard.shared.config.listeners.protocol_of(name) else { return };
         let sasl = shard.shared.sasl.listener(name);
         if security_protocol.uses_sasl() && sasl.is_none() {
-            return self.warn("accept", &format!("connection from {peer} closed: {name} has no SASL mechanisms"));
+            return tracing::warn!(%peer, listener = %name, "connection closed: the listener has no SASL mechanisms");
         }
         let info = ConnectionInfo {
             sasl: sasl.map(|sasl| Box::new(Session::new(sasl.clone()).into())),

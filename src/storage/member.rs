@@ -83,7 +83,7 @@ fn set_aside_if_stray(dirs: &LogDirs, name: &TopicPartition, assigned: Option<Uu
     let stray = dir.path().join(names::suffixed(name, super::random_uuid(), names::STRAY));
     fs::rename(&path, &stray)?;
     tracing::warn!(
-        topic = %name.topic, partition = %name.partition,
+        topic = %name.topic, partition = %name,
         "the log of {name} is not a replica of this broker: kept as {}",
         stray.display()
     );

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 pub struct FileError {
     /// The file.
     pub path: PathBuf,
-    /// A clause that says what.
-    pub why: String,
+    /// The I/O error, or a description of what is malformed.
+    pub cause: Box<dyn std::error::Error + Send + Sync>,
 }
 
 impl FileError {
-    fn new(path: &Path, why: impl std::fmt::Display) -> Self {
-        Self { path: path.to_owned(), why: why.to_string() }
+    fn new(path: &Path, cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self { path: path.to_owned(), cause: cause.into() }
     }
 
     /// For `map_err`.
@@ -29,8 +29,12 @@ impl FileError {
 
 impl std::fmt::Display for FileError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.path.display(), self.why)
+        write!(f, "{}: {}", self.path.display(), self.cause)
     }
 }
 
-impl std::error::Error for FileError {}
+impl std::error::Error for FileError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&*self.cause)
+    }
+}

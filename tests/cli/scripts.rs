@@ -286,7 +286,7 @@ fn tune_dry_run_and_a_container_change_nothing_and_say_so() {
     fs::create_dir(machine.path("vm/swappiness")).unwrap();
     let done = machine.tune(&["apply"]);
     assert_eq!(done.code, Some(0), "{done:?}");
-    assert!(done.out.contains("not on this kernel, or hidden from here"), "{done:?}");
+    assert!(done.out.contains("not supported by this kernel, or not visible here"), "{done:?}");
     assert_eq!(machine.get("vm/dirty_ratio"), "60");
 }
 

@@ -20,7 +20,7 @@ fn set(wire: &mut Wire, name: &str, value: &str) -> i16 {
 
 /// Two connections are answered, a third when one of them has ended. Waits for the broker to say that it waits.
 fn only_two_are_served(broker: &Broker) {
-    const WAITS: &str = "connections to PLAINTEXT wait";
+    const WAITS: &str = "new connections must wait";
     let request = ApiVersionsRequest::default();
     let told = broker.log().matches(WAITS).count();
     let mut served = [broker.connect(), broker.connect()];

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: `rule_files: [corelog-alerts.yml]`. Thresholds are beginnings, not truths: take your own.
+# Alert rules for Prometheus: `rule_files: [corelog-alerts.yml]`. Thresholds are starting points: adjust them.
 # Scrape the admin listener of each broker (corelog.admin.listener), for example every 15 s:
 #   scrape_configs:
 #     - job_name: corelog
@@ -15,16 +15,16 @@ groups:
         expr: absent(corelog_info) or up{job="corelog"} == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "no metrics of {{ $labels.instance }}"}
+        annotations: {summary: "{{ $labels.instance }} cannot be scraped: check the broker and its admin listener"}
       - alert: CoreSilent
         expr: corelog_core_up == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "core {{ $labels.core }} of {{ $labels.instance }} does not answer"}
+        annotations: {summary: "core {{ $labels.core }} of {{ $labels.instance }} does not respond to scrapes"}
       - alert: LogDirFailed
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} log directories of {{ $labels.instance }} failed; their partitions are not served"}
+        annotations: {summary: "{{ $value }} log directories of {{ $labels.instance }} failed; their partitions are offline"}
       - alert: LogDirFull
         expr: corelog_log_dir_full == 1
         labels: {severity: critical}
@@ -33,17 +33,17 @@ groups:
         expr: corelog_log_dir_free_bytes / corelog_log_dir_total_bytes < 0.15
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.logDirectory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left"}
+        annotations: {summary: "{{ $labels.logDirectory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free space left"}
       - alert: RetentionHeldUp
         expr: corelog_log_future_record_timestamp_seconds > time()
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.topic }}-{{ $labels.partition }} of {{ $labels.instance }} keeps a record from the future, and all after it: retention.ms deletes nothing"}
+        annotations: {summary: "{{ $labels.topic }}-{{ $labels.partition }} of {{ $labels.instance }} has a record with a future timestamp that blocks deletion by retention.ms: check the producers' clocks"}
       - alert: PartitionsOffline
         expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0 or kafka_server_replicamanager_offlinereplicacount > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} partitions are not served"}
+        annotations: {summary: "{{ $value }} partitions are offline"}
       - alert: UnderMinIsr
         expr: kafka_server_replicamanager_underminisrpartitioncount > 0
         for: 1m
@@ -53,26 +53,26 @@ groups:
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(kafka_network_requestmetrics_totaltime_seconds_bucket{request="Produce"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "p99 of produce on {{ $labels.instance }} is {{ $value | humanizeDuration }}"}
+        annotations: {summary: "p99 produce latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"}
       - alert: ReactorStalls
         expr: sum by (instance, task) (rate(corelog_reactor_stalls_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.task }} holds up cores of {{ $labels.instance }} {{ $value }} times a second"}
+        annotations: {summary: "task {{ $labels.task }} stalls the event loops of {{ $labels.instance }} {{ $value }} times a second"}
       - alert: DirtyPagesNearTheirLimit
         expr: corelog_machine_dirty_bytes > 0.8 * corelog_machine_dirty_limit_bytes
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }}: the disk does not keep up; soon writers wait"}
+        annotations: {summary: "{{ $labels.instance }}: dirty pages are near their limit because the disk is too slow; writes will soon block"}
       - alert: DescriptorsRunOut
         expr: process_open_fds > 0.9 * process_max_fds
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} uses {{ $value }} descriptors: raise LimitNOFILE"}
+        annotations: {summary: "{{ $labels.instance }} uses {{ $value }} file descriptors: raise LimitNOFILE"}
       - alert: LogLinesDropped
         expr: increase(corelog_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
-        annotations: {summary: "nobody reads the log of {{ $labels.instance }}: {{ $value | humanize }} lines are lost"}
+        annotations: {summary: "{{ $labels.instance }} dropped {{ $value | humanize }} log lines: its log output is blocked or failing"}
       - alert: AuditLinesLost
         expr: increase(corelog_audit_lines_lost_total[10m]) > 0
         labels: {severity: warning}
@@ -81,7 +81,7 @@ groups:
         expr: rate(corelog_connections_refused_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} refuses connections: max.connections or max.connections.per.ip"}
+        annotations: {summary: "{{ $labels.instance }} refuses connections: max.connections or max.connections.per.ip is reached"}
       - alert: Uncleanable
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         labels: {severity: warning}
@@ -90,7 +90,7 @@ groups:
         expr: deriv(kafka_consumergroup_lag_sum[15m]) > 0 and kafka_consumergroup_lag_sum > 10000
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "group {{ $labels.consumergroup }} falls further and further behind"}
+        annotations: {summary: "the lag of group {{ $labels.consumergroup }} keeps growing"}
       - alert: CertificateExpiresSoon
         expr: corelog_tls_certificate_expiry_timestamp_seconds{store="keystore"} - time() < 14 * 86400
         labels: {severity: warning}
@@ -99,19 +99,19 @@ groups:
         expr: increase(corelog_tls_reload_failures_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refused a changed key store or trust store: see its log"}
-  # For members of a cluster. The rules take one job for one cluster.
+  # For members of a cluster. The rules assume one Prometheus job per cluster.
   - name: corelog-cluster
     rules:
       - alert: BrokerCutOff
         expr: corelog_member_cut_off == 1
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} reaches no active controller"}
+        annotations: {summary: "{{ $labels.instance }} cannot reach an active controller"}
       - alert: BrokersFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} brokers are fenced: start them, or empty and unregister them"}
+        annotations: {summary: "{{ $value }} brokers are fenced: start them, or reassign their replicas and unregister them"}
       - alert: MetadataStale
         expr: kafka_server_broker_metadata_metrics_last_applied_record_lag_ms > 60000
         for: 1m

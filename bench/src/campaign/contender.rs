@@ -39,7 +39,9 @@ pub fn of(once: &Once, item: &Item) -> io::Result<Vec<Contender>> {
     let mut all = Vec::new();
     if let Some(address) = once.address {
         if setting.security != Security::Plaintext {
-            return Err(io::Error::other("--security is for servers of our own: give --command-config with --address"));
+            return Err(io::Error::other(
+                "--security applies only to brokers that the bench starts: with --address, use --command-config",
+            ));
         }
         once.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
         let gauge = match (once.pid, once.metrics, &once.cgroup) {

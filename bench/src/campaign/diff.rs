@@ -11,11 +11,11 @@ const NOISE: f64 = 0.05;
 /// Arguments of `diff`.
 #[derive(clap::Args)]
 pub struct DiffArgs {
-    /// The runs before (JSON lines of `campaign`).
+    /// Baseline results (JSON lines written by `campaign`).
     before: PathBuf,
-    /// The runs after.
+    /// Results to compare with the baseline.
     after: PathBuf,
-    /// Ends with status 1 where a median is worse by more than this factor beyond noise.
+    /// Exit with status 1 if a median is worse by more than this factor, beyond noise.
     #[arg(long)]
     worse_by: Option<f64>,
 }
@@ -63,7 +63,7 @@ const FIGURES: &[Figure] = &[
 pub fn run(args: &DiffArgs) -> io::Result<()> {
     let (before, after) = (result::read(&args.before)?, result::read(&args.after)?);
     if before[0].machine != after[0].machine {
-        println!("not the same machine or settings: only ratios between servers of one file mean something");
+        println!("the machines or settings differ: compare only ratios between servers within one file");
     }
     let (before, after) = (result::series(&before), result::series(&after));
     let mut far_off = Vec::new();

@@ -13,9 +13,9 @@ const FLOOR: &str = "floor";
 /// Arguments of `report`.
 #[derive(clap::Args)]
 pub struct ReportArgs {
-    /// Runs (JSON lines of `campaign`).
+    /// Results (JSON lines written by `campaign`).
     runs: Vec<PathBuf>,
-    /// The HTML file to write; absent: only the table is printed.
+    /// The HTML file to write; without it, only the table is printed.
     #[arg(long)]
     html: Option<PathBuf>,
 }
@@ -93,7 +93,7 @@ fn against_floor(all: &[Series<'_>]) -> Drawn {
     if bars.is_empty() {
         Ok(String::new())
     } else {
-        plots::bars("CPU against the floor (1: as little as can be)", &bars)
+        plots::bars("CPU relative to the floor (1 = a bare I/O loop)", &bars)
     }
 }
 
@@ -182,7 +182,7 @@ mod tests {
         assert!(by_partitions.contains("memory (MB) against partitions"));
         assert!(by_partitions.contains("CPU s/GB against partitions"));
         let floor = page(&[run("w", "corelog", 0.5, 3.0), run("w", FLOOR, 0.4, 3.0)]).unwrap();
-        assert!(floor.contains("CPU against the floor") && !by_rate.contains("CPU against the floor"));
+        assert!(floor.contains("CPU relative to the floor") && !by_rate.contains("CPU relative to the floor"));
         let mut unknown = run("w", "remote", 0.5, 3.0);
         unknown.cpu_seconds = None;
         assert!(page(&[unknown]).unwrap().contains("<svg"), "no CPU time is no reason for no report");

@@ -18,10 +18,10 @@ pub struct JudgeArgs {
     plan: PathBuf,
     /// The file of recorded ratios (TOML).
     recorded: PathBuf,
-    /// Ratios above so many times the recorded ones are failures, if a second try says the same.
+    /// Fail if a ratio exceeds the recorded one by this factor, also on a second try.
     #[arg(long, default_value_t = 1.5)]
     factor: f64,
-    /// Writes the file of recorded ratios anew, instead of judging by it.
+    /// Overwrite the recorded ratios instead of comparing with them.
     #[arg(long)]
     record: bool,
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub fn judge(args: &JudgeArgs) -> io::Result<()> {
     let recorded: Recorded = toml::from_str(&text).map_err(io::Error::other)?;
     let far = far_off(&recorded.ratio, &measured, args.factor);
     if far.is_empty() {
-        println!("all ratios lie within {} x of those recorded on {}", args.factor, recorded.machine);
+        println!("all ratios are within {} x of those recorded on {}", args.factor, recorded.machine);
         return Ok(());
     }
     // Other work may have spoilt it: what is really so, is so again.
@@ -65,7 +65,7 @@ pub fn judge(args: &JudgeArgs) -> io::Result<()> {
     if both.is_empty() {
         Ok(())
     } else {
-        Err(io::Error::other(format!("far from what was recorded: {}", both.join("; "))))
+        Err(io::Error::other(format!("ratios differ from the recorded ones: {}", both.join("; "))))
     }
 }
 

@@ -75,7 +75,7 @@ impl Plan {
             return Err("nothing to run: there is no [[workload]]".to_owned());
         };
         if let Some(key) = table.keys().next() {
-            return Err(format!("{key} is no key of a campaign"));
+            return Err(format!("unknown campaign key {key}"));
         }
         let mut items: Vec<Item> = Vec::new();
         for workload in &workloads {
@@ -140,7 +140,7 @@ fn plain(value: &Value) -> Result<String, String> {
         Value::Integer(number) => Ok(number.to_string()),
         Value::Float(number) => Ok(number.to_string()),
         Value::Boolean(yes) => Ok(yes.to_string()),
-        other => Err(format!("a {} is no value", other.type_str())),
+        other => Err(format!("unsupported value type: {}", other.type_str())),
     }
 }
 

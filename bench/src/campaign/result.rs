@@ -116,7 +116,7 @@ pub fn read(path: &Path) -> io::Result<Vec<Run>> {
         }
     }
     if runs.is_empty() {
-        return Err(io::Error::other(format!("{}: no runs in it", path.display())));
+        return Err(io::Error::other(format!("{}: the file contains no runs", path.display())));
     }
     Ok(runs)
 }

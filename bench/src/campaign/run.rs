@@ -34,7 +34,7 @@ pub fn run(args: &Args) -> io::Result<()> {
     let mut plan = Plan::read(&args.plan)?;
     plan.items.retain(|item| item.name.contains(&args.only));
     if plan.items.is_empty() {
-        return Err(io::Error::other(format!("no workload is called like {:?}", args.only)));
+        return Err(io::Error::other(format!("no workload matches {:?}", args.only)));
     }
     print(&all(&plan, &args.once)?)
 }
@@ -42,7 +42,7 @@ pub fn run(args: &Args) -> io::Result<()> {
 /// Arguments of `groups`.
 #[derive(clap::Args)]
 pub struct GroupsArgs {
-    /// Only what contains this: heartbeats, commits, rebalance, load.
+    /// Only workloads whose name contains this: heartbeats, commits, rebalance, load.
     #[arg(long, default_value = "")]
     only: String,
     #[command(flatten)]
@@ -178,7 +178,9 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once) -> io::Result<(
             server.restart()?;
             server.target()
         }
-        None if work.restarts() => return Err(io::Error::other("only a server of our own can be restarted")),
+        None if work.restarts() => {
+            return Err(io::Error::other("only a broker that the bench started can be restarted"));
+        }
         _ => target,
     };
     let meter = Meter::new(&target.gauge);

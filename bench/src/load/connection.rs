@@ -149,7 +149,7 @@ impl Connection {
         if let Replies::Framed(error) = self.replies {
             match error(&self.head) {
                 0 => {}
-                code => return Err(io::Error::other(format!("a request was answered with error {code}"))),
+                code => return Err(io::Error::other(format!("a request failed with error {code}"))),
             }
         }
         self.head.clear();

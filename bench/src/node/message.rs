@@ -105,13 +105,13 @@ impl Line {
             Ok(0) => return Err(io::Error::other("the connection was closed")),
             Ok(_) => {}
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "nothing was said for too long"));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message"));
             }
             Err(error) => return Err(error),
         }
         serde_json::from_str(&line).map_err(|error| {
             let begin: String = line.chars().take(60).collect();
-            io::Error::other(format!("what it says is no message ({error}): {begin:?}"))
+            io::Error::other(format!("invalid message ({error}): {begin:?}"))
         })
     }
 }

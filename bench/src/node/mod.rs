@@ -68,7 +68,7 @@ impl Nodes {
                 (_, said) if said == *wanted => left -= 1,
                 ahead @ (_, Said::Measured(_)) if *wanted == Said::Measuring => aside.push(ahead),
                 (index, said) => {
-                    return Err(named(self.addresses[index], &format!("it says {said:?}, not {wanted:?}")));
+                    return Err(named(self.addresses[index], &format!("received {said:?}, expected {wanted:?}")));
                 }
             }
         }
@@ -129,7 +129,7 @@ pub fn load(
     for _ in nodes {
         let measured = match aside.pop().map_or_else(|| open.next(), Ok)? {
             (index, Said::Measured(share)) => share.measured().map_err(|error| named(nodes[index], &error))?,
-            (index, said) => return Err(named(nodes[index], &format!("it says {said:?} instead of what it measured"))),
+            (index, said) => return Err(named(nodes[index], &format!("received {said:?}, expected measurements"))),
         };
         match &mut all {
             None => all = Some(measured),

@@ -82,9 +82,14 @@ fn a_node_that_dies_or_talks_rubbish_is_named() {
         (&socket).write_all(b"HTTP/1.1 400 Bad Request\r\n").unwrap();
     });
     let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    for (bad, said) in
-        [(dies, ""), (dies_later, ""), (rubbish, "no message"), (wrong, "Measuring"), (fails, "no space"), (gone, "")]
-    {
+    for (bad, said) in [
+        (dies, ""),
+        (dies_later, ""),
+        (rubbish, "invalid message"),
+        (wrong, "Measuring"),
+        (fails, "no space"),
+        (gone, ""),
+    ] {
         let error = run_on(&[node(), bad]).err().unwrap().to_string();
         assert!(error.contains(&format!("node {bad}")) && error.contains(said), "{error}");
     }
@@ -125,5 +130,5 @@ fn a_task_that_cannot_be_done_is_told() {
     let target = Target { address: broker(), gauge: Gauge::Nothing, data: None, until_listening: None };
     let ground = Ground { topics: vec!["t".to_owned()] };
     let error = load(&[node()], &["nothing".to_owned()], &target, &ground, &Quiet).err().unwrap();
-    assert!(error.to_string().contains("nothing"), "{error}");
+    assert!(error.to_string().contains("timed out waiting"), "{error}");
 }

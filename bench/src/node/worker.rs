@@ -13,13 +13,13 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 /// Arguments of `node`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Where it listens. Whoever reaches this may send load anywhere: listen in a network of your own.
+    /// Address to listen on. Anyone who can connect can direct load at any host: use a private network.
     #[arg(long, default_value = "127.0.0.1:9700")]
     listen: SocketAddr,
-    /// The core it runs on; without it the last one.
+    /// The core to run on; default: the last.
     #[arg(long)]
     core: Option<usize>,
-    /// Client properties with TLS and SASL for the brokers that it loads, as for the tools.
+    /// Client properties file with the TLS and SASL settings for the brokers.
     #[arg(long)]
     command_config: Option<std::path::PathBuf>,
 }
@@ -28,7 +28,7 @@ pub struct Args {
 pub fn run(args: &Args) -> io::Result<()> {
     match args.core {
         Some(id) if core_affinity::set_for_current(core_affinity::CoreId { id }) => {}
-        Some(id) => return Err(io::Error::other(format!("core {id} cannot be had"))),
+        Some(id) => return Err(io::Error::other(format!("core {id} is not available"))),
         None => on_last_core(),
     }
     args.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
@@ -75,7 +75,7 @@ impl Gate for Caller<'_> {
         line.send(&Said::Connected)?;
         match line.receive()? {
             Said::Connected => Ok(()),
-            other => Err(io::Error::other(format!("the caller says {other:?}"))),
+            other => Err(io::Error::other(format!("unexpected message from the caller: {other:?}"))),
         }
     }
 

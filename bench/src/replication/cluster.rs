@@ -45,7 +45,7 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> io::Result<bool>) -> io:
     let began = Instant::now();
     while !done()? {
         if began.elapsed() > WAIT_MAX {
-            return Err(io::Error::other(format!("not within {WAIT_MAX:?}: {what}")));
+            return Err(io::Error::other(format!("timed out after {WAIT_MAX:?} waiting until {what}")));
         }
         pause(Duration::from_millis(50))?;
     }
@@ -137,9 +137,9 @@ impl Cluster {
             self.processes
                 .insert(node, command.arg(self.properties(node)).stdout(log.try_clone()?).stderr(log).spawn()?);
         }
-        wait_until("the nodes serve", || {
+        wait_until("the nodes are ready", || {
             if self.processes.values_mut().any(|process| !matches!(process.try_wait(), Ok(None))) {
-                return Err(io::Error::other(format!("a node ended{}", self.log_tails())));
+                return Err(io::Error::other(format!("a node exited{}", self.log_tails())));
             }
             Ok(nodes.iter().all(|&node| match node {
                 0 => TcpStream::connect(self.addresses[0]).is_ok(),
@@ -152,7 +152,7 @@ impl Cluster {
     pub fn stop(&mut self, node: usize, signal: Signal) -> io::Result<()> {
         let Some(process) = self.processes.get_mut(&node) else { return Ok(()) };
         kill(Pid::from_raw(process.id() as i32), signal)?;
-        wait_until("the broker ends", || Ok(process.try_wait()?.is_some()))?;
+        wait_until("the broker exits", || Ok(process.try_wait()?.is_some()))?;
         self.processes.remove(&node);
         Ok(())
     }

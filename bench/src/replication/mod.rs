@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// Arguments of `replication`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// corelog.
+    /// Path of the corelog binary.
     #[arg(long, default_value = "target/release/corelog")]
     binary: PathBuf,
     /// Jars of Apache Kafka, for the controller and for the brokers that are compared.
@@ -26,7 +26,7 @@ pub struct Args {
     /// What to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "cpu,latency,catch-up,pause,idle")]
     rows: Vec<Row>,
-    /// Leaves Apache Kafka's brokers out.
+    /// Do not measure Apache Kafka's brokers.
     #[arg(long)]
     only_corelog: bool,
     /// Smaller defaults; pauses and the catch-up are measured once, and the rolling restart ends after one broker.
@@ -43,10 +43,10 @@ pub struct Args {
     /// Runs of which the median is shown.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Requests a second of the row latency.
+    /// Requests per second in the latency measurement.
     #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Partitions of the row idle.
+    /// Partitions in the idle measurement.
     #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(u16).range(1..=9000))]
     partitions: u16,
     /// A property of all nodes.

@@ -19,22 +19,22 @@ use std::time::{Duration, Instant};
 /// Flags of `cold`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Cold {
-    /// Records a second at the tail, each a request of its own.
+    /// Records per second produced at the log end, one per request.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// Bytes of a record.
     #[arg(long, default_value_t = 1000)]
     record: usize,
-    /// Seconds of each phase: alone, then beside the readers.
+    /// Seconds per phase: first without, then with the cold readers.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
     /// Old data, in MB.
     #[arg(long, default_value_t = 1500)]
     data: u64,
-    /// At most so many MB a second are read cold; 0: as much as comes.
+    /// Limit of cold reads in MB per second; 0 for no limit.
     #[arg(long, default_value_t = 0)]
     cold_rate: u64,
-    /// Cold readers.
+    /// Number of consumers that read old data from disk.
     #[arg(long, default_value_t = 1)]
     readers: usize,
 }
@@ -117,7 +117,7 @@ fn read_cold(address: SocketAddr, topic: &str, rate: u64, stop: &AtomicBool, tot
         connection.call(&kafka::fetch(topic, 0, offset, 1 << 20)?, &mut reply)?;
         let response: FetchResponse = kafka::parse(ApiKey::Fetch, kafka::FETCH_VERSION, &reply)?;
         if let Some(error) = response.responses.iter().flat_map(|t| &t.partitions).find(|p| p.error_code != 0) {
-            return Err(io::Error::other(format!("the cold fetch was answered with error {}", error.error_code)));
+            return Err(io::Error::other(format!("the cold fetch failed with error {}", error.error_code)));
         }
         offset = kafka::end_of_fetched(&reply)?.unwrap_or(0);
         read += reply.len() as u64;

@@ -17,16 +17,16 @@ const COMMIT: i16 = 7;
 /// Flags of `commits`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Commits {
-    /// Commits a second, of one partition each.
+    /// Offset commits per second, of one partition each.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Groups, in turn.
+    /// Number of groups, used round-robin.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     groups: u64,
-    /// Connections, in turn.
+    /// Number of connections, used round-robin.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     connections: u64,
-    /// Seconds that are measured.
+    /// Seconds to measure.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
 }
@@ -105,6 +105,6 @@ pub fn committed(reply: Reply) -> io::Result<()> {
     let codes = reply.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     match codes.into_iter().find(|code| *code != 0) {
         None => Ok(()),
-        Some(code) => Err(io::Error::other(format!("OffsetCommit was answered with error {code}"))),
+        Some(code) => Err(io::Error::other(format!("OffsetCommit failed with error {code}"))),
     }
 }

@@ -20,19 +20,19 @@ const KEYS: u64 = 16_000;
 /// Flags of `compaction`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Compaction {
-    /// Records a second at the tail, each a request of its own.
+    /// Records per second produced at the log end, one per request.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Bytes of a record there.
+    /// Size of these records, in bytes.
     #[arg(long, default_value_t = 1000)]
     record: usize,
-    /// Seconds of each phase: alone, then beside the cleaner.
+    /// Seconds per phase: first without, then with compaction.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Logs that are cleaned.
+    /// Number of logs to compact.
     #[arg(long, default_value_t = 2)]
     logs: usize,
-    /// MB in each, all old but for the last value of each key.
+    /// Size of each log, in MB; only the last value of each key survives.
     #[arg(long, default_value_t = 1000)]
     data: u64,
 }
@@ -45,7 +45,10 @@ impl Work for Compaction {
     }
 
     fn load(&self, on: &Target, ground: &Ground, _: Share, gate: &dyn Gate) -> io::Result<Measured> {
-        let data = on.data.clone().ok_or_else(|| io::Error::other("compaction only on a server of our own"))?;
+        let data = on
+            .data
+            .clone()
+            .ok_or_else(|| io::Error::other("the compaction workload needs a broker that the bench starts"))?;
         let tail = Tail { rate: self.rate, record: self.record, time: Duration::from_secs_f64(self.seconds) };
         gate.connected()?;
         let before = on.gauge.read()?;
@@ -108,7 +111,7 @@ impl Watch {
         Self(std::thread::spawn(move || {
             while !all_cleaned(&data, &logs) {
                 if begun.elapsed() > Duration::from_secs(120) {
-                    return Err(io::Error::other("not cleaned within two minutes"));
+                    return Err(io::Error::other("compaction did not finish within two minutes"));
                 }
                 std::thread::sleep(Duration::from_millis(10));
             }
@@ -117,7 +120,7 @@ impl Watch {
     }
 
     fn join(self) -> io::Result<Duration> {
-        self.0.join().map_err(|_| io::Error::other("the watch panicked"))?
+        self.0.join().map_err(|_| io::Error::other("the thread that monitors compaction panicked"))?
     }
 }
 

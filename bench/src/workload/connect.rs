@@ -12,7 +12,7 @@ use std::time::Instant;
 /// Flags of `connect`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Connect {
-    /// Connections, one after the other: each asks for the server's versions and is closed.
+    /// Number of sequential connections; each sends ApiVersions and closes.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     connections: u64,
 }

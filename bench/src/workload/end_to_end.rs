@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Flags of `end-to-end`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct EndToEnd {
-    /// Records a second in all, each a request of its own.
+    /// Total records per second, one per request.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// Bytes of a record.
@@ -20,7 +20,7 @@ pub struct EndToEnd {
     /// Pairs of a producer and a consumer, each with a topic of its own.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pairs: u64,
-    /// Seconds that are measured; a quarter more before them warms up.
+    /// Seconds to measure, after a warm-up of a quarter of that time.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
 }
@@ -37,13 +37,13 @@ impl EndToEnd {
         let threads: Vec<_> = (0..pairs.max(1)).map(|_| std::thread::spawn(move || tail.phase(address))).collect();
         let mut all: Option<Phase> = None;
         for thread in threads {
-            let phase = thread.join().map_err(|_| io::Error::other("a pair panicked"))??;
+            let phase = thread.join().map_err(|_| io::Error::other("a producer or consumer thread panicked"))??;
             match &mut all {
                 None => all = Some(phase),
                 Some(all) => all.add(&phase)?,
             }
         }
-        all.ok_or_else(|| io::Error::other("no pair"))
+        all.ok_or_else(|| io::Error::other("at least one producer and consumer pair is required"))
     }
 }
 

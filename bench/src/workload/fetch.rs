@@ -19,13 +19,13 @@ const USUAL: Usual = Usual { rate: 500, connections: 4 };
 /// Flags of `fetch`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Fetch {
-    /// Bytes of a range: one batch, up to a MiB.
+    /// Bytes per fetch: one batch, up to 1 MiB.
     #[arg(long, default_value_t = 1 << 20, value_parser = clap::value_parser!(u32).range(1000..=64 << 20))]
     size: u32,
     /// Where the data is when it is read.
     #[arg(long, value_enum, default_value_t = From::CatchUp)]
     from: From,
-    /// MB in each partition, of which each connection reads one, from its begin to its end and again.
+    /// Size of each partition, in MB; each connection reads one partition repeatedly.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..))]
     data: u32,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub struct Fetch {
 pub enum From {
     /// In the page cache.
     CatchUp,
-    /// On the disk: it is put out of the page cache before each run (servers on this machine), and read once.
+    /// On disk: evicted from the page cache before each run (local brokers only) and read once.
     Cold,
 }
 
@@ -84,10 +84,11 @@ impl Work for Fetch {
         let first = kafka::fetch(&topic, 0, 0, self.size as i32)?;
         let bytes = kafka::fetched_bytes(on.address, &first)?;
         if bytes < batch.len() {
-            return Err(io::Error::other(format!("a fetch of {} brings only {bytes} bytes", self.size)));
+            return Err(io::Error::other(format!("a fetch of {} returned only {bytes} bytes", self.size)));
         }
         if self.from == From::Cold {
-            let data = on.data.as_ref().ok_or_else(|| io::Error::other("cold data only with a server of our own"))?;
+            let data =
+                on.data.as_ref().ok_or_else(|| io::Error::other("cold reads need a broker that the bench starts"))?;
             evict(data, &topic)?;
         }
         Ok(Ground { topics: vec![topic] })

@@ -15,16 +15,16 @@ pub struct Heartbeats {
     /// The protocol of the groups.
     #[arg(long, value_enum, default_value_t = Protocol::Classic)]
     protocol: Protocol,
-    /// Groups.
+    /// Number of groups.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     groups: u64,
-    /// Members of each.
+    /// Members per group.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     members: u32,
-    /// Heartbeats a second in all; without it as often as Apache Kafka's clients: each member every 3 s (classic) or 5 s.
+    /// Total heartbeats per second; default: one per member every 3 s (classic) or 5 s, like Apache Kafka's clients.
     #[arg(long)]
     rate: Option<u64>,
-    /// Seconds that are measured.
+    /// Seconds to measure.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
 }

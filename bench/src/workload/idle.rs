@@ -18,10 +18,10 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// Flags of `idle`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Idle {
-    /// Connections, each of which asked for the server's versions, and then nothing.
+    /// Number of connections; each sends ApiVersions and then stays idle.
     #[arg(long, default_value_t = 1000)]
     connections: u64,
-    /// Seconds that are measured.
+    /// Seconds to measure.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
 }
@@ -72,7 +72,7 @@ pub fn open_and_ask(on: &Target, latency: &mut hdrhistogram::Histogram<u64>) -> 
     connection.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
     let reply: ApiVersionsResponse = connection.receive()?.parse()?;
     if reply.error_code != 0 {
-        return Err(io::Error::other(format!("ApiVersions was answered with error {}", reply.error_code)));
+        return Err(io::Error::other(format!("ApiVersions failed with error {}", reply.error_code)));
     }
     let _ = latency.record(begun.elapsed().as_nanos() as u64);
     Ok(connection)

@@ -22,7 +22,7 @@ pub struct Loading {
     /// Offsets that are committed before the start, 100 in a request.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(100..))]
     commits: u64,
-    /// Groups, in turn.
+    /// Number of groups, used round-robin.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
     groups: u64,
 }

@@ -49,7 +49,7 @@ pub struct Member {
 
 /// What a code in an answer comes to.
 pub fn wrong(what: &str, code: i16) -> io::Error {
-    io::Error::other(format!("{what} was answered with error {code}"))
+    io::Error::other(format!("{what} failed with error {code}"))
 }
 
 impl Member {

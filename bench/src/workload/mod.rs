@@ -157,14 +157,14 @@ macro_rules! workloads {
         }
 
         impl Workload {
-            /// What it does.
+            /// Options of the workload.
             pub fn work(&self) -> &dyn Work {
                 match self {
                     $(Self::$name(with) => &with.work,)+
                 }
             }
 
-            /// How, and on what, it runs.
+            /// The brokers to measure, and where results go.
             pub fn how(&self) -> crate::how::Both<'_> {
                 match self {
                     $(Self::$name(with) => with.both(),)+

@@ -13,7 +13,7 @@ const USUAL: Usual = Usual { rate: 5000, connections: 16 };
 /// Flags of `partitions`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Partitions {
-    /// Partitions, each connection writing to its share of them in turn.
+    /// Number of partitions; each connection writes to its share round-robin.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     partitions: u32,
     /// Bytes of a request.

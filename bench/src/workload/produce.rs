@@ -17,7 +17,7 @@ pub struct Produce {
     /// Bytes of a request.
     #[arg(long, default_value_t = 1 << 20, value_parser = clap::value_parser!(u32).range(100..=64 << 20))]
     size: u32,
-    /// Partitions; without it one for each connection.
+    /// Number of partitions; default: one per connection.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     #[command(flatten)]

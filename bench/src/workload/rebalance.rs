@@ -19,10 +19,10 @@ pub struct Rebalance {
     /// The protocol of the group.
     #[arg(long, value_enum, default_value_t = Protocol::Classic)]
     protocol: Protocol,
-    /// Its members.
+    /// Members of the group.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(2..))]
     members: u32,
-    /// Partitions they share.
+    /// Partitions of the subscribed topic.
     #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u32).range(2..))]
     partitions: u32,
 }
@@ -48,7 +48,9 @@ impl Work for Rebalance {
         match self.protocol {
             Protocol::Classic => {
                 let leaders = assign(&mut members, self.members as usize, self.partitions as i32)?;
-                let [leader] = leaders[..] else { return Err(io::Error::other("not one leader")) };
+                let [leader] = leaders[..] else {
+                    return Err(io::Error::other("the group does not have exactly one leader"));
+                };
                 gate.measuring()?;
                 parts.push(timed(on, "all", || again(&mut members, leader, self.partitions as i32))?);
                 gate.done()?;

@@ -18,7 +18,7 @@ pub struct Small {
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=4000))]
     record: u32,
-    /// Partitions, by connections in turn.
+    /// Number of partitions, assigned to connections round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
     /// Required acknowledgements: -1 (all), 1 or 0.

@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Flags of `transactions`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Transactions {
-    /// Transactions a second in all, by a schedule that does not wait for answers.
+    /// Total transactions per second, started without waiting for responses.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// Closed loop instead: each producer begins a transaction when the one before is committed.
@@ -51,7 +51,7 @@ pub struct Transactions {
     /// Aborts instead of commits.
     #[arg(long)]
     abort: bool,
-    /// Seconds that are measured; a quarter more before them warms up.
+    /// Seconds to measure, after a warm-up of a quarter of that time.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
 }
@@ -124,7 +124,7 @@ impl Producer<'_> {
             match ask(&mut self.connection)? {
                 (0, answer) => return Ok(answer),
                 (CONCURRENT_TRANSACTIONS, _) if began.elapsed() < PATIENCE => thread::sleep(Duration::from_millis(1)),
-                (code, _) => return Err(io::Error::other(format!("{what} was answered with error {code}"))),
+                (code, _) => return Err(io::Error::other(format!("{what} failed with error {code}"))),
             }
         }
     }

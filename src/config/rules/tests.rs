@@ -24,7 +24,10 @@ fn what_guards_refuses_the_start() {
         ("listener.name.sasl_ssl.ssl.engine.factory.class", "com.example.Factory"),
     ] {
         let told = refusal(&[(key, value)]);
-        assert!(told.starts_with(key) && told.contains("unguarded"), "{told}");
+        assert!(
+            told.starts_with(key) && (told.contains("does not start") || told.contains("no access control")),
+            "{told}"
+        );
     }
 }
 
@@ -68,7 +71,7 @@ fn guards_are_passed_over_on_loopback_when_asked_for() {
     let with = |listener| [&guarded[..], &[KEY, ("listeners", listener)]].concat();
     for listener in ["PLAINTEXT://127.0.0.1:5", "PLAINTEXT://localhost:5", "PLAINTEXT://[::1]:5"] {
         let told = warnings(&with(listener));
-        assert_eq!(told.iter().filter(|line| line.contains("not acted on, as")).count(), 2, "{listener}: {told:?}");
+        assert_eq!(told.iter().filter(|line| line.contains("is ignored because")).count(), 2, "{listener}: {told:?}");
     }
     for listener in ["PLAINTEXT://:5", "PLAINTEXT://10.0.0.1:5", "PLAINTEXT://kafka1:5"] {
         assert!(refusal(&with(listener)).contains("reached from other machines"), "{listener}");
@@ -116,7 +119,7 @@ fn keys_of_old_files_are_mapped_with_a_warning() {
         let config = Config::from_overrides(pairs).unwrap();
         assert_eq!(config.listeners.broker[0].to_string(), *listener, "{pairs:?}");
         assert_eq!(config.listeners.advertised[0].to_string(), *advertised, "{pairs:?}");
-        assert!(config.warnings.iter().any(|w| w.contains("old file")), "{:?}", config.warnings);
+        assert!(config.warnings.iter().any(|w| w.contains("are obsolete")), "{:?}", config.warnings);
     }
     assert!(refusal(&[("port", "many")]).contains("many"));
 }
@@ -134,7 +137,7 @@ fn keys_without_effect_and_unknown_keys_are_told_in_one_line_each() {
     assert_eq!(
         told,
         [
-            "known, but without effect yet: metric.reporters, num.network.threads, unstable.api.versions.enable",
+            "keys that have no effect in corelog: metric.reporters, num.network.threads, unstable.api.versions.enable",
             "unknown keys: corelog.frob, no.such.key"
         ]
     );
@@ -164,7 +167,10 @@ fn what_apache_kafka_alone_refuses_is_taken_from_the_file_with_a_warning() {
         let told = warnings(&[(key, value)]);
         assert!(!told.is_empty(), "{key}={value}");
         for line in told {
-            assert!(line.starts_with("Apache Kafka does not start") && line.contains(key), "{key}={value}: {line}");
+            assert!(
+                line.starts_with("Apache Kafka would refuse to start") && line.contains(key),
+                "{key}={value}: {line}"
+            );
         }
     }
 }
