@@ -1,5 +1,4 @@
-//! `client`: what the load itself costs, so that it is known that the server is what is measured: its own CPU time against
-//! servers that do as little as can be.
+//! `client`: measures the load generator's own CPU time against minimal servers, to show that it is not the bottleneck.
 
 use crate::child::{Kind, ServeArgs, Server};
 use crate::cpu;

@@ -1,5 +1,4 @@
-//! Compressed batches as the broker takes them: looked into, as Apache Kafka does, and trusted
-//! (`corelog.produce.trust.compressed`), in turn, for each codec.
+//! Broker CPU for each codec, with record validation and without it (`corelog.produce.trust.compressed`).
 
 use crate::campaign::workload_of;
 use crate::cpu;

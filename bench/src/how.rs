@@ -1,5 +1,4 @@
-//! How, and on what, a workload runs: what a campaign's file may say for each workload, and what is said once on the
-//! command line.
+//! Options for running a workload: those that a campaign file sets per workload, and those of the command line.
 
 use crate::security::Security;
 use crate::server::Servers;

@@ -1,4 +1,4 @@
-//! Waits, with a bound, until a server does what a load stands on.
+//! Waits, with a timeout, until a server is ready for a workload.
 
 use crate::interrupt;
 use crate::wire::Connection;

@@ -1,5 +1,4 @@
-//! A server of its own for a workload: corelog, or Apache Kafka out of its jars, with its default settings but for
-//! ports, dirs and replication.
+//! Starts corelog or Apache Kafka for a workload, with default settings except for ports, directories and replication.
 
 use crate::cpu;
 use crate::security::{self, Security};

@@ -1,4 +1,4 @@
-//! What is loaded: where it listens, and how what it uses is read.
+//! The broker under load: its address, and how its resource usage is read.
 
 use crate::cgroup;
 use crate::cpu;

@@ -1,4 +1,4 @@
-//! Accepting, receiving heads, answering: bounded in connections, bytes and time.
+//! The admin listener's HTTP server, with limits on connections, request size and time.
 
 use super::access::LISTENER;
 use super::http::{self, Parsed, Request, Status};

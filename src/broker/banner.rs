@@ -1,4 +1,4 @@
-//! The few calm lines at start.
+//! The log lines that describe the node at startup.
 
 use super::cores::Cores;
 use crate::config::meta_properties::META_PROPERTIES;

@@ -1,5 +1,5 @@
-//! Addresses: resolved and bound once without SO_REUSEPORT, so that a taken port stops the start
-//! with a sentence instead of sharing it with a stranger.
+//! Resolves listener addresses and binds each once without SO_REUSEPORT, so that a port in use fails startup instead of
+//! being shared with another process.
 
 use super::Failure;
 use crate::config::ListenerConfig;

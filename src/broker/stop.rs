@@ -1,5 +1,5 @@
-//! Stopping: nothing is acknowledged that is not written, and the next start (or Java's) finds
-//! everything clean.
+//! Shutdown: every acknowledged record is written, and the log directories are marked clean for corelog and Apache
+//! Kafka.
 
 use crate::base::local::join_all;
 use crate::log::dirs::LogDirs;

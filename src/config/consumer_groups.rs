@@ -1,4 +1,4 @@
-//! The numbers of consumer groups (KIP-848), `group.consumer.*`.
+//! The settings of consumer groups (KIP-848), `group.consumer.*`.
 
 use super::group_numbers::GroupNumbers;
 use super::settings::Settings;

@@ -1,5 +1,5 @@
-//! What the numbers of consumer groups (`group.consumer.*`), share groups (`group.share.*`) and streams groups
-//! (`group.streams.*`) have in common: each interval has a least and a most that a group may set for itself.
+//! Settings common to `group.consumer.*`, `group.share.*` and `group.streams.*`: each interval has a minimum and a
+//! maximum for per-group overrides.
 
 use super::settings::Settings;
 

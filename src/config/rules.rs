@@ -1,4 +1,4 @@
-//! What a node must be told at its start: guards, roles, voters, old keys, and what is worth a warning.
+//! Startup checks of the configuration: unsupported security keys, roles, voters, obsolete keys and warnings.
 
 use super::authorizer;
 use super::connection_limits;

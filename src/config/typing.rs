@@ -1,4 +1,4 @@
-//! What typing leaves in a properties file that nobody sees: a key given twice, blanks that are no spaces, quotes.
+//! Detects easily missed mistakes in a properties file: duplicate keys, unusual whitespace and quotes.
 
 use super::properties::Entry;
 use super::table::Table;

@@ -1,4 +1,4 @@
-//! The single looks: kernel, limits, disks, memory, sockets.
+//! The individual checks: kernel, limits, disks, memory and sockets.
 
 use super::mounts::{self, Mount};
 use super::{ReadFile, Report, settings};

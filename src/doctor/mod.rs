@@ -1,4 +1,4 @@
-//! Looking at the machine: what deviates from `tuning/`, what corelog needs, what the disks and the network give.
+//! `corelog doctor`: checks the machine against corelog's requirements and `tuning/`, and measures disks and network.
 //!
 //! [`deviations`] is the short look at each start: reads of `/proc/sys` only. [`run`] is the whole report.
 

@@ -1,4 +1,4 @@
-//! The check of produced records as a value of its own: a shard does it on the spot, or sends it to another thread.
+//! Validation of produced records as a job that a shard runs inline or on another thread.
 
 use super::append::{AppendOrigin, Incoming, marker_of};
 use super::config::LogConfig;

@@ -1,6 +1,5 @@
-//! Files on their way out. They are renamed to `.deleted` at once and removed after `file.delete.delay.ms`, as Apache
-//! Kafka does it: whoever has one open goes on reading, and whoever was about to open one still finds it. What a stop
-//! leaves behind goes at the next start.
+//! Delayed file deletion. As in Apache Kafka, files are renamed to `.deleted` and removed after `file.delete.delay.ms`,
+//! so reads in progress can finish. Files left at shutdown are removed by the next start.
 
 use super::files::{DELETED_SUFFIX, FileKind};
 use crate::base::Offset;

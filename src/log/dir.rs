@@ -1,4 +1,4 @@
-//! A log directory: whose it is, that nobody else uses it, whether it was closed cleanly, what is in it. Blocking.
+//! A log directory: its identity, lock, clean shutdown marker and partitions. Blocking.
 
 use super::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
 use super::close::delete_dir;

@@ -1,5 +1,4 @@
-//! What is in a partition's directory, after the leftovers of interrupted work were put right (`LogLoader`).
-//! Blocking.
+//! Lists a partition's files after cleaning up interrupted operations (`LogLoader`). Blocking.
 
 use super::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
 use super::scan::Scanner;

@@ -1,5 +1,4 @@
-//! Opening logs: one by one as partitions come, or all of a start, so many at a time in each directory
-//! (`num.recovery.threads.per.data.dir`). Blocking.
+//! Opens logs: singly for new partitions, or in parallel at startup (`num.recovery.threads.per.data.dir`). Blocking.
 
 use super::core::Log;
 use super::dir::{LogDir, random_id};

@@ -1,4 +1,4 @@
-//! How far the recovery of an unclean start has come, told to the operator every few seconds.
+//! Logs the progress of log recovery every few seconds.
 
 use crate::base::Instant;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Closing the logs of a stop, so many at a time in each directory (`num.recovery.threads.per.data.dir`). Blocking.
+//! Closes logs in parallel at shutdown (`num.recovery.threads.per.data.dir`). Blocking.
 
 use super::close::{Closed, Loose};
 use super::core::Log;

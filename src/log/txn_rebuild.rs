@@ -1,5 +1,4 @@
-//! The transaction indexes at a start: taken as they are where nothing is in doubt, made anew from the batches where the
-//! segment had to be read. Blocking.
+//! Loads transaction indexes at startup, and rebuilds those of recovered segments. Blocking.
 
 use super::append::replay_producer;
 use super::files::FileKind;

@@ -1,4 +1,4 @@
-//! Reading for a fetch: ranges of segment files, bounded by who reads.
+//! Reads for a fetch: ranges of segment files, up to the offset that the reader may see.
 
 use super::Partition;
 use super::ask::{ConsumerAsk, Fetched, ReadAsk, Reader};

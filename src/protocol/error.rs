@@ -1,4 +1,4 @@
-//! Why bytes are no message, and why a message cannot be written.
+//! Errors from decoding and encoding messages.
 
 use crate::base::varint::VarintError;
 

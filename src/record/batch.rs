@@ -1,4 +1,4 @@
-//! One batch: found in bytes, checked, looked into.
+//! Parsing and validation of one record batch.
 
 use super::compression::{self, DecompressError};
 use super::header::{BatchHeader, CRC_FROM, HEADER_LEN, MAGIC_AT, MAGIC_V2};

@@ -1,4 +1,4 @@
-//! When a disk fails, and how the broker ends.
+//! Handles log directory failures and fatal errors.
 
 use super::{CONTROLLER, Shard, ShardIndex};
 use crate::base::ErrorCode;

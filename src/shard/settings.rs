@@ -1,4 +1,4 @@
-//! The settings in force: the broker's, a topic's, and what a log runs by.
+//! The effective broker, topic and log configurations.
 
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};

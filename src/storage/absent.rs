@@ -1,5 +1,5 @@
-//! Log directories that this node had and a start does not find: not mounted, replaced, or taken out of `log.dirs`. Their
-//! records may come back. Their partitions begin anew only after an operator formatted a new directory in their place.
+//! Log directories that are missing at startup: unmounted, replaced, or removed from `log.dirs`. They may return, so
+//! their partitions are recreated only after an operator has formatted a replacement.
 
 use super::known_dirs::{KnownDirs, Standing};
 use super::pasted::{program, quoted};

@@ -1,4 +1,4 @@
-//! Taking a node's log directories into use at start.
+//! Opens a node's log directories at startup.
 
 use super::absent::{AbsentDirs, FoundDirs, format_command, is_in_use};
 use super::features::Release;

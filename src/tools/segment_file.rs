@@ -1,4 +1,4 @@
-//! Going through the batches of a segment or snapshot file without judging them: a batch is what its length says.
+//! Iterates over the batches of a segment or snapshot file by their length fields, without validating them.
 
 use crate::record::header::LOG_OVERHEAD;
 use crate::record::legacy::LegacyEntry;

@@ -1,4 +1,4 @@
-//! Who serves in a campaign.
+//! The servers that a campaign compares.
 
 use crate::campaign::plan::Item;
 use crate::cgroup::MemoryGroup;

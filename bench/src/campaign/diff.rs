@@ -1,4 +1,4 @@
-//! Two files of runs: what got better or worse beyond noise.
+//! Compares two result files and reports changes beyond noise.
 
 use super::result::{self, Run, Series, Spread};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! One run's result, as a line of JSON, and what is made of several.
+//! The result of one run as a line of JSON, and summaries of several runs.
 
 use super::facts::Machine;
 use crate::workload::Unit;

@@ -1,4 +1,4 @@
-//! What nodes and the one who called them say to each other: a line of JSON each.
+//! Messages between load nodes and their caller, one line of JSON each.
 
 use crate::load::histogram;
 use crate::schedule::Share;

@@ -1,4 +1,4 @@
-//! `node`: drives shares of loads for whoever calls, one after the other.
+//! `node`: runs its share of a load for one caller at a time.
 
 use super::SILENCE_MAX;
 use super::message::{Line, Measurement, Said, Task};

@@ -1,5 +1,4 @@
-//! `cold`: the tail beside cold readers: a producer at a fixed rate and a consumer that waits at the end, with and
-//! without somebody who reads old data, in a memory group smaller than that data (`--memory`).
+//! `cold`: latency at the log end, with and without consumers of old data that exceeds the memory limit (`--memory`).
 
 use super::tail::{Connection, Tail, compared, nice};
 use super::{Ground, Measured, Unit, Work};

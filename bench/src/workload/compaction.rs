@@ -1,5 +1,4 @@
-//! `compaction`: the tail beside compaction: producers and consumers of other topics, while logs full of old values of few
-//! keys are cleaned. And what cleaning costs.
+//! `compaction`: the cost of compaction, and its effect on the latency of other topics.
 
 use super::tail::{Connection, Tail, compared};
 use super::{Ground, Measured, Unit, Work};

@@ -1,4 +1,4 @@
-//! `loading`: a server starts with commits of offsets behind it, and serves all their groups again.
+//! `loading`: the time a restarted broker needs to load committed offsets.
 
 use super::commits::{commit, committed};
 use super::{Ground, Measured, Unit, Work};

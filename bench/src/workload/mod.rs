@@ -175,32 +175,32 @@ macro_rules! workloads {
 }
 
 workloads! {
-    /// Batches, to a partition for each connection.
+    /// Produces batches, to one partition per connection.
     produce::Produce,
-    /// Ranges of logs: from the page cache (catch-up), or from the disk (cold).
+    /// Fetches from the page cache (catch-up), or from the disk (cold).
     fetch::Fetch,
-    /// Single records of 100 bytes to one partition, over many connections.
+    /// Produces single records of 100 bytes to one partition, over many connections.
     small::Small,
-    /// Batches to very many partitions in turn.
+    /// Produces batches round-robin to many partitions.
     partitions::Partitions,
     /// New connections, with their TLS handshake and login.
     connect::Connect,
-    /// Connections that are open and silent.
+    /// CPU and memory of idle connections.
     idle::Idle,
-    /// Single records and their consumer, who waits at the end of the log: from when a record was due to its arrival.
+    /// End-to-end latency: from a record's scheduled send time to its arrival at a waiting consumer.
     #[command(visible_alias = "tail")]
     end_to_end::EndToEnd,
-    /// The tail, alone and beside somebody who reads old data from the disk.
+    /// Latency with and without consumers that read old data from disk.
     cold::Cold,
-    /// The tail, alone and beside logs that are being cleaned.
+    /// Latency with and without compaction of other topics.
     compaction::Compaction,
-    /// Heartbeats of members of groups.
+    /// Heartbeats of group members.
     heartbeats::Heartbeats,
-    /// Commits of offsets.
+    /// Offset commits.
     commits::Commits,
-    /// A group that rebalances.
+    /// Time to rebalance a group.
     rebalance::Rebalance,
-    /// A start after which commits of offsets are loaded.
+    /// Time to load committed offsets after a restart.
     loading::Loading,
     /// Transactions: produce to some partitions, commit.
     transactions::Transactions,

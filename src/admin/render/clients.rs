@@ -1,4 +1,4 @@
-//! What clients push of themselves (KIP-714). Names and labels are theirs, so they stand as values of labels.
+//! Metrics pushed by clients (KIP-714). Clients choose the names and labels, so both are exported as label values.
 
 use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};

@@ -1,4 +1,4 @@
-//! The coordinators of groups, transactions and share groups: what they hold and did.
+//! Metrics of the group, transaction and share coordinators.
 
 use crate::admin::coordinators::Phases;
 use crate::admin::survey::CoreFacts;

@@ -1,4 +1,4 @@
-//! What each core does: connections, turns, stalls, the ring's depth, its budgets of memory.
+//! Per-core metrics: connections, event loop, stalls, I/O queue depth and memory budgets.
 
 use super::Snapshot;
 use super::requests::distribution;

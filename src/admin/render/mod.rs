@@ -1,4 +1,4 @@
-//! A scrape: what the cores and the machine told, as text.
+//! Renders a snapshot of the cores and the machine in Prometheus's text format.
 
 mod authentication;
 mod certificates;

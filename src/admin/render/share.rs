@@ -1,4 +1,4 @@
-//! What share consumers do: fetches, acknowledgements, locks that ran out.
+//! Share consumer metrics: fetches, acknowledgements and lock timeouts.
 
 use super::Snapshot;
 use super::topics::{OTHERS, TOPICS_MAX};

@@ -1,4 +1,4 @@
-//! DescribeLogDirs (key 35, v0-5): what lies in each log directory (KIP-113, KIP-827).
+//! DescribeLogDirs (key 35, v0-5): the partitions and space of each log directory (KIP-113, KIP-827).
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;

@@ -1,4 +1,4 @@
-//! What a change of a running broker's settings must keep (`DynamicBrokerConfig.validate`).
+//! Validates dynamic changes of the broker configuration (`DynamicBrokerConfig.validate`).
 
 use super::{Dynamic, LiveSettings, Map, keys, overlaid};
 use crate::config::broker::Config;

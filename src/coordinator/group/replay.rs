@@ -1,5 +1,4 @@
-//! Reading the log back (`GroupMetadataManager.replay`, `OffsetMetadataManager.replay`), and what
-//! follows when it has been read, or when the partition goes elsewhere.
+//! Loads and unloads group state (`GroupMetadataManager.replay`, `OffsetMetadataManager.replay`).
 
 use super::consumer::{ConsumerGroup, Entry};
 use super::effects::Effects;

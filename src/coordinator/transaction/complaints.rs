@@ -1,6 +1,5 @@
-//! What a coordinator logs of transactions that could not go on because their record was not written. Kafka logs each
-//! (`TransactionCoordinator`: info where the client is told, warn where the coordinator itself wanted it); a full disk
-//! fails all of them, so here one line now and then says how many there were.
+//! Logs failed appends to the transaction log, at Kafka's levels: INFO if a client gets the error, WARN otherwise. A
+//! full disk fails every append, so the lines are rate-limited.
 
 use super::in_flight::After;
 use crate::base::{ErrorCode, Instant};

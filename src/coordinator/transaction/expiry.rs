@@ -1,5 +1,4 @@
-//! What time brings: transactions time out, transactional ids that nobody uses go
-//! (`TransactionStateManager.removeExpiredTransactionalIds`).
+//! Transaction timeouts and expiration of transactional ids (`TransactionStateManager.removeExpiredTransactionalIds`).
 
 use super::in_flight::Then;
 use super::state::TxnState;

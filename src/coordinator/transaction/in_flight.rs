@@ -1,4 +1,4 @@
-//! Appends whose outcome is not known yet and what is to happen then.
+//! Pending appends to the transaction log, and the action that follows each.
 //!
 //! A transactional id changes when its record is committed. Until then the change is `pending`, and nothing else may
 //! begin; a failed append needs no rollback, because nothing of it was applied.

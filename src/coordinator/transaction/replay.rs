@@ -1,4 +1,4 @@
-//! Reading the log back, what follows when it has been read, and when the partition goes elsewhere.
+//! Loads and unloads transaction state.
 
 use super::request::Answer;
 use super::{Effects, Step, Transaction, Transactions, records};

@@ -1,4 +1,4 @@
-//! Why the metadata log cannot be opened or written: each a sentence for whoever started the node.
+//! Errors from opening or writing the metadata log.
 
 use super::batch::BatchContentError;
 use crate::log::{AppendError, WriteError};

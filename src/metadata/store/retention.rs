@@ -1,6 +1,5 @@
-//! Which old snapshots and segments of the metadata log go (`KafkaMetadataLog.maybeClean`): as long as log and
-//! snapshots are too large, or the oldest snapshot is too old, the log begins at the end of the next one. The newest
-//! snapshot always stays.
+//! Retention of the metadata log (`KafkaMetadataLog.maybeClean`): while the size or age limit is exceeded, the log
+//! start offset advances to the next snapshot. The newest snapshot is always kept.
 
 use super::snapshots::{DELETED_SUFFIX, SnapshotFile};
 use super::{MetadataLog, SnapshotId};

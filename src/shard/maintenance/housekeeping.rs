@@ -1,5 +1,5 @@
-//! What a core does beside requests: recovery points and start offsets are checkpointed,
-//! silent producers are forgotten. All of it waits for a reason or a long timer: an idle broker stays idle.
+//! Periodic work of a core: checkpoints and producer id expiration. It runs on events or long timers, so an idle broker
+//! stays idle.
 
 use crate::partition::Partition;
 use crate::ring::{errno, runtime};

@@ -1,4 +1,4 @@
-//! Damaged indexes of closed segments are written anew in the background, once a look-up has met one.
+//! Rebuilds a corrupt index of a closed segment in the background once a lookup has detected it.
 
 use crate::base::TopicIdPartition;
 use crate::partition::Partition;

@@ -1,5 +1,5 @@
-//! The metadata log does not grow for ever: snapshots by bytes and by time, and what they make needless goes. On the
-//! first core only, in the background; no timer runs while nothing changed since the last snapshot.
+//! Writes metadata snapshots by size and time, and deletes the log they cover. Runs in the background on the first
+//! core; no timer runs while the metadata is unchanged.
 
 use crate::log::deleted::remove_after;
 use crate::metadata::store::{MetadataLog, SnapshotJob};

@@ -1,4 +1,4 @@
-//! Partitions go to the core whose connections ask them.
+//! Moves a partition to the core that serves its clients' connections.
 //!
 //! The owner sees from which core a partition is asked ([`Askers`]) and asks the first core for a move; [`crate::shard::placement::affinity`] says
 //! when one is worth it. The first core lets one partition move at a time and no metadata change meanwhile:

@@ -1,5 +1,5 @@
-//! How many connections there may be, over all cores (`ConnectionQuotas`): of the broker, of each listener, of each
-//! address, and how many may come in a second.
+//! Limits on connection count and creation rate per broker, listener and address, across all cores
+//! (`ConnectionQuotas`).
 
 use crate::base::Instant;
 use crate::config::{ConnectionLimit, ConnectionLimitSettings};

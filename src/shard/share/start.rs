@@ -1,5 +1,5 @@
-//! The beginning of a queue: its state is read, and where there is none yet the group's configuration says where to
-//! begin (`SharePartition.maybeInitialize`). Then its locks are watched.
+//! Initializes a share partition from its stored state, or from the group's offset reset policy
+//! (`SharePartition.maybeInitialize`), then watches its acquisition locks.
 
 use super::Shard;
 use super::persist::mapped;

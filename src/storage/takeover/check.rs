@@ -1,5 +1,4 @@
-//! `corelog takeover --check`: what a start on these directories would do, and what stands against it. Nothing is
-//! changed.
+//! `corelog takeover --check`: reports what startup would do with these directories, and what blocks it. Read-only.
 
 use super::guards;
 use super::look::{self, DirLook, Look};

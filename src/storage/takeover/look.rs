@@ -1,4 +1,4 @@
-//! What lies in the log directories of a stopped node. Nothing is changed.
+//! Inspects the log directories of a stopped node. Read-only.
 
 use super::report::Report;
 use crate::base::{Offset, TopicPartition, Uuid};

@@ -1,5 +1,5 @@
-//! A KRaft node out of a ZooKeeper-era one: what ZooKeeper held is found in the folders, given by the user, or assumed,
-//! and each assumption is told. For nodes that were the only broker of their cluster.
+//! Converts a single ZooKeeper-era broker to KRaft. The metadata that ZooKeeper held is derived from the directories,
+//! supplied by the user, or assumed; every assumption is reported.
 
 use super::look::{DirLook, Look, PartitionLook};
 use super::report::Report;

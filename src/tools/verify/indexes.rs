@@ -1,4 +1,4 @@
-//! Indexes beside a segment, compared with its batches as they pass: memory is what the index takes.
+//! Compares a segment's indexes with its batches in one pass, holding only the indexes in memory.
 
 use super::report::Report;
 use super::segment::Spot;

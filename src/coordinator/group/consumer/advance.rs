@@ -1,6 +1,5 @@
-//! What a member's word does to its group (`GroupMetadataManager.consumerGroupHeartbeat`): what it asks for, the epoch
-//! of the group, the target, and the member's next step towards it. Decided on the group as it is; nothing changes
-//! before the entries are applied.
+//! Computes the effect of a heartbeat on its group (`GroupMetadataManager.consumerGroupHeartbeat`): subscription, group
+//! epoch, target assignment and the member's next reconciliation step. Nothing changes until the entries are applied.
 
 use super::ConsumerGroup;
 use super::assignor::Assignor;

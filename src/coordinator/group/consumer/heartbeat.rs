@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat (`GroupMetadataManager.consumerGroupHeartbeat`, `GroupCoordinatorService`): a member joins,
-//! stays, says what it wants and owns, and is told what it may have.
+//! ConsumerGroupHeartbeat (`GroupMetadataManager.consumerGroupHeartbeat`, `GroupCoordinatorService`): a member reports
+//! its subscription and owned partitions, and receives its assignment.
 
 use super::advance::{Ground, Plan, Refusal};
 use super::convert::Base;

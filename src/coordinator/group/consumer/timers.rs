@@ -1,4 +1,4 @@
-//! Deadlines of consumer groups: silence, partitions not given up, classic members that do not come.
+//! Timeouts of consumer groups: session, revocation, and the join and sync of classic members.
 
 use super::member::MemberState;
 use super::regex::RegexScan;

@@ -1,6 +1,6 @@
-//! Committed offsets beyond their logs' ends. A power cut may take a suffix of a log and leave the commits that were
-//! made for it. A consumer that starts there would be told that its offset is out of range and begin where its own
-//! policy says, often at the log's start. It goes on at the log's end instead: nothing between the two was kept.
+//! Resets committed offsets that are beyond the log end offset. A power failure can lose the end of a log but keep the
+//! commits for it. The consumer would get OFFSET_OUT_OF_RANGE and might reread the whole log; it resumes at the log end
+//! instead.
 
 use crate::base::{Offset, TopicPartition, Uuid};
 use crate::coordinator::group::in_flight::{Commit, Then};

@@ -1,5 +1,4 @@
-//! Offsets nobody needs any more (`GroupCoordinatorShard.cleanupGroupMetadata`,
-//! `OffsetMetadataManager.cleanupExpiredOffsets`).
+//! Offset expiration (`GroupCoordinatorShard.cleanupGroupMetadata`, `OffsetMetadataManager.cleanupExpiredOffsets`).
 
 use crate::base::Now;
 use crate::coordinator::group::classic::group::ClassicGroup;

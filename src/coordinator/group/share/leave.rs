@@ -1,4 +1,4 @@
-//! Members that leave or fall silent, and groups that end.
+//! Removes share group members that leave or time out, and deletes share groups.
 
 use super::heartbeat::{LEAVE_EPOCH, Refusal};
 use super::state::{Entry, State};

@@ -1,6 +1,6 @@
-//! What a member's word does to its group (`GroupMetadataManager.streamsGroupHeartbeat`): what it says of itself, the
-//! topology and its topics, the epoch of the group, the target, and the member's next step towards it. Decided on the
-//! group as it is; nothing changes before the entries are applied.
+//! Computes the effect of a heartbeat on its group (`GroupMetadataManager.streamsGroupHeartbeat`): member metadata,
+//! topology, group epoch, target assignment and the member's next reconciliation step. Nothing changes until the
+//! entries are applied.
 
 use super::assignor::{Candidate, assign};
 use super::configure::Configured;

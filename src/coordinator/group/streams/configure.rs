@@ -1,5 +1,5 @@
-//! A topology beside the topics there are: how many tasks each subtopology has, which internal topics are missing, and
-//! what does not fit (`InternalTopicManager`).
+//! Matches a topology against the existing topics: task counts, missing internal topics and mismatches
+//! (`InternalTopicManager`).
 
 use super::counts::{Counts, decide};
 use super::status::Status;

@@ -1,6 +1,5 @@
-//! How many partitions internal topics have: repartition topics as those that are written from, all of a copartition
-//! group the same, changelogs as the widest source (`RepartitionTopics`, `CopartitionedTopicsEnforcer`,
-//! `ChangelogTopics`).
+//! Derives the partition counts of internal topics from their upstream, copartitioned and source topics
+//! (`RepartitionTopics`, `CopartitionedTopicsEnforcer`, `ChangelogTopics`).
 
 use super::configure::Invalid;
 use crate::base::ErrorCode;

@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat (`GroupMetadataManager.streamsGroupHeartbeat`): a member joins, stays, says what it owns, and
-//! is told what it may have, what stands in the way, and who else has what.
+//! StreamsGroupHeartbeat (`GroupMetadataManager.streamsGroupHeartbeat`): a member reports its tasks, and receives its
+//! assignment, the group's status and the other members' endpoints.
 
 use super::beat::{Ground, Plan, Word, tasks_of};
 use super::check::check;

@@ -1,5 +1,4 @@
-//! Members go: by their own word or because they were silent (`GroupMetadataManager.streamsGroupLeave`,
-//! `streamsGroupFenceMember`).
+//! Removes members that leave or time out (`GroupMetadataManager.streamsGroupLeave`, `streamsGroupFenceMember`).
 
 use super::Entry;
 use super::entry::GroupEpoch;

@@ -1,4 +1,4 @@
-//! Deadlines of streams groups: silence, tasks not given up, the wait for more members.
+//! Timeouts of streams groups: session, task revocation and the initial rebalance delay.
 
 use super::entry::MemberState;
 use crate::base::Now;
