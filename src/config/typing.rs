@@ -13,7 +13,7 @@ pub(super) fn settled(entries: Vec<Entry>, warnings: &mut Vec<String>) -> BTreeM
             let plain = without_odd_blanks(&entry.value);
             if plain != java_trim(&entry.value) {
                 warnings.push(format!(
-                    "line {}: the value of {} ends in a whitespace character other than a plain space. corelog \
+                    "line {}: the value of {} starts or ends with whitespace other than a plain space. corelog \
                      ignores it, but Apache Kafka treats it as part of the value: remove it",
                     entry.line, entry.key
                 ));
@@ -68,7 +68,7 @@ mod tests {
             ("num.partitions=3\nnum.partitions=3\n", "num.partitions=3", ""),
             ("# note\nnum.partitions=3\n\nnum.partitions=4\n", "num.partitions=4", "in line 2 and again in line 4"),
             ("num.partitions=3\u{a0}\n", "num.partitions=3", "line 1: the value of num.partitions has a blank"),
-            ("log.dirs=\u{200b}/data\n", "log.dirs=/data", "log.dirs has a blank"),
+            ("log.dirs=\u{200b}/data\n", "log.dirs=/data", "log.dirs starts or ends with"),
             ("log.dirs=\"/data\"\n", "log.dirs=\"/data\"", "log.dirs is in quotes"),
             ("log.dirs=\u{201c}/data\u{201d}\n", "log.dirs=\u{201c}/data\u{201d}", "log.dirs is in quotes"),
             ("my.plugin.key=\"a\"\n", "my.plugin.key=\"a\"", ""),

@@ -152,7 +152,7 @@ def test_settings_that_cannot_work_between_nodes_refuse_the_start(cluster, ca):
     for key, value, named in [
         ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256", "must be in sasl.enabled.mechanisms"),
         ("sasl.mechanism.controller.protocol", "SCRAM-SHA-256", CONTROLLER + "scram-sha-256.sasl.jaas.config"),
-        ("listener.name.internal.plain.sasl.jaas.config", jaas("PLAIN", PLAIN_USERS), "names no username"),
+        ("listener.name.internal.plain.sasl.jaas.config", jaas("PLAIN", PLAIN_USERS), "has no username option"),
         (CONTROLLER + "ssl.keystore.location", "/absent", CONTROLLER + "ssl.keystore.location"),
         (CONTROLLER + "plain.sasl.login.class", "com.example.Login", "cannot load Java classes"),
         ("listener.name.internal.ssl.keystore.location", ca.stranger.pem, "brokers could not connect to each other"),

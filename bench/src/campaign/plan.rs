@@ -185,7 +185,7 @@ mod tests {
             ("[[workload]]\nkind='produce'".to_owned(), "name"),
             (workload("") + &workload(""), "two workloads"),
             ("rounds=0\n".to_owned() + &workload(""), "rounds"),
-            ("round=1\n".to_owned() + &workload(""), "round is no key"),
+            ("round=1\n".to_owned() + &workload(""), "unknown campaign key round"),
         ];
         for (text, said) in bad {
             let why = Plan::parse(&text).unwrap_err();

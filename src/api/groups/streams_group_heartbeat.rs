@@ -112,7 +112,9 @@ mod tests {
         };
         assert_eq!(wrong_topics(&topology(&["in", "in"])), None);
         assert!(
-            wrong_topics(&topology(&["in", "__consumer_offsets"])).unwrap().contains("own topics __consumer_offsets")
+            wrong_topics(&topology(&["in", "__consumer_offsets"]))
+                .unwrap()
+                .contains("internal topics __consumer_offsets")
         );
         assert!(wrong_topics(&topology(&["in", "a b", ".."])).unwrap().contains("names ..,a b"));
     }
