@@ -9,14 +9,17 @@ mod cgroup;
 mod child;
 mod client;
 mod compressed;
+mod controllers;
 mod cpu;
 mod echo;
+mod figures;
 mod floor;
 mod how;
 mod interrupt;
 mod kafka;
 mod load;
 mod node;
+mod nodes;
 mod payload;
 mod progress;
 mod ratios;
@@ -75,6 +78,8 @@ enum Command {
     Groups(campaign::GroupsArgs),
     /// Three replicas on corelog and on Apache Kafka: CPU, latency, catching up, pauses, idle partitions.
     Replication(replication::Args),
+    /// Compare three controllers with three of Apache Kafka: elections, topic creation, start and memory.
+    Controllers(controllers::Args),
     /// Generates load on behalf of another machine (`--nodes` of a workload or a campaign) until stopped.
     Node(node::Args),
     /// One of the bare loops (started by the commands above as their own process).
@@ -107,6 +112,7 @@ fn main() {
         Command::Compressed(args) => compressed::run(&args),
         Command::Groups(args) => campaign::groups(&args),
         Command::Replication(args) => replication::run(&args),
+        Command::Controllers(args) => controllers::run(&args),
         Command::Node(args) => node::run(&args),
         Command::Serve(args) => child::serve(&args),
     });

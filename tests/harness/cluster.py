@@ -1,4 +1,4 @@
-"""A cluster on one machine: Apache Kafka's KRaft controllers, and brokers that are each corelog or Apache Kafka.
+"""A cluster on one machine: KRaft controllers and brokers that are each corelog or Apache Kafka.
 
     @pytest.fixture(scope="module")
     def cluster(module_clusters):
@@ -25,11 +25,13 @@ from . import paths
 from .broker import IS_CORELOG, Broker
 from .cluster_admin import DEADLINE, ClusterAdmin, dotted, wait_for
 from .jvm import java, made_once
-from .process import die_with_us, run
+from .process import die_with_us, free_port, run
 
 JAVA = "java"
 #: with BROKER=apache-kafka every broker is Apache Kafka, which proves the scenario
 CORELOG = "corelog" if IS_CORELOG else JAVA
+#: of clusters that only give a number of controllers; CONTROLLER=corelog runs their scenarios under corelog's
+CONTROLLER = os.environ.get("CONTROLLER", JAVA)
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 FIRST_CONTROLLER = 100
 BOOTSTRAP = "bootstrap.checkpoint"
@@ -60,6 +62,7 @@ class ClusterNode(Broker):
         super().__init__(cluster.directory / f"node-{node_id}")
         self.cluster, self.id, self.kind, self.host = cluster, node_id, kind, "127.0.0.1"
         self.is_controller = node_id >= FIRST_CONTROLLER
+        self.controller_port, self.format_flags = None, cluster.format_flags if self.is_controller else ()
         self.file = self.directory / "server.properties"
         self.log_dirs = [self.data]
         self.java_log_level = "WARN"
@@ -68,6 +71,16 @@ class ClusterNode(Broker):
     @property
     def address(self):
         return f"{self.host}:{self.port}"
+
+    @property
+    def controller_address(self):
+        return f"{self.host}:{self.controller_port or self.port}"
+
+    def combine(self):
+        """Makes this broker a controller too."""
+        self.controller_port = free_port()
+        self.cluster.controllers.append(self)
+        return self.configure(process_roles="broker,controller", listeners=f"PLAINTEXT://{self.address},CONTROLLER://{self.controller_address}")
 
     def configure(self, log_dirs=None, **properties):
         """`log_dirs` is their number; properties have `_` for `.`."""
@@ -83,7 +96,7 @@ class ClusterNode(Broker):
             "node.id": self.id,
             "listeners": f"{'CONTROLLER' if self.is_controller else 'PLAINTEXT'}://{self.address}",
             "log.dirs": ",".join(map(str, self.log_dirs)),
-            "controller.quorum.voters": ",".join(f"{node.id}@{node.address}" for node in self.cluster.controllers),
+            "controller.quorum.voters": ",".join(f"{node.id}@{node.controller_address}" for node in self.cluster.controllers),
             "corelog.admin.listener": "{host}:0",
             **self.cluster.properties,
             **self.properties,
@@ -95,8 +108,9 @@ class ClusterNode(Broker):
     def format(self, *flags, cluster_id=CLUSTER_ID):
         """Without flags, writes what `kafka-storage format` would, which saves a JVM."""
         properties = self.write()
-        tool = lambda: run(java("kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", self.file, "-g", *flags), timeout=DEADLINE)
-        if flags:
+        command = java("kafka.tools.StorageTool") if self.kind == JAVA else [paths.CORELOG, "storage"]
+        tool = lambda: run([*command, "format", "-t", cluster_id, "-c", self.file, "-g", *flags], timeout=DEADLINE)
+        if flags or (self in self.cluster.controllers and self.kind != JAVA):
             tool()
             return
 
@@ -104,7 +118,7 @@ class ClusterNode(Broker):
             tool()
             shutil.copy(self.data / BOOTSTRAP, template)
 
-        if self.is_controller:
+        if self in self.cluster.controllers:
             template = made_once("bootstrap", sorted(jar.name for jar in paths.KAFKA_JARS.iterdir()), keep_bootstrap)
             self.data.mkdir(exist_ok=True)
             shutil.copy(template / BOOTSTRAP, self.data)
@@ -117,7 +131,7 @@ class ClusterNode(Broker):
     def command(self):
         self.write()
         if not any((directory / "meta.properties").exists() for directory in self.log_dirs):
-            self.format(*(self.cluster.format_flags if self.is_controller else ()))
+            self.format(*self.format_flags)
         if self.kind == JAVA:
             return java("kafka.Kafka", self.file, level=self.java_log_level)
         return [str(paths.CORELOG), str(self.file)]
@@ -191,7 +205,8 @@ class ClusterNode(Broker):
 
 class Cluster(ClusterAdmin):
     def __init__(self, directory, *kinds, controllers=1, racks=(), format_flags=(), **properties):
-        """One broker for each of `kinds`. Properties, with `_` for `.`, are for all nodes; `format_flags` go to the controllers' `kafka-storage format`."""
+        """One broker for each of `kinds`; `controllers` is a number, or their kinds.
+        Properties, with `_` for `.`, are for all nodes; `format_flags` go to the controllers' `kafka-storage format`."""
         self.directory, self.format_flags = directory, format_flags
         replicas = min(len(kinds), 3) or 1
         logs = ("transaction.state.log", "share.coordinator.state.topic")
@@ -201,10 +216,17 @@ class Cluster(ClusterAdmin):
             **{f"{topic}.min.isr": max(replicas - 1, 1) for topic in logs},
             **dotted(properties),
         }
-        self.controllers = [ClusterNode(self, FIRST_CONTROLLER + n, JAVA) for n in range(controllers)]
+        self.controllers = []
+        for kind in [CONTROLLER] * controllers if isinstance(controllers, int) else controllers:
+            self.add_controller(kind)
         self.brokers = []
         for kind, rack in zip(kinds, racks or [None] * len(kinds), strict=True):
             self.add_broker(kind, broker_rack=rack)
+
+    def add_controller(self, kind=CORELOG):
+        """A further controller, not yet started."""
+        self.controllers.append(ClusterNode(self, FIRST_CONTROLLER + len(self.controllers), kind))
+        return self.controllers[-1]
 
     def add_broker(self, kind=CORELOG, **properties):
         """A further broker, not yet started."""
@@ -213,7 +235,7 @@ class Cluster(ClusterAdmin):
 
     @property
     def nodes(self):
-        return [*self.controllers, *self.brokers]
+        return list(dict.fromkeys([*self.controllers, *self.brokers]))
 
     def __getitem__(self, node_id):
         return {node.id: node for node in self.nodes}[node_id]

@@ -3,6 +3,7 @@ first live broker. A wait is over when all live brokers agree, or `via` alone.""
 
 import time
 from typing import NamedTuple
+from types import SimpleNamespace
 
 from kafka.record.memory_records import MemoryRecordsBuilder
 
@@ -60,13 +61,24 @@ class ClusterAdmin:
         ids = set(ids)
         wait_for(lambda: all(self.unfenced(self[id]) == ids for id in ids), f"the unfenced brokers are {ids}")
 
-    def active_controller(self):
-        def leads(node):
-            topics = [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]
-            return any(t["Partitions"][0]["ErrorCode"] == 0 for t in self.ask(55, 0, node, timeout=5, Topics=topics)["Topics"])
+    def ask_controller(self, node, key, version, **body):
+        return self.ask(key, version, SimpleNamespace(id=node.id, address=node.controller_address), **body)
 
+    def quorum(self):
+        """DescribeQuorum's result, from the leader."""
+        topics = [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]
         live = [node for node in self.controllers if node.running() and not node.frozen]
-        return wait_for(lambda: next(filter(leads, live), None), "an active controller")
+        results = lambda: (t["Partitions"][0] for node in live for t in self.ask_controller(node, 55, 2, timeout=5, Topics=topics)["Topics"])
+        return wait_for(lambda: next((it for it in results() if it["ErrorCode"] == 0 and it["HighWatermark"] > 0), None), "an active controller")
+
+    def active_controller(self):
+        return self[self.quorum()["LeaderId"]]
+
+    def wait_for_voters(self, ids):
+        """Until exactly these vote, and have all that is committed now."""
+        committed, wanted = self.quorum()["HighWatermark"], dict.fromkeys(ids, True)
+        caught_up = lambda: {voter["ReplicaId"]: voter["LogEndOffset"] >= committed for voter in self.quorum()["CurrentVoters"]}
+        wait_for(lambda: caught_up() == wanted, lambda: f"the voters {list(wanted)} have caught up: {self.quorum()}")
 
     def partitions(self, topic, via=None):
         """`{index: PartitionState}`; empty for an unknown topic."""

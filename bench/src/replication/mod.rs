@@ -4,8 +4,9 @@ mod cluster;
 mod producer;
 mod rows;
 
+use crate::figures::{Figures, table};
+use crate::interrupt;
 use crate::server::Kind;
-use crate::{cpu, interrupt};
 use cluster::Cluster;
 use std::io;
 use std::path::PathBuf;
@@ -80,23 +81,6 @@ impl Args {
     }
 }
 
-/// The values of each figure, one per run, in the order in which the figures were first measured.
-#[derive(Default)]
-struct Figures(Vec<(String, Vec<f64>)>);
-
-impl Figures {
-    fn add(&mut self, name: &str, value: f64) {
-        match self.0.iter_mut().find(|(known, _)| known == name) {
-            Some((_, values)) => values.push(value),
-            None => self.0.push((name.to_owned(), vec![value])),
-        }
-    }
-
-    fn median(&self, name: &str) -> Option<f64> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, values)| cpu::median(&mut values.clone()))
-    }
-}
-
 /// `replication`. What was measured is printed also after an error or Ctrl-C.
 pub fn run(args: &Args) -> io::Result<()> {
     interrupt::watch()?;
@@ -121,32 +105,7 @@ fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
             Row::Pause => rows::pauses(&mut cluster, args, figures),
             Row::Idle => rows::idle(&cluster, args, figures),
         };
-        outcome.map_err(|error| io::Error::other(format!("{name}, {row:?}: {error}{}", cluster.log_tails())))?;
+        outcome.map_err(|error| io::Error::other(format!("{name}, {row:?}: {error}{}", cluster.nodes.log_tails())))?;
     }
     Ok(())
-}
-
-fn table(corelog: &Figures, kafka: &Figures) -> String {
-    let mut text = "| median | corelog | Kafka | corelog / Kafka |\n|---|---|---|---|\n".to_owned();
-    for (name, _) in &corelog.0 {
-        let (ours, theirs) = (corelog.median(name), kafka.median(name));
-        let ratio = ours.zip(theirs).map(|(ours, theirs)| ours / theirs).filter(|ratio| ratio.is_finite());
-        let cells = [ours, theirs, ratio].map(|cell| cell.map_or("-".to_owned(), |value| format!("{value:.2}")));
-        text += &format!("| {name} | {} |\n", cells.join(" | "));
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_has_medians_and_ratios_and_marks_what_kafka_lacks() {
-        let (mut corelog, mut kafka) = (Figures::default(), Figures::default());
-        [9.0, 1.0, 2.0].into_iter().for_each(|value| corelog.add("both", value));
-        corelog.add("alone", 5.0);
-        kafka.add("both", 8.0);
-        assert!(table(&corelog, &kafka).ends_with("| both | 2.00 | 8.00 | 0.25 |\n| alone | 5.00 | - | - |\n"));
-    }
 }

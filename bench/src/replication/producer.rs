@@ -1,8 +1,9 @@
 //! A producer that follows its partition's leader, and writes for as long as something else takes.
 
-use super::cluster::{BROKERS, WAIT_MAX, connect, metadata};
+use super::cluster::{BROKERS, metadata};
 use crate::kafka;
 use crate::load::histogram;
+use crate::nodes::{WAIT_MAX, connect};
 use crate::workload::pause;
 use hdrhistogram::Histogram;
 use std::io::{self, Write};

@@ -1,9 +1,10 @@
 //! The measurements. Broker 1 leads, except in the row idle.
 
-use super::cluster::{BROKERS, Cluster, run_to_end, wait_until};
+use super::cluster::{BROKERS, Cluster};
 use super::producer::Producer;
 use super::{Args, Figures};
 use crate::load::{Frames, Length, Load, Replies};
+use crate::nodes::{run_to_end, wait_until};
 use crate::server::Kind;
 use crate::workload::{NoGate, pause};
 use crate::{cpu, kafka};
@@ -36,7 +37,7 @@ fn send(
 ) -> io::Result<()> {
     // A load adds a quarter to warm up.
     let (replies, length) = (Replies::Framed(error_code), Length::Requests(requests / 5 * 4));
-    Load { address: cluster.addresses[1], connections, in_flight: 2, frames, replies, length, rate: None }
+    Load { address: cluster.nodes.addresses[1], connections, in_flight: 2, frames, replies, length, rate: None }
         .run(&NoGate)
         .map(drop)
 }
@@ -93,7 +94,7 @@ pub fn cpu(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Result<
 pub fn latency(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Result<()> {
     let topic = cluster.create_topic(&[vec![1, 2, 3]])?;
     let load = Load {
-        address: cluster.addresses[1],
+        address: cluster.nodes.addresses[1],
         connections: CONNECTIONS,
         in_flight: 1,
         frames: &|_| Ok(Frames::same(kafka::produce(&topic, 0, -1, kafka::batch(1, 100))?)),
@@ -118,7 +119,7 @@ pub fn catch_up(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Re
         let topic = cluster.create_topic(&[vec![1, 2]])?;
         fill(cluster, args, &topic, 1, &kafka::batch(LARGE_BATCH_RECORDS, RECORD_BYTES))?;
         let producer =
-            Producer { addresses: cluster.addresses.clone(), topic: &topic, interval: Duration::from_millis(4) };
+            Producer { addresses: cluster.nodes.addresses.clone(), topic: &topic, interval: Duration::from_millis(4) };
         let before = ms(&producer.during(|| pause(args.duration()))?.latency, 99.0);
         cpu::warm_page_cache(&args.dir, (args.mb as usize) << 20)?;
         let (began, resident) = (Instant::now(), cluster.resident_mb()?);
@@ -150,7 +151,7 @@ pub fn catch_up(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Re
 fn longest_pause(cluster: &mut Cluster, event: impl FnOnce(&mut Cluster, &str) -> io::Result<()>) -> io::Result<f64> {
     let topic = cluster.create_topic(&[vec![1, 2, 3]])?;
     let producer =
-        Producer { addresses: cluster.addresses.clone(), topic: &topic, interval: Duration::from_millis(20) };
+        Producer { addresses: cluster.nodes.addresses.clone(), topic: &topic, interval: Duration::from_millis(20) };
     // The first record waits for the followers to find the topic.
     producer.during(|| Ok(()))?;
     let observed = producer.during(|| pause(Duration::from_millis(500)).and_then(|()| event(cluster, &topic)))?;
@@ -163,18 +164,18 @@ pub fn pauses(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> io::
     for _ in 0..args.slow_runs() {
         let rolling = longest_pause(cluster, |cluster, topic| {
             rolled.iter().try_for_each(|&node| {
-                cluster.stop(node, Signal::SIGTERM)?;
+                cluster.nodes.stop(node, Signal::SIGTERM)?;
                 cluster.start_nodes(&[node])?;
                 wait_until("the broker is in sync again", || Ok(cluster.is_in_sync(topic)))
             })
         })?;
         figures.add(&format!("longest pause: rolling restart of {} of 3 brokers, ms", rolled.len()), rolling);
-        let killed = longest_pause(cluster, |cluster, _| cluster.stop(1, Signal::SIGKILL))?;
+        let killed = longest_pause(cluster, |cluster, _| cluster.nodes.stop(1, Signal::SIGKILL))?;
         figures.add("longest pause: kill -9 of the leader, ms", killed);
         cluster.start_nodes(&[1])?;
         let Kind::Corelog(binary) = cluster.kind.clone() else { continue };
         let quiet = longest_pause(cluster, |cluster, topic| {
-            run_to_end(Command::new(binary).arg("restart").arg(cluster.properties(1)))?;
+            run_to_end(Command::new(binary).arg("restart").arg(cluster.nodes.properties(1)))?;
             match cluster.sees(2, topic, |partition| partition.leader_epoch == 0) {
                 true => Ok(()),
                 false => Err(io::Error::other("corelog restart changed the leader epoch")),
@@ -190,7 +191,8 @@ pub fn idle(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Result
     let replicas = |first: i32| (first..first + 3).map(|n| n % 3 + 1).collect();
     let topic = cluster.create_topic(&(0..args.partitions.into()).map(replicas).collect::<Vec<_>>())?;
     // A record is acknowledged once the followers have opened their logs and fetch.
-    Producer { addresses: cluster.addresses.clone(), topic: &topic, interval: Duration::ZERO }.during(|| Ok(()))?;
+    Producer { addresses: cluster.nodes.addresses.clone(), topic: &topic, interval: Duration::ZERO }
+        .during(|| Ok(()))?;
     pause(args.duration() * 2)?;
     wait_until("all replicas are in sync", || Ok(cluster.is_in_sync(&topic)))?;
     for _ in 0..args.runs {
