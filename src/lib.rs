@@ -23,6 +23,8 @@
 //! client       asking any Kafka-compatible broker: for the tools, not for the broker
 //! storage      log directories as a whole: formatting, telling about them, taking them into use
 //! tools        looking into a stopped node's files: dump-log, verify
+//! backup       copies of a running or stopped node: backup, restore
+//! container    the image's entry point: configuration from KAFKA_* variables
 //! commands     the tools that ask a running broker: topics, configs, consumer-groups and so on
 //! replication  who is in sync, what a follower fetches next, pure
 //! partition    leader or follower over a log: high watermark, waiting fetches and acknowledgements
@@ -41,11 +43,13 @@
 pub mod admin;
 pub mod api;
 pub mod audit;
+pub mod backup;
 pub mod base;
 pub mod broker;
 pub mod client;
 pub mod commands;
 pub mod config;
+pub mod container;
 pub mod controller;
 pub mod coordinator;
 pub mod doctor;

@@ -1,11 +1,14 @@
 //! Arguments -> configuration -> broker; every failure is a sentence on standard error and exit code 1.
 
 use clap::{CommandFactory, FromArgMatches};
+use corelog::backup;
 use corelog::broker;
 use corelog::commands::{self, TOOLS};
 use corelog::config::arguments::{Arguments, Command, RestartArguments};
+use corelog::config::node_arguments::NodeArguments;
 use corelog::config::tool_arguments::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
 use corelog::config::{Config, ConfigError, Given, Outside};
+use corelog::container;
 use corelog::doctor;
 use corelog::ring::process::output;
 use corelog::ring::{clock, fs};
@@ -22,8 +25,7 @@ fn main() -> ExitCode {
         Ok(words) => words,
         Err(successor) => return tell(&successor, false),
     };
-    let line = Arguments::command().subcommands(TOOLS.iter().map(commands::Tool::command));
-    let parsed = line.try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
+    let parsed = program().try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),
         _ => Arguments::from_arg_matches_mut(&mut matches).map(Ok),
     });
@@ -51,11 +53,32 @@ fn main() -> ExitCode {
         Some(Command::Takeover(arguments)) => takeover(&arguments),
         Some(Command::Doctor(arguments)) => examine(arguments),
         Some(Command::Restart(arguments)) => restart(arguments),
+        Some(Command::Status(node)) => on_node(&node, broker::restart::ask_status),
+        Some(Command::Backup(given)) => {
+            on_node(&given.node, |config| backup::create(config, &given.dir, !given.no_hard_links))
+        }
+        Some(Command::Restore(given)) => {
+            on_node(&given.node, |config| backup::restore(config, &given, &mut io::stdout()))
+        }
+        Some(Command::ShellFiles { dir }) => match commands::write_shell_files(program(), &dir) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => tell(&format!("Cannot write to {}: {error}", dir.display()), false),
+        },
         None => match load(arguments.file, arguments.overrides) {
             Ok(config) => serve(config),
             Err(error) => tell(&error.to_string(), false),
         },
     }
+}
+
+fn program() -> clap::Command {
+    Arguments::command().subcommands(TOOLS.iter().map(commands::Tool::command))
+}
+
+/// Runs a command on a node of this machine; both outcomes are a sentence.
+fn on_node(node: &NodeArguments, command: impl FnOnce(&Config) -> Result<String, String>) -> ExitCode {
+    let config = load(node.config.clone(), node.overrides.clone()).map_err(|error| error.to_string());
+    config.and_then(|config| command(&config)).map_or_else(|why| tell(&why, false), |done| tell(&done, true))
 }
 
 /// Runs a tool that asks a broker.
@@ -123,7 +146,12 @@ fn verify(arguments: VerifyArguments) -> ExitCode {
     let mut whole = true;
     for dir in arguments.dirs {
         let request = VerifyRequest { dir, running: arguments.running };
-        match verify::verify(&request, &mut std::io::stdout().lock()) {
+        let out = &mut std::io::stdout().lock();
+        let verified = match backup::is_backup(&request.dir) {
+            true => backup::verify(&request.dir, out),
+            false => verify::verify(&request, out).map_err(|error| error.to_string()),
+        };
+        match verified {
             Ok(summary) => whole &= summary.findings == 0,
             Err(error) => {
                 complain(&error);
@@ -160,6 +188,9 @@ fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<Confi
     };
     let outside =
         Outside { read_file: &|path| fs::read(path), env: &|name| std::env::var(name).ok(), hostname: &hostname };
+    if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
+        return container::load(overrides, &outside);
+    }
     Given { file: file.map(read).transpose()?, overrides }.config(&outside)
 }
 

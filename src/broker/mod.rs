@@ -5,10 +5,13 @@
 //! and closed, checkpoints, the metadata log, and only then the clean-shutdown file. `standalone` and `member`
 //! differ in where the metadata comes from; `startup` and `stop` hold the steps that they share.
 
+mod backup;
 mod banner;
 mod bind;
 mod cores;
+mod initial_topics;
 mod member;
+mod notify;
 pub mod restart;
 mod run;
 mod standalone;

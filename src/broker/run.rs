@@ -3,10 +3,11 @@
 use super::bind::{self, Held};
 use super::cores::Cores;
 use super::startup::Startup;
-use super::{Failure, member, restart, standalone};
+use super::{Failure, initial_topics, member, notify, restart, standalone};
 use crate::audit::{self, AuditLog};
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
+use crate::container::{self, Formatted};
 use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
@@ -83,7 +84,18 @@ impl Running {
 /// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
 pub fn run(config: Config) -> Result<(), Failure> {
     let session = restart::inherited_session();
+    let mut topics = Vec::new();
+    if container::is_entry_point(&config) {
+        topics = container::initial_topics().map_err(Failure)?;
+        if container::format_if_told(&config).map_err(Failure)? == Formatted::Exit {
+            return Ok(());
+        }
+    }
     let running = start(config, session)?;
+    notify::start(&running.handle);
+    if !topics.is_empty() {
+        initial_topics::create_when_ready(&running.handle, topics);
+    }
     let ports = running.held.listeners.iter().map(|listener| listener.address.port()).collect();
     restart::listen(&running.handle, ports, session);
     match running.wait()? {

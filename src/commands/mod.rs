@@ -12,6 +12,7 @@ mod print;
 mod records;
 mod scripts;
 mod settings;
+mod shell_files;
 mod table;
 
 pub use member_doctor::examine_member;
@@ -25,6 +26,7 @@ use std::io;
 pub use connect::{Connect, ConnectAnyNode};
 pub use output::{Output, Streams};
 pub use scripts::{Script, command_line, scripts};
+pub use shell_files::write_shell_files;
 pub use table::TOOLS;
 
 /// A tool: `corelog NAME`, and the script that calls it.

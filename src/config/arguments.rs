@@ -1,5 +1,6 @@
 //! The command line.
 
+use super::node_arguments::{BackupArguments, NodeArguments, RestoreArguments};
 use super::tool_arguments::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 #[derive(Debug, Parser)]
 #[command(name = "corelog", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Arguments {
-    /// The server.properties file, in Apache Kafka's format
+    /// The server.properties file, in Apache Kafka's format; env: reads the KAFKA_* variables instead, as in a container
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
     /// Override a property of the file; may be repeated, and the last value of a key wins
@@ -49,6 +50,17 @@ pub enum Command {
     /// Restarts the running broker in place with the current binary and properties, without moving leaders. If these
     /// would fail to start, the broker keeps running and the exit code is 1
     Restart(RestartArguments),
+    /// Reports whether a node of this machine is running and has finished starting: exit code 0 if so, else 1
+    Status(NodeArguments),
+    /// Copies a running or stopped node as of one instant; check the copy with verify
+    Backup(BackupArguments),
+    /// Restores a backup into empty log directories
+    Restore(RestoreArguments),
+    /// Writes man pages, and completions for bash, zsh and fish
+    ShellFiles {
+        /// A share directory, such as ~/.local/share
+        dir: PathBuf,
+    },
 }
 
 /// What `restart` takes.
@@ -137,7 +149,7 @@ pub struct FormatArguments {
 }
 
 /// Splits `key=value` at the first `=`.
-fn key_value(text: &str) -> Result<(String, String), String> {
+pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
         _ => Err("expected key=value".into()),

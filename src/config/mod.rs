@@ -23,6 +23,7 @@ mod log_dirs;
 mod marks;
 mod member;
 pub mod meta_properties;
+pub mod node_arguments;
 pub mod properties;
 mod providers;
 mod replication;

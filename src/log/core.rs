@@ -1,5 +1,6 @@
 //! The log itself: its segments, its cursors, what is queued.
 
+use super::backup::BackupHold;
 use super::config::LogConfig;
 use super::epochs::{EpochEnd, Epochs};
 use super::files::FileKind;
@@ -41,6 +42,7 @@ pub struct Log {
     pub(super) replacing: bool,
     /// How often they did.
     pub(super) generation: u64,
+    pub(super) backup_hold: BackupHold,
     pub(super) epochs: Epochs,
     /// What the epoch file says differs from `epochs`.
     pub(super) epochs_unwritten: bool,

@@ -17,6 +17,7 @@
 
 pub mod aborted;
 pub mod append;
+pub mod backup;
 mod check;
 pub mod checkpoint;
 pub mod cleaner;

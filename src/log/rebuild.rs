@@ -1,6 +1,7 @@
 //! Rebuilding what a segment's data determines: its end, its indexes, the epochs, the producers. Blocking.
 
 use super::append::replay_producer;
+use super::backup::unshare;
 use super::config::LogConfig;
 use super::epochs::Epochs;
 use super::files::FileKind;
@@ -150,7 +151,9 @@ pub(super) fn check_segment(
     }
     let cut = why.map(|why| Cut { bytes: found.size - end, why });
     if cut.is_some() {
-        file.set_len(end)?;
+        let path = FileKind::Log.path(dir, base);
+        unshare(&path)?;
+        File::open(&path, OpenMode::ReadWrite)?.set_len(end)?;
     }
     write_index_tails(&mut segment, dir)?;
     Ok((segment, cut))

@@ -1,6 +1,7 @@
 //! Opening a log: what is on disk becomes a [`Log`]. Blocking, for the recovery threads. Before recovery there is only
 //! an [`UnrecoveredLog`], which can neither be read nor appended to.
 
+use super::backup::{BackupHold, unshare};
 use super::config::LogConfig;
 use super::core::{Log, Unsynced};
 use super::epochs::Epochs;
@@ -107,6 +108,8 @@ impl UnrecoveredLog {
             segments.push_back(Segment::new(start, now.wall));
             start = start.max(Offset::ZERO);
         }
+        // A closed segment becomes the active one again when those after it are lost.
+        segments.back().map_or(Ok(()), |active| unshare(&active.path(&self.dir)))?;
         let end = segments.back().map_or(start, |s| s.written.next);
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(start);
@@ -141,6 +144,7 @@ impl UnrecoveredLog {
             epoch_begun: false,
             replacing: false,
             generation: 0,
+            backup_hold: BackupHold::None,
             epochs,
             unsynced: Unsynced { created: self.created || never_flushed, ..Unsynced::default() },
             producers,

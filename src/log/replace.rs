@@ -5,6 +5,7 @@
 //! follows); the old files become `.deleted`; the new ones get their final names; the log's list changes. Whoever looks
 //! into files meanwhile may meet old and new ones mixed: [`Log::generation`] tells, and the look begins again.
 
+use super::backup::BackupHold;
 use super::core::Log;
 use super::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
 use super::segment::Segment;
@@ -161,7 +162,8 @@ impl Log {
             let at = closed.partition_point(|s| s.base < first.base);
             closed.get(at..at + replacement.old.len()) == Some(&replacement.old[..])
         });
-        let begins = same && replacement.dir == self.dir && !self.replacing && !self.is_offline();
+        let is_free = !self.replacing && self.backup_hold == BackupHold::None;
+        let begins = same && replacement.dir == self.dir && is_free && !self.is_offline();
         if begins {
             self.replacing = true;
             self.generation += 1;

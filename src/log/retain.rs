@@ -2,6 +2,7 @@
 //! (`UnifiedLog.deleteOldSegments`). The decision is pure; what it needs of files that nobody has looked into since the
 //! start is read beforehand, off the shard.
 
+use super::backup::BackupHold;
 use super::core::Log;
 use super::files::FileKind;
 use super::index::{Entry, TimeEntry};
@@ -192,7 +193,7 @@ impl Log {
     /// their base offsets, for [`delete_segments`](super::deleted::delete_segments); none while compacted segments take
     /// the place of others.
     pub fn remove_oldest(&mut self, count: usize) -> Vec<Offset> {
-        if self.is_replacing() {
+        if self.is_replacing() || self.backup_hold != BackupHold::None {
             return Vec::new();
         }
         let count = count.min(self.segments.len() - 1);

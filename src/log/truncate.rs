@@ -1,10 +1,12 @@
 //! Truncation. It blocks, so a log that serves hands a copy of its state to a job and takes the result back.
 
+use super::backup::unshare;
 use super::core::Log;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::read::Hints;
 use super::rebuild::replay_producers;
 use super::recover::{create_segment_file, delete_segment};
+use super::replace::SEGMENT_FILES;
 use super::scan::Scanner;
 use super::segment::{Segment, TxnIndexState};
 use super::write::write_index_tails;
@@ -69,7 +71,8 @@ impl Log {
     /// Takes the job's result. After a failure the log is offline.
     pub fn complete_truncation(&mut self, job: TruncationJob, succeeded: bool) {
         if succeeded {
-            *self = Self { config: self.config.clone(), offline: self.offline, ..job.log };
+            *self =
+                Self { config: self.config.clone(), offline: self.offline, backup_hold: self.backup_hold, ..job.log };
         } else {
             (self.writing, self.flushing, self.replacing) = (false, false, false);
             self.fail();
@@ -97,6 +100,7 @@ impl Log {
         }
         let (dir, interval) = (self.dir.clone(), self.config.index_interval_bytes);
         let active = self.active_mut();
+        SEGMENT_FILES.iter().try_for_each(|kind| unshare(&kind.path(&dir, active.base)))?;
         let file = File::open(&active.path(&dir), OpenMode::ReadWrite)?;
         let cut = cut_segment(active, &file, target, interval)?;
         file.set_len(u64::from(cut.written.size))?;

@@ -1,5 +1,6 @@
 //! Step two of an append: one job writes everything that is queued, with one vectored write.
 
+use super::backup::BackupHold;
 use super::core::Log;
 use super::error::WriteError;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
@@ -108,7 +109,7 @@ pub struct Written {
 impl Log {
     /// Takes what is queued, up to the next roll, as one job. `None` when nothing is queued or a job is out.
     pub fn take_write(&mut self) -> Option<WriteJob> {
-        if self.writing || self.queue.is_empty() {
+        if self.writing || self.queue.is_empty() || self.backup_hold == BackupHold::SegmentsAndWrites {
             return None;
         }
         let roll = match self.queue.front() {

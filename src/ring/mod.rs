@@ -13,6 +13,7 @@ pub mod append;
 pub mod buffer;
 pub mod clock;
 mod cold;
+pub mod copy;
 mod descriptor;
 mod doorbell;
 pub mod errno;

@@ -29,7 +29,7 @@ impl Requester {
 
 impl Shard {
     /// Has the controller create `topics`, and returns those that it refused.
-    pub(super) async fn create_topics_for(
+    pub async fn create_topics_for(
         self: &Rc<Self>,
         Requester { quota, actor, origin }: Requester,
         topics: Vec<CreatableTopic>,

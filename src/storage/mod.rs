@@ -18,7 +18,7 @@ pub mod takeover;
 pub use absent::MissingPartitions;
 pub use command::{Outcome, run};
 pub use format::{FormatError, FormatRequest, Quorum, format};
-pub use known_dirs::KnownDirs;
+pub use known_dirs::{KNOWN_DIRS, KnownDirs};
 pub use open::{Opened, open};
 pub use role::resolve_role;
 
@@ -39,7 +39,7 @@ pub fn random_uuid() -> Uuid {
 }
 
 /// All directories that must be formatted, each once: that of the metadata log first.
-fn all_dirs(config: &Config) -> Vec<PathBuf> {
+pub fn all_dirs(config: &Config) -> Vec<PathBuf> {
     let mut dirs = vec![config.metadata_log_dir.clone()];
     dirs.extend(config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir).cloned());
     dirs

@@ -8,6 +8,7 @@ mod trial;
 pub use trial::try_start;
 
 use super::{Failure, Handle, Session};
+use crate::backup::STAGE;
 use crate::base::Uuid;
 use crate::config::Config;
 use crate::ring::process::{self, control, exec};
@@ -46,6 +47,16 @@ pub fn request(config: &Config) -> Result<String, String> {
     outcome.unwrap_or_else(|| Err(format!("The broker is not ready after {STEP_TIMEOUT:?}: see its log")))
 }
 
+/// `corelog status`: succeeds if the node that runs with `config` has finished starting.
+pub fn ask_status(config: &Config) -> Result<String, String> {
+    let dir = &config.metadata_log_dir;
+    match control::request(dir, STATUS, STEP_TIMEOUT) {
+        Ok((answer, _)) if answer.starts_with(READY) => Ok(answer),
+        Ok((answer, _)) => Err(format!("not ready: {answer}")),
+        Err(error) => Err(format!("No running corelog answers for {}: {error}", dir.display())),
+    }
+}
+
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
 pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>) {
     let (node, first_core) = (handle.clone(), handle.first_core.clone());
@@ -53,6 +64,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
         ControlFlow::Continue(match request {
             _ if !node.ready.load(Ordering::Acquire) => "the broker is still starting".into(),
             STATUS => status(&node, session),
+            _ if request.starts_with(STAGE) => super::backup::stage(&node, &request[STAGE.len()..]),
             RESTART => match prepare(&node, &ports) {
                 Ok(()) => return ControlFlow::Break(RESTARTING.into()),
                 Err(why) => {

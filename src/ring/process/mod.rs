@@ -5,6 +5,7 @@ pub mod cores;
 pub mod exec;
 pub mod kernel;
 pub mod limits;
+pub mod notify;
 pub mod output;
 pub mod quotas;
 pub mod signals;

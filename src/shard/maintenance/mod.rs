@@ -1,5 +1,6 @@
 //! What a core does for its logs beside requests: writing, flushing, retention, compaction, checkpoints, open files.
 
+mod backup;
 pub(super) mod cleaner;
 pub(super) mod disk_full;
 pub(super) mod flush;
@@ -23,6 +24,8 @@ pub(super) struct Maintenance {
     /// Partitions that accepted something which is not written yet.
     pub(super) dirty: RefCell<Vec<Rc<Partition>>>,
     pub(super) dirty_event: Event,
+    /// Partitions whose writes wait until a backup has captured all logs.
+    paused_for_backup: RefCell<Vec<Rc<Partition>>>,
     pub(super) sweeping: Cell<bool>,
     pub(super) checkpointing: Cell<bool>,
     pub(super) open_files: open_files::OpenFiles,

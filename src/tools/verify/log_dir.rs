@@ -18,13 +18,18 @@ type Ends = HashMap<TopicPartition, (Offset, Offset)>;
 
 /// Looks at everything in `dir`.
 pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
-    meta_properties(dir, report)?;
     if !report.in_use && !fs::exists(&dir.join(CLEAN_SHUTDOWN)) {
         report.note(format_args!(
             "{} was not stopped cleanly: the next start truncates incomplete writes at the end of its logs",
             dir.display()
         ));
     }
+    verify_log_dir(dir, report)
+}
+
+/// The same for a directory that is not expected to have a clean-shutdown file.
+pub fn verify_log_dir(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
+    meta_properties(dir, report)?;
     let mut ends = Ends::new();
     for entry in fs::read_dir(dir).map_err(FileError::of(dir))?.into_iter().filter(|entry| entry.is_dir) {
         let path = dir.join(&entry.name);

@@ -8,6 +8,7 @@ mod segment;
 #[cfg(test)]
 mod tests;
 
+pub use log_dir::verify_log_dir;
 pub use report::{Report, Summary};
 
 use super::FileError;
