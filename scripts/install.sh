@@ -1,29 +1,31 @@
 #!/usr/bin/env bash
-# Installs corelog on this machine, or takes it away again. docs/DEPLOY.md tells the whole way.
-#   install.sh --prefix DIR [options]   e.g. --prefix /usr/local; again with a newer binary: an upgrade
-#   install.sh --prefix DIR --uninstall removes what was installed; data, properties and the user stay
-#     --dry-run        says what would be done and changes nothing
-#     --binary FILE    the corelog binary (default: where the scripts find it, see corelog-env.sh)
-#     --data DIR       the log directory of a new properties file (default /var/lib/corelog)
-#     --user NAME      who runs it (default corelog); created if need be and possible
-#     --no-tune        leaves the kernel's settings alone (else: scripts/tune.sh apply)
-# Nothing is started: systemctl enable --now corelog does that. An existing /etc/corelog/server.properties is kept.
-# INSTALL_ROOT is a directory that stands for / (for tests and for images).
+# Installs, upgrades or removes corelog without a package (docs/INSTALL.md). Nothing is formatted or started.
+#   install.sh --prefix DIR [options]   for the whole machine, e.g. --prefix /usr/local
+#   install.sh --home [options]         for this user, without root, into ~/.local
+#     --uninstall      removes what was installed; data, properties and the user stay
+#     --dry-run        prints what would be done and changes nothing
+#     --binary FILE    the corelog binary (default: the checkout's release build)
+#     --data DIR       log.dirs of a new properties file (default /var/lib/corelog, or ~/.local/state/corelog/data)
+#     --user NAME      who runs the service (default corelog); created if missing
+#     --no-tune        does not run scripts/tune.sh apply, which changes kernel settings
+# An existing server.properties is kept. INSTALL_ROOT is a directory that stands for / (for tests and images).
 set -euo pipefail
 here=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
 checkout=$(dirname "$here")
 # shellcheck source=scripts/corelog-env.sh
 source "$here/corelog-env.sh"
 root=${INSTALL_ROOT:-}
+umask 022
 
 usage() { sed -n 's/^# \{0,1\}//; 2,11p' "$0" >&2; exit 2; }
-prefix='' dry='' binary='' data=/var/lib/corelog user=corelog tune=yes uninstall=''
+prefix='' dry='' binary='' home='' data='' user=corelog tune=yes uninstall=''
 while [ $# -gt 0 ]; do
   case $1 in
     --prefix | --binary | --data | --user)
       [ $# -gt 1 ] || usage
       case $1 in --prefix) prefix=$2 ;; --binary) binary=$2 ;; --data) data=$2 ;; --user) user=$2 ;; esac
       shift ;;
+    --home) home=yes tune='' ;;
     --dry-run) dry=yes ;;
     --no-tune) tune='' ;;
     --uninstall) uninstall=yes ;;
@@ -31,12 +33,20 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
+if [ -n "$home" ]; then
+  config=${XDG_CONFIG_HOME:-$HOME/.config}
+  prefix=${prefix:-$HOME/.local} data=${data:-${XDG_STATE_HOME:-$HOME/.local/state}/corelog/data}
+  etc=$config/corelog unit=$config/systemd/user/corelog.service systemctl=(systemctl --user) as_user=''
+else
+  data=${data:-/var/lib/corelog}
+  etc=/etc/corelog unit=/etc/systemd/system/corelog.service systemctl=(systemctl) as_user="sudo -u $user "
+fi
 case $prefix in /*) ;; *) usage ;; esac
 case $data in /*) ;; *) usage ;; esac
-
 share=$prefix/share/corelog
-etc=/etc/corelog
-unit=/etc/systemd/system/corelog.service
+link_tools=$root$share/scripts/packaging/link-tools.sh
+
+has_systemd() { [ -z "$root" ] && [ -d /run/systemd/system ]; }
 
 # does WHAT... : says it, and does it unless this is a dry run
 does() {
@@ -44,16 +54,10 @@ does() {
   [ -n "$dry" ] || "$@"
 }
 
-# put FILE TO MODE: copies beside the place and renames, so that a running binary is replaced whole
-put() {
-  does install -D -m "$3" "$1" "$root$2.new"
-  does mv -f "$root$2.new" "$root$2"
-}
-
 make_user() {
   getent passwd "$user" >/dev/null && return
   if [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || ! command -v useradd >/dev/null; then
-    echo "  the user $user is not there and cannot be made here: create it before the first start"
+    echo "  the user $user does not exist and cannot be created here: create it before the first start"
   else
     does useradd --system --user-group --no-create-home --home-dir "$data" --shell /usr/sbin/nologin "$user"
   fi
@@ -63,20 +67,35 @@ own() { # own DIR: gives it to the user, where that can be
   if getent passwd "$user" >/dev/null && [ "$(id -u)" -eq 0 ]; then does chown "$user:" "$root$1"; fi
 }
 
+remove_shared_files() {
+  [ ! -x "$link_tools" ] || does "$link_tools" remove
+  [ -n "$dry" ] || rm -f "$root$prefix"/share/man/man1/corelog{,-*}.1.gz \
+    "$root$prefix"/share/{bash-completion/completions/corelog,zsh/site-functions/_corelog,fish/vendor_completions.d/corelog.fish}
+  does rm -rf "$root$share"/{scripts,tools,tuning,doc}
+}
+
 copy_files() {
-  put "$binary" "$prefix/bin/corelog" 755
-  local file
-  for file in "$checkout"/scripts/kafka-*.sh "$checkout/scripts/corelog-env.sh" "$checkout/scripts/tune.sh" "$checkout/scripts/install.sh"; do
-    put "$file" "$share/scripts/$(basename "$file")" 755
-  done
-  while IFS= read -r -d '' file; do
-    put "$file" "$share/${file#"$checkout"/}" 644
-  done < <(find "$checkout/tuning" -type f -print0 | sort -z)
-  for file in "$checkout/README.md" "$checkout/LICENSE" "$checkout"/docs/*.md; do
-    put "$file" "$share/doc/$(basename "$file")" 644
-  done
-  # The scripts find the binary beside themselves.
-  does ln -sfn "$prefix/bin/corelog" "$root$share/scripts/corelog"
+  [ -x "$here/packaging/stage.sh" ] || { echo "To install, run scripts/install.sh of a checkout." >&2; exit 1; }
+  staged=$(mktemp -d)
+  trap 'rm -rf "$staged"' EXIT
+  does "$here/packaging/stage.sh" "$binary" "$staged"
+  # Renamed into place, because a broker may be running the old binary.
+  does install -D "$staged/bin/corelog" "$root$prefix/bin/corelog.new"
+  does mv -f "$root$prefix/bin/corelog.new" "$root$prefix/bin/corelog"
+  remove_shared_files
+  does mkdir -p "$root$prefix/share"
+  # Unlike cp, this follows a link such as share/man -> ../man.
+  [ -n "$dry" ] || tar -C "$staged/share" -c . | tar -C "$root$prefix/share" -x --keep-directory-symlink --skip-old-files
+  does "$link_tools" add
+}
+
+write_unit() {
+  if [ -z "$home" ]; then
+    changed "$checkout/tuning/systemd/corelog.service" "$unit" -e "s|/usr/local/|$prefix/|" -e "s|/var/lib/corelog|\"$data\"|" \
+      -e "s|^User=.*|User=$user|" -e "s|^Group=.*|Group=$user|"
+  else
+    changed "$here/packaging/user.service" "$unit" -e "s|@PREFIX@|$prefix|" -e "s|@ETC@|$etc|"
+  fi
 }
 
 # changed FILE TO SED...: a copy with words replaced
@@ -90,49 +109,49 @@ verify() {
   local version failed=''
   version=$("$root$prefix/bin/corelog" --version) || { echo "the installed binary does not run" >&2; exit 1; }
   echo "installed: $version in $root$prefix/bin"
-  if command -v systemd-analyze >/dev/null && [ -z "$root" ]; then
-    systemd-analyze verify "$unit" || failed=yes
+  if command -v systemd-analyze >/dev/null && [ -z "$root$home" ]; then
+    systemd-analyze verify --man=no "$unit" || failed=yes
   fi
   "$root$prefix/bin/corelog" doctor --config "$root$etc/server.properties" | sed 's/^/  /' || [ "${PIPESTATUS[0]}" -eq 1 ] || failed=yes
-  [ -z "$failed" ] || { echo "see above: the verification found something" >&2; exit 1; }
+  [ -z "$failed" ] || { echo "the installation failed its check; see above" >&2; exit 1; }
 }
 
 install_all() {
   [ -n "$binary" ] || binary=$(corelog_bin)
-  [ -x "$binary" ] || { echo "$binary is no program" >&2; exit 1; }
-  make_user
+  [ -x "$binary" ] || { echo "$binary is not executable" >&2; exit 1; }
+  [ -n "$home" ] || make_user
   copy_files
   does mkdir -p "$root$data"
-  own "$data"
+  [ -n "$home" ] || own "$data"
   if [ -e "$root$etc/server.properties" ]; then
     echo "  $root$etc/server.properties is kept"
   else
     changed "$checkout/tuning/server.properties" "$etc/server.properties" -e "s|^log.dirs=.*|log.dirs=$data|"
   fi
-  changed "$checkout/tuning/systemd/corelog.service" "$unit" -e "s|/usr/local/bin/corelog|$prefix/bin/corelog|" \
-    -e "s|/usr/local/share/doc/corelog|$share/doc|" -e "s|^User=.*|User=$user|" -e "s|^Group=.*|Group=$user|"
+  write_unit
   if [ -n "$tune" ]; then
     TUNE_ROOT=$root "$here/tune.sh" apply ${dry:+--dry-run} | tail -3
   fi
   if [ -n "$dry" ]; then echo "nothing was changed"; return; fi
-  if [ -z "$root" ] && command -v systemctl >/dev/null; then systemctl daemon-reload || true; fi
+  if has_systemd; then "${systemctl[@]}" daemon-reload || true; fi
   verify
   cat <<NEXT
-next:
-  $share/scripts/kafka-storage.sh format --standalone -t \$($share/scripts/kafka-storage.sh random-uuid) -c $etc/server.properties
-  chown -R $user: $data
-  systemctl enable --now corelog
+next, for a new node:
+  $as_user"$prefix/bin/corelog" storage format --standalone -t $("$root$prefix/bin/corelog" storage random-uuid) -c "$etc/server.properties"
+  ${systemctl[*]} enable --now corelog
 NEXT
+  [[ :$PATH: == *":$prefix/bin:"* ]] || echo "$prefix/bin is not on your PATH; add it to use the tools by name."
 }
 
 uninstall_all() {
-  if [ -z "$root" ] && command -v systemctl >/dev/null; then does systemctl disable --now corelog || true; fi
+  if has_systemd; then does "${systemctl[@]}" disable --now corelog || true; fi
   if [ -n "$tune" ] && [ -x "$root$share/scripts/tune.sh" ]; then
     TUNE_ROOT=$root "$root$share/scripts/tune.sh" revert ${dry:+--dry-run} | tail -1
   fi
   does rm -f "$root$unit" "$root$prefix/bin/corelog"
-  does rm -rf "$root$share"
-  echo "kept: $root$etc, $root$data, the user $user"
+  remove_shared_files
+  [ ! -d "$root$share" ] || does rmdir --ignore-fail-on-non-empty "$root$share"
+  echo "kept: $root$etc, $root$data${as_user:+, the user $user}"
 }
 
 if [ -n "$uninstall" ]; then uninstall_all; else install_all; fi

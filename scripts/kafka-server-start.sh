@@ -27,12 +27,17 @@ for name in KAFKA_HEAP_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_GC_LOG_OPTS KAFKA_L
   case $name=${!name:-} in KAFKA_OPTS=*-Djava.security.* | EXTRA_ARGS=*-Djava.security.*) continue ;; esac
   [ -z "${!name:-}" ] || ignored+=("$name")
 done
-[ ${#ignored[@]} -eq 0 ] || echo "ignored, as there is no JVM: ${ignored[*]}" >&2
+[ ${#ignored[@]} -eq 0 ] || echo "ignored because corelog has no JVM: ${ignored[*]}" >&2
 
 bin=$(corelog_bin)
 if [ -z "$daemon" ]; then
   exec "$bin" "$@"
 fi
 log_dir=${LOG_DIR:-$(dirname "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")")/logs}
+# An installation's directory is read-only for most users.
+if [ -z "${LOG_DIR:-}" ] && ! { mkdir -p "$log_dir" 2>/dev/null && [ -w "$log_dir" ]; }; then
+  log_dir=$(mktemp -dt corelog.XXXXXX)
+  echo "logging to $log_dir/server.log; set LOG_DIR to choose the directory" >&2
+fi
 mkdir -p "$log_dir"
 setsid nohup "$bin" "$@" >>"$log_dir/server.log" 2>&1 </dev/null &

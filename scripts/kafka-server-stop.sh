@@ -41,7 +41,7 @@ is_broker() {
   [ "$(cat "/proc/$1/comm" 2>/dev/null)" = corelog ] || return 1
   mapfile -d '' -t words <"/proc/$1/cmdline" 2>/dev/null || return 1
   case ${words[1]:-} in
-    '' | -*) ;;
+    '' | -* | env:) ;;
     /*) [ -f "${words[1]}" ] ;;
     *) file=/proc/$1/cwd/${words[1]}; [ -f "$file" ] ;;
   esac

@@ -1,4 +1,4 @@
-"""docs/DEPLOY.md, tried: XFS in a loop-mounted file, install, format, start, write, read, upgrade, uninstall."""
+"""docs/INSTALL.md, tried: XFS in a loop-mounted file, install, format, start, write, read, upgrade, uninstall."""
 
 import os
 import shutil
