@@ -86,6 +86,13 @@ impl MemberConfig {
     }
 }
 
+impl super::Config {
+    /// The bootstrap servers, then the static voters. Errors name the key.
+    pub fn controller_addresses(&self) -> Result<Vec<ControllerAddress>, String> {
+        controllers(&self.settings)
+    }
+}
+
 /// The bootstrap servers, then the static voters.
 pub(super) fn controllers(s: &Settings) -> Result<Vec<ControllerAddress>, String> {
     let mut found = Vec::new();

@@ -20,6 +20,7 @@ pub mod errno;
 #[cfg(test)]
 pub(crate) mod fault;
 pub mod file;
+pub mod file_identity;
 pub mod fs;
 pub mod gssapi;
 pub mod mailbox;
