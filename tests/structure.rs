@@ -32,6 +32,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "controller",
             "topics",
             "configs",
             "cluster",
@@ -45,6 +46,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "audit",
         ],
     ),
+    ("controller", &["security", "configs", "topics", "partitions", "brokers"]),
     ("coordinator", &["share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),

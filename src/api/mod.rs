@@ -6,6 +6,7 @@ mod authorization;
 mod by_topic;
 mod cluster;
 mod configs;
+mod controller;
 mod coordinate;
 mod data;
 mod error_response;

@@ -188,7 +188,13 @@ pub static APIS: &[Api] = &[
 ];
 
 /// What only a controller serves, or serves in another way than a broker.
-static CONTROLLER_APIS: &[Api] = &[api!(Envelope, 0..=0, quorum::envelope, between_nodes)];
+static CONTROLLER_APIS: &[Api] = &[
+    api!(Envelope, 0..=0, quorum::envelope, between_nodes),
+    api!(AlterPartition, 2..=3, controller::alter_partition, between_nodes),
+    api!(AllocateProducerIds, 0..=0, controller::allocate_producer_ids, between_nodes),
+    api!(ControllerRegistration, 0..=0, controller::controller_registration, between_nodes),
+    api!(AssignReplicasToDirs, 0..=0, controller::assign_replicas_to_dirs, between_nodes),
+];
 
 /// Lines of [`APIS`] that a controller serves too, beside the forwardable ones.
 const ALSO_ON_CONTROLLERS: &[ApiKey] = &[

@@ -35,8 +35,7 @@ const IN_CONFIG: &str = "/src/config/";
 const WHILE_READING: &[&str] = &["broker.id", "config.providers", "process.roles"];
 
 /// Topic keys that are stored and described, and do nothing.
-const TOPIC_KEYS_WITHOUT_EFFECT: &[&str] =
-    &["local.retention.bytes", "local.retention.ms", "preallocate", "unclean.leader.election.enable"];
+const TOPIC_KEYS_WITHOUT_EFFECT: &[&str] = &["local.retention.bytes", "local.retention.ms", "preallocate"];
 
 #[test]
 fn a_key_acts_where_something_reads_it_and_only_there() {

@@ -1,18 +1,16 @@
 //! UpdateFeatures (`FeatureControlManager`, `ConfigurationControlManager.updateFeatures`; KIP-584, 1022).
 
-use super::{Decision, Refusal};
+use super::{Decision, LocalNode, MIN_ISR, QuorumView, Refusal};
 use crate::base::{BrokerId, ErrorCode};
+use crate::metadata::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION_CONTROLLER_REGISTRATION};
 use crate::metadata::{MetadataImage, MetadataRecord, ResourceType, features};
 use crate::protocol::messages::update_features_request::UpdateFeaturesRequest;
-use crate::protocol::messages::{ConfigRecord, FeatureLevelRecord};
+use crate::protocol::messages::{ConfigRecord, FeatureLevelRecord, NoOpRecord};
 use std::collections::BTreeMap;
 
 const METADATA: &str = "metadata.version";
-const KRAFT: &str = "kraft.version";
-const ELR: &str = "eligible.leader.replicas.version";
 /// The first `metadata.version` whose log may hold eligible leaders: 4.0-IV1.
 const ELR_METADATA_VERSION_MIN: i16 = 23;
-const MIN_ISR: &str = "min.insync.replicas";
 
 /// The levels of `metadata.version` that changed the form of the log (`MetadataVersion.didMetadataChange`).
 const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30];
@@ -26,25 +24,25 @@ enum Upgrade {
     Unknown,
 }
 
-/// Changes the finalized levels of features, all or none. `version` is the request's, `min_isr` the node's
-/// `min.insync.replicas`.
+/// Changes the finalized levels of features, all or none. `version` is the request's. A standalone node has no
+/// `quorum`. The response is the level to which the caller has to raise `kraft.version` first, if any.
 pub fn update_features(
     image: &MetadataImage,
     request: &UpdateFeaturesRequest,
     version: i16,
-    node: BrokerId,
-    min_isr: i32,
-) -> Decision<Result<(), Refusal>> {
+    node: LocalNode,
+    quorum: Option<&QuorumView>,
+) -> Decision<Result<Option<i16>, Refusal>> {
     // A feature named twice has its last level, as in a map.
     let updates: BTreeMap<&str, (i16, Upgrade)> = request
         .feature_updates
         .iter()
         .map(|update| (&*update.feature, (update.max_version_level, upgrade_type(version, update))))
         .collect();
-    let levels = Levels { image, updates: &updates, node };
+    let levels = Levels { image, updates: &updates, node: node.id, quorum };
     let mut records = Vec::new();
-    if !request.validate_only && updates.get(ELR).is_some_and(|(level, _)| *level > 0) {
-        records = one_min_isr(image, min_isr);
+    if !request.validate_only && updates.get(ELR_VERSION).is_some_and(|(level, _)| *level > 0) {
+        records = one_min_isr(image, node.min_isr);
     }
     for (name, (level, upgrade)) in &updates {
         match levels.update(name, *level, *upgrade, request.validate_only) {
@@ -55,7 +53,8 @@ pub fn update_features(
     if request.validate_only {
         records.clear();
     }
-    Decision { records, response: Ok(()) }
+    let kraft_version = updates.get(KRAFT_VERSION).map(|(level, _)| *level);
+    Decision { records, response: Ok(kraft_version.filter(|level| *level > levels.current(KRAFT_VERSION))) }
 }
 
 fn upgrade_type(
@@ -75,6 +74,7 @@ struct Levels<'a> {
     image: &'a MetadataImage,
     updates: &'a BTreeMap<&'a str, (i16, Upgrade)>,
     node: BrokerId,
+    quorum: Option<&'a QuorumView>,
 }
 
 impl Levels<'_> {
@@ -95,14 +95,14 @@ impl Levels<'_> {
         if level < 0 {
             return refused("A feature version cannot be less than 0.");
         }
-        if let Some(why) = self.not_supported(name, level) {
+        if let Err(why) = self.check_support(name, level) {
             return refused(&why);
         }
         // Level 0 of a feature nobody knows is supported by everybody.
         if !features::REGISTERED.iter().any(|feature| feature.name == name) {
             return refused(&format!("Feature {name} not found."));
         }
-        let current = self.image.feature(name);
+        let current = self.current(name);
         if level < current && upgrade == Upgrade::Upgrade {
             return refused(
                 "Can't downgrade the version of this feature without setting the upgrade type to either safe or \
@@ -114,9 +114,12 @@ impl Levels<'_> {
         }
         match name {
             METADATA => check_metadata(current, level, upgrade)?,
-            KRAFT if level == current || validate_only && level > current => return Ok(None),
-            KRAFT => return refused("The quorum of this node is static and stays so."),
-            ELR if level > 0 && self.proposed_metadata_version() < ELR_METADATA_VERSION_MIN => {
+            KRAFT_VERSION if level == current || validate_only && level > current => return Ok(None),
+            KRAFT_VERSION if level < current => return refused("Can't downgrade the version of this feature."),
+            // The response waits for this record, which follows the quorum's control records.
+            KRAFT_VERSION if self.quorum.is_some() => return Ok(Some(NoOpRecord::default().into())),
+            KRAFT_VERSION => return refused("The quorum of this node is static and stays so."),
+            ELR_VERSION if level > 0 && self.proposed_metadata_version() < ELR_METADATA_VERSION_MIN => {
                 return refused(&format!(
                     "{name} could not be set to {level} because it depends on {METADATA} level \
                      {ELR_METADATA_VERSION_MIN}"
@@ -131,17 +134,38 @@ impl Levels<'_> {
         self.updates.get(METADATA).map_or(self.image.metadata_version(), |(level, _)| *level)
     }
 
-    fn not_supported(&self, name: &str, level: i16) -> Option<String> {
-        let range = features::REGISTERED.iter().find(|feature| feature.name == name);
-        let (min, max) = range.map_or((0, 0), |feature| (feature.min, feature.max));
-        if (min..=max).contains(&level) {
-            return None;
+    fn current(&self, name: &str) -> i16 {
+        let quorum = self.quorum.filter(|_| name == KRAFT_VERSION);
+        quorum.map_or(self.image.feature(name), |quorum| quorum.kraft_version)
+    }
+
+    /// Every registered node must support the level, also one that is down.
+    fn check_support(&self, name: &str, level: i16) -> Result<(), String> {
+        let check = |role: &str, id: i32, range: Option<(i16, i16)>| match range.unwrap_or((0, 0)) {
+            (min, max) if (min..=max).contains(&level) => Ok(()),
+            (_, 0) => Err(format!("{role} {id} does not support this feature.")),
+            (min, max) if min == max => Err(format!("{role} {id} only supports versions {min}")),
+            (min, max) => Err(format!("{role} {id} only supports versions {min}-{max}")),
+        };
+        let own = features::REGISTERED.iter().find(|feature| feature.name == name);
+        check("Local controller", self.node.0, own.map(|feature| (feature.min, feature.max)))?;
+        let Some(quorum) = self.quorum else { return Ok(()) };
+        for broker in self.image.brokers() {
+            let feature = broker.features.iter().find(|feature| *feature.name == *name);
+            check("Broker", broker.id.0, feature.map(|feature| (feature.min, feature.max)))?;
         }
-        let controller = format!("Local controller {}", self.node);
-        Some(match max {
-            0 => format!("{controller} does not support this feature."),
-            _ => format!("{controller} only supports versions {min}-{max}"),
-        })
+        if self.image.metadata_version() < METADATA_VERSION_CONTROLLER_REGISTRATION {
+            return Ok(());
+        }
+        for other in self.image.controllers().filter(|other| other.controller_id != self.node.0) {
+            let feature = other.features.iter().find(|feature| *feature.name == *name);
+            let range = feature.map(|feature| (feature.min_supported_version, feature.max_supported_version));
+            check("Controller", other.controller_id, range)?;
+        }
+        match quorum.voters.iter().find(|id| **id != self.node && self.image.controller(**id).is_none()) {
+            Some(id) => Err(format!("controller {id} has not registered, and may not support this feature")),
+            None => Ok(()),
+        }
     }
 }
 
@@ -159,7 +183,7 @@ fn check_metadata(current: i16, level: i16, upgrade: Upgrade) -> Result<(), Refu
 }
 
 /// With eligible leader replicas all brokers go by one number: it is set for all, and no longer for single ones.
-fn one_min_isr(image: &MetadataImage, min_isr: i32) -> Vec<MetadataRecord> {
+pub(super) fn one_min_isr(image: &MetadataImage, min_isr: i32) -> Vec<MetadataRecord> {
     let record = |broker: &str, value: Option<String>| -> MetadataRecord {
         ConfigRecord {
             resource_type: ResourceType::Broker.id(),
@@ -173,8 +197,8 @@ fn one_min_isr(image: &MetadataImage, min_isr: i32) -> Vec<MetadataRecord> {
     if !image.config(ResourceType::Broker, "").contains_key(MIN_ISR) {
         records.push(record("", Some(min_isr.to_string())));
     }
-    let brokers = image.brokers().map(|broker| broker.id.to_string());
+    let brokers = image.configured(ResourceType::Broker).filter(|id| !id.is_empty());
     let own = brokers.filter(|id| image.config(ResourceType::Broker, id).contains_key(MIN_ISR));
-    records.extend(own.map(|id| record(&id, None)));
+    records.extend(own.map(|id| record(id, None)));
     records
 }

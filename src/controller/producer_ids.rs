@@ -16,6 +16,11 @@ pub struct ProducerIdRange {
 }
 
 impl ProducerIdRange {
+    /// The first id that is not taken.
+    pub fn start(&self) -> ProducerId {
+        ProducerId(self.next)
+    }
+
     /// Takes one id; `None` when the block is used up (or there was none).
     pub fn take(&mut self) -> Option<ProducerId> {
         (self.next < self.end).then(|| {

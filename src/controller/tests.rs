@@ -1,6 +1,8 @@
 //! Table tests of the controller: a request and an image in, records and answers out.
 
 mod administration;
+mod partitions;
+mod quorum;
 
 use super::*;
 use crate::base::{BrokerId, Uuid};
@@ -14,6 +16,8 @@ use crate::protocol::messages::delete_topics_request::*;
 use crate::protocol::messages::{FeatureLevelRecord, PartitionChangeRecord};
 use crate::quota::MutationQuota;
 
+const STANDALONE: LocalNode =
+    LocalNode { id: BrokerId(1), mode: Mode::Standalone, min_isr: 3, unclean_election: false };
 const DIR_A: Uuid = Uuid([0xa; 16]);
 const DIR_B: Uuid = Uuid([0xb; 16]);
 
@@ -22,6 +26,7 @@ struct Node {
     loader: Loader,
     config: Config,
     draws: u8,
+    mode: Mode,
 }
 
 impl Node {
@@ -30,7 +35,12 @@ impl Node {
     }
 
     fn with(log_dirs: &[Uuid], overrides: &[(&str, &str)]) -> Self {
-        let mut node = Self { loader: Loader::default(), config: Config::from_overrides(overrides).unwrap(), draws: 0 };
+        let mut node = Self {
+            loader: Loader::default(),
+            config: Config::from_overrides(overrides).unwrap(),
+            draws: 0,
+            mode: Mode::Standalone,
+        };
         let version = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 30 };
         node.apply(vec![version.into()]);
         node.start(log_dirs);
@@ -71,6 +81,7 @@ impl Node {
             policy: &self.config.topics,
             defaults: &self.config.log_defaults,
             quota: &MutationQuota::Unlimited,
+            mode: self.mode,
         };
         let draws = &mut self.draws;
         let mut random = || {
@@ -87,7 +98,7 @@ impl Node {
         let assignments = assignments.map(|all| all.into_iter().map(assignment).collect());
         let topic = CreatePartitionsTopic { name: name.into(), count, assignments };
         let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
-        let decision = create_partitions(self.image(), &request, 0, &MutationQuota::Unlimited);
+        let decision = create_partitions(self.image(), &request, 0, Mode::Standalone, &MutationQuota::Unlimited);
         self.apply(decision.records);
         decision.response[0].error_code
     }

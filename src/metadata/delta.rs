@@ -1,6 +1,6 @@
 //! What differs between two images. Shards act on it; the image says what is.
 
-use super::image::{ConfigMap, ConfigResource, MetadataImage, PartitionRegistration, ResourceType, TopicImage};
+use super::image::{ConfigResource, MetadataImage, PartitionRegistration, ResourceType, TopicImage};
 use crate::base::{BrokerId, TopicIdPartition, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,8 +47,10 @@ impl MetadataDelta {
         if Arc::ptr_eq(old.topics_image(), new.topics_image()) {
             return;
         }
-        self.deleted = old.topics().filter(|topic| new.topic_by_id(&topic.id).is_none()).cloned().collect();
-        for topic in new.topics() {
+        let (old_topics, new_topics) = (old.topics_image(), new.topics_image());
+        let deleted = old_topics.unshared(new_topics).filter(|topic| new.topic_by_id(&topic.id).is_none());
+        self.deleted = deleted.cloned().collect();
+        for topic in new_topics.unshared(old_topics) {
             let before = old.topic_by_id(&topic.id);
             if before.is_some_and(|before| Arc::ptr_eq(before, topic)) {
                 continue;
@@ -69,12 +71,8 @@ impl MetadataDelta {
         if Arc::ptr_eq(old.configs_image(), new.configs_image()) {
             return;
         }
-        let differs = |other: &MetadataImage, resource: &ConfigResource, map: &Arc<ConfigMap>| {
-            other.configs_image().get(resource.kind, &resource.name) != Some(map)
-        };
-        let gone = old.configs_image().iter().filter(|(resource, map)| differs(new, resource, map));
-        let came = new.configs_image().iter().filter(|(resource, map)| differs(old, resource, map));
-        let changed: BTreeSet<_> = gone.chain(came).map(|(resource, _)| resource).collect();
+        let mut changed = old.configs_image().differing(new.configs_image());
+        changed.extend(new.configs_image().differing(old.configs_image()));
         let deleted = |r: &ConfigResource| r.kind == ResourceType::Topic && new.topic_by_name(&r.name).is_none();
         self.configs = changed.into_iter().filter(|resource| !deleted(resource)).collect();
     }

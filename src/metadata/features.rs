@@ -15,10 +15,19 @@ pub struct SupportedFeature {
 pub const METADATA_VERSION_LATEST: i16 = 30;
 /// The lowest `metadata.version` whose log can be read: 3.3-IV3, as in Apache Kafka 4.
 pub const METADATA_VERSION_MIN: i16 = 7;
+/// From this `metadata.version` on (3.6-IV1) the log may hold metadata transactions.
+pub const METADATA_VERSION_TRANSACTIONS: i16 = 13;
+/// From this `metadata.version` on (3.7-IV0) controllers register.
+pub const METADATA_VERSION_CONTROLLER_REGISTRATION: i16 = 15;
 /// From this `metadata.version` on (3.7-IV2) the metadata has the log directory of each replica.
 pub const METADATA_VERSION_DIRECTORIES: i16 = 17;
 /// From this `metadata.version` on (4.3-IV0) log directories can be cordoned.
 pub const METADATA_VERSION_CORDONING: i16 = 30;
+
+/// The feature under which replicas that leave a too small ISR stay eligible as leaders (KIP-966).
+pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
+/// The feature under which the voters are kept in the log (KIP-853). Its level is in control records, not in the image.
+pub const KRAFT_VERSION: &str = "kraft.version";
 
 /// The feature under which consumer groups (KIP-848) are served.
 pub const GROUP_VERSION: &str = "group.version";
@@ -52,9 +61,9 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// What a broker declares in its registration: every level the metadata log may have finalized, because a controller
 /// refuses a broker that leaves one out. The same ranges as Apache Kafka 4.3.
 pub const REGISTERED: &[SupportedFeature] = &[
-    SupportedFeature { name: "eligible.leader.replicas.version", min: 0, max: 1 },
+    SupportedFeature { name: ELR_VERSION, min: 0, max: 1 },
     SupportedFeature { name: "group.version", min: 0, max: 1 },
-    SupportedFeature { name: "kraft.version", min: 0, max: 1 },
+    SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
     SupportedFeature { name: "metadata.version", min: METADATA_VERSION_MIN, max: METADATA_VERSION_LATEST },
     SupportedFeature { name: "share.version", min: 0, max: 1 },
     SupportedFeature { name: STREAMS_VERSION, min: 0, max: STREAMS_VERSION_GROUPS },

@@ -16,7 +16,8 @@ pub struct Loader {
 
 impl Loader {
     /// Goes on from `image`.
-    pub fn new(image: MetadataImage) -> Self {
+    pub fn new(mut image: MetadataImage) -> Self {
+        image.in_transaction = false;
         Self { published: Arc::new(image.clone()), image, transaction: None }
     }
 
@@ -26,8 +27,9 @@ impl Loader {
             self.apply_one(record)?;
         }
         if self.transaction.is_none() {
-            self.image = std::mem::take(&mut self.image).at(end);
+            self.image.set_provenance(end);
         }
+        self.image.in_transaction = self.in_transaction();
         Ok(())
     }
 

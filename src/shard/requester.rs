@@ -3,7 +3,7 @@
 use super::Shard;
 use crate::audit::{Actor, Entry, Event};
 use crate::base::ErrorCode;
-use crate::controller::{TopicContext, create_topics};
+use crate::controller::{Mode, TopicContext, create_topics};
 use crate::peer::envelope::Origin;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreatableTopicResult;
@@ -42,7 +42,8 @@ impl Shard {
             let shared = self.shared.clone();
             let created = self.change_metadata(move |image, circumstances| {
                 let defaults = &shared.topic_defaults(image);
-                let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota };
+                let context =
+                    TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode: Mode::Standalone };
                 create_topics(image, &request, context, &mut || (circumstances.random)())
             });
             created.await?

@@ -8,7 +8,7 @@ use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerRespons
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: UnregisterBrokerRequest) -> Result<UnregisterBrokerResponse, Close> {
-    let own = ctx.shard.shared.identity.node_id;
+    let own = ctx.local_node();
     let forgotten =
         ctx.shard.change_metadata(move |image, _| unregister_broker(image, BrokerId(request.broker_id), own));
     let Err(refusal) = forgotten.await.unwrap_or_else(|error| Err(error.into())) else {

@@ -12,10 +12,9 @@ const RESULTS_UNTIL: i16 = 1;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Result<UpdateFeaturesResponse, Close> {
-    let (version, node) = (ctx.api_version, ctx.shard.shared.identity.node_id);
-    let min_isr = ctx.shard.shared.config.log_defaults.config().min_insync_replicas;
+    let (version, node) = (ctx.api_version, ctx.local_node());
     let named: Vec<_> = request.feature_updates.iter().map(|update| update.feature.clone()).collect();
-    let updated = ctx.shard.change_metadata(move |image, _| update_features(image, &request, version, node, min_isr));
+    let updated = ctx.shard.change_metadata(move |image, _| update_features(image, &request, version, node, None));
     let Err(refusal) = updated.await.unwrap_or_else(|error| Err(error.into())) else {
         let result = |feature| UpdatableFeatureResult {
             feature,

@@ -8,10 +8,10 @@ use crate::protocol::messages::create_partitions_response::{CreatePartitionsResp
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: CreatePartitionsRequest) -> Result<CreatePartitionsResponse, Close> {
-    let start = ctx.shard.random_u64() as usize;
+    let (seed, mode) = (ctx.shard.random_u64(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let quota = ctx.mutation_quota();
-    let created = ctx.shard.change_metadata(move |image, _| create_partitions(image, &request, start, &quota));
+    let created = ctx.shard.change_metadata(move |image, _| create_partitions(image, &request, seed, mode, &quota));
     let results = created.await.unwrap_or_else(|error| {
         let failed = |name| CreatePartitionsTopicResult { name, error_code: error.code(), ..Default::default() };
         names.into_iter().map(failed).collect()

@@ -8,12 +8,16 @@ use crate::protocol::messages::create_topics_response::{CreatableTopicResult, Cr
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Result<CreateTopicsResponse, Close> {
-    let shared = ctx.shard.shared.clone();
+    let (shared, live, mode) = (ctx.shard.shared.clone(), ctx.shard.live(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let quota = ctx.mutation_quota();
     let created = ctx.shard.change_metadata(move |image, circumstances| {
-        let context =
-            TopicContext { policy: &shared.config.topics, defaults: &shared.topic_defaults(image), quota: &quota };
+        // Deriving the defaults anew costs more than creating a topic.
+        let (own, all) = image.broker_configs(shared.identity.node_id);
+        let is_outdated = *live.set_for(false) != *own || *live.set_for(true) != *all;
+        let newer = is_outdated.then(|| shared.topic_defaults(image));
+        let defaults = newer.as_deref().unwrap_or(&live.topic_defaults);
+        let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode };
         create_topics(image, &request, context, &mut || (circumstances.random)())
     });
     let topics = created.await.unwrap_or_else(|error| {

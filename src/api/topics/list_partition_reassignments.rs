@@ -2,8 +2,10 @@
 //! taken over a log in which some were.
 
 use crate::api::RequestContext;
+use crate::api::error_response::ErrorResponse;
 use crate::api::reply::Close;
 use crate::api::topics::topic_view::raw;
+use crate::controller::Decision;
 use crate::metadata::{PartitionRegistration, TopicImage};
 use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use crate::protocol::messages::list_partition_reassignments_response::{
@@ -15,7 +17,11 @@ pub async fn handle(
     ctx: &RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> Result<ListPartitionReassignmentsResponse, Close> {
-    let image = ctx.shard.image();
+    // Only the active controller knows that a reassignment which it does not list is complete.
+    let image = match ctx.shard.change_metadata(|image, _| Decision::unchanged(image.clone())).await {
+        Ok(image) => image,
+        Err(error) => return Ok(request.error_response(ctx.api_version, error, None)),
+    };
     let topics = match &request.topics {
         None => image.topics().map(|topic| moves(topic, |_| true)).collect(),
         Some(named) => named

@@ -166,9 +166,9 @@ fn features_change_as_kafka_changes_them() {
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        let decision = update_features(node.image(), &request, 2, BrokerId(1), 1);
+        let decision = update_features(node.image(), &request, 2, STANDALONE, None);
         match decision.response {
-            Ok(()) => assert_eq!(*told, "", "{name} {level}"),
+            Ok(_) => assert_eq!(*told, "", "{name} {level}"),
             Err(refusal) => {
                 let said = refusal.message.unwrap();
                 assert!(!told.is_empty() && said.contains(told), "{name} {level}: {said}");
@@ -197,8 +197,8 @@ fn eligible_leaders_bring_one_number_for_all_brokers() {
         validate_only,
         ..Default::default()
     };
-    assert!(update_features(node.image(), &update(true), 2, BrokerId(1), 3).records.is_empty());
-    let decision = update_features(node.image(), &update(false), 2, BrokerId(1), 3);
+    assert!(update_features(node.image(), &update(true), 2, STANDALONE, None).records.is_empty());
+    let decision = update_features(node.image(), &update(false), 2, STANDALONE, None);
     node.apply(decision.records);
     let (own, all) = node.image().broker_configs(BrokerId(1));
     assert_eq!((own.get("min.insync.replicas"), all.get("min.insync.replicas").map(String::as_str)), (None, Some("3")));
@@ -222,7 +222,7 @@ fn a_partition_that_nobody_leads_gets_a_leader_by_an_unclean_election() {
         let named = |partitions: &[i32]| vec![TopicPartitions { topic: "t".into(), partitions: partitions.to_vec() }];
         let request =
             ElectLeadersRequest { election_type, topic_partitions: partitions.map(named), ..Default::default() };
-        let decision = elect_leaders(node.image(), &request);
+        let decision = elect_leaders(node.image(), &request, STANDALONE);
         node.apply(decision.records);
         let results = decision.response.replica_election_results;
         let codes = results.into_iter().flat_map(|topic| topic.partition_result);
@@ -242,7 +242,7 @@ fn only_other_brokers_are_forgotten() {
         crate::protocol::messages::RegisterBrokerRecord { broker_id: 2, fenced: true, ..Default::default() }.into(),
     ]);
     let mut forget = |id| {
-        let decision = unregister_broker(node.image(), BrokerId(id), BrokerId(1));
+        let decision = unregister_broker(node.image(), BrokerId(id), STANDALONE);
         node.apply(decision.records);
         decision.response.map_err(|refusal| (refusal.code, refusal.message.unwrap()))
     };

@@ -2,11 +2,10 @@
 
 use super::acls::Acl;
 use super::retained;
-use super::{BrokerRegistration, MetadataImage, PartitionRegistration, ProducerIdBlock, ResourceType, TopicImage};
+use super::{BrokerRegistration, MetadataImage, PartitionRegistration, ProducerIdBlock, ResourceType};
 use crate::base::{BrokerId, ProducerId, Uuid};
 use crate::metadata::record::MetadataRecord;
 use crate::protocol::messages::*;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A record that does not fit what came before it: the log is not one Kafka wrote.
@@ -43,7 +42,7 @@ impl std::error::Error for ApplyError {}
 impl MetadataImage {
     /// Applies one record in place. The parts of the image that others share are copied first, so an image that was
     /// published never changes. Records of transactions belong to the loader.
-    pub(in crate::metadata) fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
+    pub(crate) fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         use MetadataRecord as R;
         match record {
             R::RegisterBroker(r) => self.register_broker(r),
@@ -57,7 +56,7 @@ impl MetadataImage {
             R::Partition(r) => self.create_partition(r)?,
             R::PartitionChange(r) => self.change_partition(r)?,
             R::RemoveTopic(r) => self.remove_topic(r)?,
-            R::ClearElr(r) => self.clear_elr(&r.topic_name),
+            R::ClearElr(r) => self.clear_elr(&r.topic_name)?,
             R::Config(r) => self.set_config(r),
             R::FeatureLevel(r) => {
                 let features = Arc::make_mut(&mut self.features);
@@ -124,27 +123,21 @@ impl MetadataImage {
         if self.topic_by_name(&record.name).is_some() {
             return Err(ApplyError::TopicExists(record.name.to_string()));
         }
-        let topic = TopicImage { name: Arc::from(&*record.name), id: record.topic_id, partitions: BTreeMap::new() };
-        Arc::make_mut(&mut self.topics).insert(topic);
+        Arc::make_mut(&mut self.topics).create(Arc::from(&*record.name), record.topic_id);
         Ok(())
-    }
-
-    fn topic_mut(&mut self, record: &'static str, id: Uuid) -> Result<&mut TopicImage, ApplyError> {
-        let topic = Arc::make_mut(&mut self.topics).by_id_mut(&id);
-        topic.ok_or(ApplyError::UnknownTopic(record, id))
     }
 
     fn create_partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
-        let topic = self.topic_mut("PartitionRecord", record.topic_id)?;
-        topic.partitions.insert(record.partition_id, Arc::new(PartitionRegistration::of(record)));
-        Ok(())
+        let (id, partition) = (record.topic_id, PartitionRegistration::of(record));
+        let created = Arc::make_mut(&mut self.topics).set_partition(&id, record.partition_id, partition);
+        created.ok_or(ApplyError::UnknownTopic("PartitionRecord", id))
     }
 
     fn change_partition(&mut self, record: &PartitionChangeRecord) -> Result<(), ApplyError> {
-        let topic = self.topic_mut("PartitionChangeRecord", record.topic_id)?;
-        let partition = topic.partitions.get_mut(&record.partition_id);
-        let partition = partition.ok_or(ApplyError::UnknownPartition(record.topic_id, record.partition_id))?;
-        *partition = Arc::new(partition.merged(record));
+        let (id, index) = (record.topic_id, record.partition_id);
+        let topic = self.topic_by_id(&id).ok_or(ApplyError::UnknownTopic("PartitionChangeRecord", id))?;
+        let partition = topic.partition(index).ok_or(ApplyError::UnknownPartition(id, index))?.merged(record);
+        Arc::make_mut(&mut self.topics).set_partition(&id, index, partition);
         Ok(())
     }
 
@@ -158,22 +151,24 @@ impl MetadataImage {
     }
 
     /// Drops the eligible leaders of one topic, or of all where the name is empty.
-    fn clear_elr(&mut self, name: &str) {
-        let named = |topic: &TopicImage| name.is_empty() || *topic.name == *name;
-        let ids: Vec<Uuid> = self.topics().filter(|topic| named(topic)).map(|topic| topic.id).collect();
-        let topics = Arc::make_mut(&mut self.topics);
-        for topic in ids.iter() {
-            let Some(topic) = topics.by_id_mut(topic) else { continue };
-            for partition in topic.partitions.values_mut() {
-                if !partition.elr.is_empty() || !partition.last_known_elr.is_empty() {
-                    let partition = Arc::make_mut(partition);
-                    partition.elr.clear();
-                    partition.last_known_elr.clear();
-                    // The controller counts it as a change, and refuses an AlterPartition with the old epoch.
-                    partition.partition_epoch.0 = partition.partition_epoch.0.saturating_add(1);
-                }
+    fn clear_elr(&mut self, name: &str) -> Result<(), ApplyError> {
+        let topics: Vec<_> = match name {
+            "" => self.topics().cloned().collect(),
+            name => self.topic_by_name(name).into_iter().cloned().collect(),
+        };
+        for topic in topics {
+            for (index, _) in topic.partitions.iter().filter(|(_, p)| !p.elr.is_empty() || !p.last_known_elr.is_empty())
+            {
+                self.change_partition(&PartitionChangeRecord {
+                    topic_id: topic.id,
+                    partition_id: *index,
+                    eligible_leader_replicas: Some(Vec::new()),
+                    last_known_elr: Some(Vec::new()),
+                    ..Default::default()
+                })?;
             }
         }
+        Ok(())
     }
 
     fn set_config(&mut self, record: &ConfigRecord) {

@@ -108,6 +108,29 @@ impl BrokerRegistration {
         }
     }
 
+    /// True if it may lead and join ISRs.
+    pub fn is_active(&self) -> bool {
+        !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// True unless `directory` is known to be offline. A replica whose directory is not known counts as online.
+    pub fn is_online(&self, directory: Uuid) -> bool {
+        match directory {
+            Uuid::ZERO | Uuid::ONE => true,
+            Uuid::LOST => false,
+            _ => self.log_dirs.is_empty() || self.log_dirs.contains(&directory),
+        }
+    }
+
+    /// The directory of a new replica. It is "unassigned" where the broker has a choice.
+    pub fn default_directory(&self) -> Uuid {
+        match self.log_dirs[..] {
+            [] => Uuid::ZERO,
+            [only] => only,
+            _ => Uuid::ONE,
+        }
+    }
+
     /// The endpoint of the listener `name`.
     pub fn endpoint(&self, name: &str) -> Option<&BrokerEndpoint> {
         self.endpoints.iter().find(|endpoint| *endpoint.listener == *name)

@@ -1,5 +1,6 @@
 //! Dynamic configurations, by resource.
 
+use super::sorted_map::SortedMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ pub type ConfigMap = BTreeMap<String, String>;
 
 /// All dynamic configurations.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ConfigsImage(BTreeMap<ResourceType, BTreeMap<Arc<str>, Arc<ConfigMap>>>);
+pub struct ConfigsImage(BTreeMap<ResourceType, SortedMap<Arc<str>, Arc<ConfigMap>>>);
 
 impl ConfigsImage {
     pub(in crate::metadata) fn get(&self, kind: ResourceType, name: &str) -> Option<&Arc<ConfigMap>> {
@@ -61,7 +62,7 @@ impl ConfigsImage {
 
     /// The names of the resources of one kind.
     pub(super) fn names(&self, kind: ResourceType) -> impl Iterator<Item = &str> {
-        self.0.get(&kind).into_iter().flat_map(|resources| resources.keys().map(|name| &**name))
+        self.0.get(&kind).into_iter().flat_map(|resources| resources.iter().map(|(name, _)| &**name))
     }
 
     /// All resources that have a configuration.
@@ -71,17 +72,25 @@ impl ConfigsImage {
         })
     }
 
+    /// The resources whose configuration `other` lacks, or has with other values.
+    pub(in crate::metadata) fn differing(&self, other: &Self) -> Vec<ConfigResource> {
+        let (none, mut found) = (SortedMap::default(), Vec::new());
+        for (kind, resources) in &self.0 {
+            let others = other.0.get(kind).unwrap_or(&none);
+            let differing = resources.unshared(others).into_iter().filter(|(name, map)| others.get(name) != Some(map));
+            found.extend(differing.map(|(name, _)| ConfigResource { kind: *kind, name: name.clone() }));
+        }
+        found
+    }
+
     /// Sets a key, or removes it where the value is `None`.
     pub(super) fn set(&mut self, kind: ResourceType, name: &str, key: &str, value: Option<&str>) {
         let resources = self.0.entry(kind).or_default();
         match value {
-            Some(value) => {
-                let map = match resources.get_mut(name) {
-                    Some(map) => map,
-                    None => resources.entry(name.into()).or_default(),
-                };
-                Arc::make_mut(map).insert(key.into(), value.into());
-            }
+            Some(value) => match resources.get_mut(name) {
+                Some(map) => drop(Arc::make_mut(map).insert(key.into(), value.into())),
+                None => resources.insert(name.into(), Arc::new([(key.into(), value.into())].into())),
+            },
             None => {
                 let Some(map) = resources.get_mut(name) else { return };
                 Arc::make_mut(map).remove(key);

@@ -21,7 +21,7 @@ impl MetadataImage {
 
     /// All delegation tokens, by id.
     pub fn delegation_tokens(&self) -> impl Iterator<Item = &DelegationTokenRecord> {
-        self.retained.range(RetainedKey::Token(String::new())..).map_while(|(_, record)| as_token(record))
+        self.retained.iter_from(&RetainedKey::Token(String::new())).map_while(|(_, record)| as_token(record))
     }
 }
 

@@ -9,6 +9,7 @@ mod credentials;
 mod partition;
 mod retained;
 mod snapshot;
+mod sorted_map;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -21,7 +22,7 @@ pub use topic::{TopicImage, TopicsImage};
 
 use crate::base::{BrokerId, LeaderEpoch, Offset, ProducerId, TimestampMs, TopicIdPartition, Uuid};
 use crate::metadata::record::MetadataRecord;
-use crate::protocol::messages::UserScramCredentialRecord;
+use crate::protocol::messages::{RegisterControllerRecord, UserScramCredentialRecord};
 use acls::AclsImage;
 pub use retained::QuotaRow;
 use retained::{Retained, RetainedKey};
@@ -52,6 +53,7 @@ impl Default for Provenance {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataImage {
     provenance: Provenance,
+    pub(super) in_transaction: bool,
     features: Arc<BTreeMap<Arc<str>, i16>>,
     brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     topics: Arc<TopicsImage>,
@@ -83,15 +85,28 @@ impl MetadataImage {
         self.provenance
     }
 
-    /// The same content, said to reach to `provenance`.
-    pub(super) fn at(mut self, provenance: Provenance) -> Self {
+    pub(super) fn set_provenance(&mut self, provenance: Provenance) {
         self.provenance = provenance;
-        self
+    }
+
+    /// True if the log continues with a metadata transaction that has not ended.
+    pub fn in_transaction(&self) -> bool {
+        self.in_transaction
     }
 
     /// True if only records without effect lie between the two images. Compares pointers, not contents.
     pub fn shares_content_with(&self, other: &Self) -> bool {
-        let Self { provenance: _, features, brokers, topics, configs, next_producer_id, acls, retained } = self;
+        let Self {
+            provenance: _,
+            in_transaction: _,
+            features,
+            brokers,
+            topics,
+            configs,
+            next_producer_id,
+            acls,
+            retained,
+        } = self;
         Arc::ptr_eq(features, &other.features)
             && Arc::ptr_eq(brokers, &other.brokers)
             && Arc::ptr_eq(topics, &other.topics)
@@ -136,6 +151,36 @@ impl MetadataImage {
         self.topics.iter()
     }
 
+    /// A topic whose name is `name` if dots count as underscores, as they do in metric names.
+    pub fn colliding_topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        self.topics.colliding(name)
+    }
+
+    /// All partitions, by topic name and index.
+    pub fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &Arc<PartitionRegistration>)> {
+        self.topics().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|(index, state)| (TopicIdPartition { topic_id: topic.id, partition: *index }, state))
+        })
+    }
+
+    /// How many partitions there are.
+    pub fn partition_count(&self) -> usize {
+        self.topics.counts.all
+    }
+
+    /// How many partitions have no leader.
+    pub fn offline_partition_count(&self) -> usize {
+        self.topics.counts.offline
+    }
+
+    /// How many partitions are not led by their first replica.
+    pub fn imbalanced_partition_count(&self) -> usize {
+        self.topics.counts.imbalanced
+    }
+
     /// How many topics there are.
     pub fn topic_count(&self) -> usize {
         self.topics.len()
@@ -159,6 +204,24 @@ impl MetadataImage {
     /// The brokers that serve: registered and not fenced.
     pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers().filter(|broker| !broker.fenced)
+    }
+
+    /// All registered controllers, by id.
+    pub fn controllers(&self) -> impl Iterator<Item = &RegisterControllerRecord> {
+        self.retained.iter_from(&RetainedKey::Controller(i32::MIN)).map_while(|(_, record)| match record {
+            MetadataRecord::RegisterController(controller) => Some(controller),
+            _ => None,
+        })
+    }
+
+    /// A registered controller.
+    pub fn controller(&self, id: BrokerId) -> Option<&RegisterControllerRecord> {
+        self.controllers().find(|controller| controller.controller_id == id.0)
+    }
+
+    /// One override of one resource.
+    pub fn config_value(&self, kind: ResourceType, name: &str, key: &str) -> Option<&str> {
+        self.configs.get(kind, name)?.get(key).map(String::as_str)
     }
 
     /// The overrides of one resource, by key; empty where nothing is set.
@@ -197,6 +260,11 @@ impl MetadataImage {
         retained::quotas(&self.retained)
     }
 
+    /// True if `other` has the same client quotas.
+    pub fn has_quotas_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.retained, &other.retained) || self.client_quotas().eq(other.client_quotas())
+    }
+
     /// One quota of one entity.
     pub fn client_quota(&self, entity: &BTreeMap<String, Option<String>>, key: &str) -> Option<f64> {
         let entity = entity.iter().map(|(kind, name)| (kind.clone(), name.clone())).collect();
@@ -208,7 +276,7 @@ impl MetadataImage {
 
     /// All SCRAM credentials, by user and mechanism.
     pub fn scram_credentials(&self) -> impl Iterator<Item = &UserScramCredentialRecord> {
-        self.retained.values().filter_map(|record| match record {
+        self.retained.iter().filter_map(|(_, record)| match record {
             MetadataRecord::UserScramCredential(record) => Some(record),
             _ => None,
         })

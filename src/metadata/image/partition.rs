@@ -143,6 +143,11 @@ impl PartitionRegistration {
         at.and_then(|at| self.directories.get(at)).copied().unwrap_or(Uuid::ZERO)
     }
 
+    /// True if the first replica leads.
+    pub fn has_preferred_leader(&self) -> bool {
+        self.replicas.first() == Some(&self.leader)
+    }
+
     /// True while a reassignment is under way.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

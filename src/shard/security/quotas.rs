@@ -23,7 +23,7 @@ pub fn quota_registry(config: &Config) -> QuotaRegistry {
 impl Shard {
     /// Puts the quotas of the next image in force. One core does it for all.
     pub(in crate::shard) fn take_quotas(&self, next: &MetadataImage) {
-        if self.index != CONTROLLER || self.image().client_quotas().eq(next.client_quotas()) {
+        if self.index != CONTROLLER || self.image().has_quotas_of(next) {
             return;
         }
         let (rules, now) = (QuotaRules::new(next.client_quotas()), clock::mono());

@@ -1,35 +1,33 @@
 //! CreatePartitions (`ReplicationControlManager.createPartitions`).
 
-use super::assignment::Placer;
-use super::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
+use super::placement::Placer;
 use crate::base::ErrorCode;
+use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::quota::MutationQuota;
 use std::collections::HashSet;
 
-/// Raises partition counts; each topic by itself succeeds or fails. `start` (any number) decides where replicas begin.
+/// Raises partition counts; each topic by itself succeeds or fails. `seed` makes the placement random.
 pub fn create_partitions(
     image: &MetadataImage,
     request: &CreatePartitionsRequest,
-    start: usize,
+    seed: u64,
+    mode: Mode,
     quota: &MutationQuota,
 ) -> Decision<Vec<CreatePartitionsTopicResult>> {
     let mut seen = HashSet::new();
     let twice: HashSet<&str> =
         request.topics.iter().map(|topic| &*topic.name).filter(|name| !seen.insert(*name)).collect();
     let (mut records, mut results) = (Vec::new(), Vec::new());
-    let mut placer = Placer::new(image, start);
+    let mut placer = Placer::new(image, seed, mode);
     for name in &twice {
         results.push(result(name, Some(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))));
     }
     for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)) {
         let refusal = match add(image, topic, &mut placer) {
-            Ok(new) if records.len() + new.len() > RECORDS_PER_REQUEST_MAX => {
-                let text = "Unable to perform excessively large batch operation.";
-                Some(Refusal::new(ErrorCode::PolicyViolation, text))
-            }
+            Ok(new) if records.len() + new.len() > RECORDS_PER_REQUEST_MAX => Some(Refusal::too_many_records()),
             Ok(mut new) => super::charge(quota, new.len()).map(|()| records.append(&mut new)).err(),
             Err(refusal) => Some(refusal),
         };
@@ -68,12 +66,13 @@ fn add(
         return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
     }
     if additional as usize > RECORDS_PER_REQUEST_MAX {
-        let text = "Unable to perform excessively large batch operation.";
-        return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+        return Err(Refusal::too_many_records());
     }
-    let factor = topic.partitions.values().next().map_or(1, |partition| partition.replicas.len());
+    let first = topic.partitions.values().next();
+    let factor = first.map_or(1, |first| first.replicas.len().saturating_sub(first.removing_replicas.len()));
     let version = image.metadata_version();
     let mut records = Vec::new();
+    placer.begin_topic();
     for index in 0..additional {
         let partition = match &request.assignments {
             None => placer.place(factor as i16)?,

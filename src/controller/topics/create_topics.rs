@@ -1,12 +1,12 @@
 //! CreateTopics (`ReplicationControlManager.createTopics`).
 
-use super::assignment::Placer;
+use super::placement::Placer;
 use super::topic_config::{config_records, overrides};
-use super::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::base::topic::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 use crate::base::{ErrorCode, Uuid};
 use crate::config::describe::describe_topic;
 use crate::config::{ConfigEntry, TopicDefaults, TopicPolicy};
+use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
 use crate::protocol::messages::TopicRecord;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -23,6 +23,8 @@ pub struct TopicContext<'a> {
     pub defaults: &'a TopicDefaults,
     /// The requester's `controller_mutation_rate`.
     pub quota: &'a MutationQuota,
+    /// Where the controller runs.
+    pub mode: Mode,
 }
 
 /// Creates topics: each by itself succeeds or fails, the records of all that succeed go in together. Names given twice
@@ -35,8 +37,8 @@ pub fn create_topics(
 ) -> Decision<Vec<CreatableTopicResult>> {
     let twice = named_twice(request);
     let (mut records, mut results) = (Vec::new(), Vec::new());
-    let start = u64::from_be_bytes(random().first_chunk().copied().unwrap_or_default()) as usize;
-    let mut placer = Placer::new(image, start);
+    let seed = u64::from_be_bytes(random().first_chunk().copied().unwrap_or_default());
+    let mut placer = Placer::new(image, seed, context.mode);
     let excessive = partitions_asked(request, context.policy) > RECORDS_PER_REQUEST_MAX as i64;
     for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)) {
         let created = match excessive {
@@ -58,7 +60,7 @@ pub fn create_topics(
     twice.sort_unstable();
     results.extend(twice.into_iter().map(|name| failed(name, &duplicate)));
     if records.len() > RECORDS_PER_REQUEST_MAX {
-        let refusal = Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.");
+        let refusal = Refusal::too_many_records();
         return Decision::unchanged(results.iter().map(|result| failed(&result.name, &refusal)).collect());
     }
     if request.validate_only {
@@ -133,15 +135,9 @@ fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
     // Metric names make no difference between a dot and an underscore, so two topics may not either.
-    if name.contains(['.', '_']) {
-        let metric_name = |name: &str| name.replace('.', "_");
-        let own = metric_name(name);
-        if let Some(other) =
-            image.topics().find(|other| other.name.len() == name.len() && metric_name(&other.name) == own)
-        {
-            let text = format!("Topic '{name}' collides with existing topic: {}", other.name);
-            return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
-        }
+    if let Some(other) = image.colliding_topic(name) {
+        let text = format!("Topic '{name}' collides with existing topic: {}", other.name);
+        return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
     }
     Ok(())
 }
@@ -167,6 +163,7 @@ fn place(
             return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
         }
     };
+    placer.begin_topic();
     (0..count).map(|_| placer.place(factor)).collect()
 }
 

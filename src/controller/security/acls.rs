@@ -1,7 +1,7 @@
 //! CreateAcls and DeleteAcls (`AclApis`, `AclControlManager`).
 
-use super::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::base::{ErrorCode, Uuid};
+use crate::controller::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::protocol::messages::RemoveAccessControlEntryRecord;
 use crate::security::acl::{
     ANY, Acl, AclFilter, AclsImage, CLUSTER_NAME, MATCH, Operation, PatternType, Permission, ResourceType,

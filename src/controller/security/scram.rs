@@ -1,8 +1,8 @@
 //! AlterUserScramCredentials (`ScramControlManager`; KIP-554). What is kept is Kafka's: never the password.
 
-use super::{Decision, Refusal};
 use crate::base::ErrorCode;
 use crate::base::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
+use crate::controller::{Decision, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::Str;
 use crate::protocol::messages::alter_user_scram_credentials_request::{
@@ -62,7 +62,7 @@ enum Change<'a> {
 
 fn delete<'a>(image: &MetadataImage, deletion: &'a ScramCredentialDeletion) -> Result<Change<'a>, Refusal> {
     check(&deletion.name, deletion.mechanism)?;
-    if !image.scram_credentials().any(|known| known.name == deletion.name && known.mechanism == deletion.mechanism) {
+    if image.scram_credential(&deletion.name, deletion.mechanism).is_none() {
         let text = "Attempt to delete a user credential that does not exist";
         return Err(Refusal::new(ErrorCode::ResourceNotFound, text));
     }

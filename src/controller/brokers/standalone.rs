@@ -1,18 +1,15 @@
-//! A broker comes and goes: registration, unfencing, controlled shutdown. On a standalone node the broker is this one,
-//! and the records are those that Apache Kafka writes for it, so that either finds what it expects.
+//! The broker of a standalone node. It has no session, and no other broker can take over its partitions. The records
+//! are those that Apache Kafka writes for such a broker, so that either finds what it expects.
 
-use super::Decision;
+use super::fencing::{change_of, fencing};
 use crate::base::{BrokerId, Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::controller::draft::Draft;
+use crate::controller::{Decision, LocalNode, Mode};
 use crate::metadata::{
     BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage, MetadataRecord, PartitionRegistration, features,
 };
-use crate::protocol::messages::{
-    BrokerRegistrationChangeRecord, PartitionChangeRecord, RegisterBrokerRecord, register_broker_record,
-};
+use crate::protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 use std::sync::Arc;
-
-/// The feature under which a broker that leaves an in-sync set stays eligible (KIP-966).
-const ELR: &str = "eligible.leader.replicas.version";
 
 /// What a starting broker says of itself.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,35 +28,21 @@ pub struct BrokerStart {
 
 /// Registers a broker, fenced. The answer is its epoch: the offset its record gets, which is `next_offset`.
 pub fn register_broker(image: &MetadataImage, start: &BrokerStart, next_offset: Offset) -> Decision<i64> {
-    let epoch = next_offset.0;
-    let endpoint = |e: &BrokerEndpoint| register_broker_record::BrokerEndpoint {
-        name: (&*e.listener).into(),
-        host: (&*e.host).into(),
-        port: e.port,
-        security_protocol: e.security_protocol,
-    };
     let ranges = features::REGISTERED.iter().map(|f| FeatureRange { name: f.name.into(), min: f.min, max: f.max });
-    let feature = |f: FeatureRange| register_broker_record::BrokerFeature {
-        name: (&*f.name).into(),
-        min_supported_version: f.min,
-        max_supported_version: f.max,
-    };
-    let version = image.metadata_version();
-    let mut log_dirs = if version >= 17 { start.log_dirs.clone() } else { Vec::new() };
-    log_dirs.sort();
-    let record = RegisterBrokerRecord {
-        broker_id: start.id.0,
+    let mut broker = BrokerRegistration {
+        id: start.id,
+        epoch: next_offset.0,
         incarnation_id: start.incarnation_id,
-        broker_epoch: epoch,
-        end_points: start.endpoints.iter().map(endpoint).collect(),
-        features: ranges.map(feature).collect(),
+        endpoints: start.endpoints.clone(),
+        features: ranges.collect(),
         rack: start.rack.as_deref().map(Into::into),
         fenced: true,
-        log_dirs,
-        cordoned_log_dirs: (version >= 30).then(Vec::new),
-        ..Default::default()
+        in_controlled_shutdown: false,
+        log_dirs: start.log_dirs.clone(),
+        cordoned_log_dirs: Some(Vec::new()),
     };
-    Decision { records: vec![record.into()], response: epoch }
+    broker.log_dirs.sort();
+    Decision { records: vec![broker.record(image.metadata_version()).into()], response: broker.epoch }
 }
 
 /// Puts `broker` in service: it is unfenced, every other broker is fenced (a standalone node hears of none), and it
@@ -68,11 +51,11 @@ pub fn register_broker(image: &MetadataImage, start: &BrokerStart, next_offset: 
 pub fn unfence_broker(image: &MetadataImage, broker: BrokerId) -> Decision<()> {
     let mut records: Vec<MetadataRecord> = Vec::new();
     for other in image.live_brokers().filter(|other| other.id != broker) {
-        records.push(fencing(other.id, other.epoch, 1));
+        records.push(fencing(other, true).into());
     }
     let Some(own) = image.broker(broker) else { return Decision { records, response: () } };
-    records.push(fencing(broker, own.epoch, -1));
-    let elr_enabled = image.feature(ELR) > 0;
+    records.push(fencing(own, false).into());
+    let elr_enabled = image.feature(features::ELR_VERSION) > 0;
     for topic in image.topics() {
         for (index, partition) in &topic.partitions {
             records.extend(elect(partition, broker, elr_enabled).map(|change| {
@@ -87,12 +70,7 @@ pub fn unfence_broker(image: &MetadataImage, broker: BrokerId) -> Decision<()> {
 pub fn change_log_dirs(image: &MetadataImage, broker: BrokerId, mut online: Vec<Uuid>) -> Decision<()> {
     online.sort();
     let own = image.broker(broker).filter(|own| image.metadata_version() >= 17 && own.log_dirs != online);
-    let change = own.map(|own| BrokerRegistrationChangeRecord {
-        broker_id: broker.0,
-        broker_epoch: own.epoch,
-        log_dirs: online,
-        ..Default::default()
-    });
+    let change = own.map(|own| BrokerRegistrationChangeRecord { log_dirs: online, ..change_of(own) });
     Decision { records: change.map(MetadataRecord::from).into_iter().collect(), response: () }
 }
 
@@ -102,12 +80,8 @@ pub fn change_cordoned_dirs(image: &MetadataImage, broker: BrokerId, mut cordone
     cordoned.sort();
     let known = |own: &&Arc<BrokerRegistration>| own.cordoned_log_dirs.as_deref().unwrap_or_default() == cordoned;
     let own = image.broker(broker).filter(|own| image.metadata_version() >= 30 && !known(own));
-    let change = own.map(|own| BrokerRegistrationChangeRecord {
-        broker_id: broker.0,
-        broker_epoch: own.epoch,
-        cordoned_log_dirs: Some(cordoned.clone()),
-        ..Default::default()
-    });
+    let change =
+        own.map(|own| BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned.clone()), ..change_of(own) });
     Decision { records: change.map(MetadataRecord::from).into_iter().collect(), response: () }
 }
 
@@ -163,10 +137,6 @@ fn change_directory(
     (before != directory).then(|| change.into())
 }
 
-fn fencing(broker: BrokerId, epoch: i64, fenced: i8) -> MetadataRecord {
-    BrokerRegistrationChangeRecord { broker_id: broker.0, broker_epoch: epoch, fenced, ..Default::default() }.into()
-}
-
 /// `broker` is the only one in service. It leads if it was in sync, was eligible, or is the only replica there is;
 /// where it may not, nobody leads.
 fn elect(partition: &PartitionRegistration, broker: BrokerId, elr_enabled: bool) -> Option<PartitionChangeRecord> {
@@ -195,35 +165,10 @@ fn elect(partition: &PartitionRegistration, broker: BrokerId, elr_enabled: bool)
 /// next start, also Apache Kafka's, need not wait for a session to end.
 pub fn shut_down_broker(image: &MetadataImage, broker: BrokerId) -> Decision<()> {
     let Some(own) = image.broker(broker).filter(|own| !own.fenced) else { return Decision::unchanged(()) };
-    let mut records: Vec<MetadataRecord> = Vec::new();
-    if image.metadata_version() >= 7 {
-        records.push(
-            BrokerRegistrationChangeRecord {
-                broker_id: broker.0,
-                broker_epoch: own.epoch,
-                in_controlled_shutdown: 1,
-                ..Default::default()
-            }
-            .into(),
-        );
-    }
-    let elr_enabled = image.feature(ELR) > 0;
-    for topic in image.topics() {
-        for (index, partition) in topic.partitions.iter().filter(|(_, partition)| partition.leader == broker) {
-            let mut change = PartitionChangeRecord {
-                partition_id: *index,
-                topic_id: topic.id,
-                leader: BrokerId::NONE.0,
-                ..Default::default()
-            };
-            if elr_enabled && partition.isr == [broker] {
-                change.isr = Some(Vec::new());
-                change.eligible_leader_replicas = Some(vec![broker.0]);
-                change.last_known_elr = Some(vec![broker.0]);
-            }
-            records.push(change.into());
-        }
-    }
-    records.push(fencing(broker, own.epoch, 1));
-    Decision { records, response: () }
+    // With no other broker in service, the defaults make no difference.
+    let node = LocalNode { id: broker, mode: Mode::Standalone, min_isr: 1, unclean_election: false };
+    let mut draft = Draft::new(image, node);
+    draft.begin_controlled_shutdown(own);
+    draft.push(fencing(own, true));
+    draft.finish(())
 }

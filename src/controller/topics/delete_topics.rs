@@ -1,7 +1,7 @@
 //! DeleteTopics (`ControllerApis.deleteTopics`).
 
-use super::{Decision, Refusal};
 use crate::base::{ErrorCode, Uuid};
+use crate::controller::{Decision, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::Str;
 use crate::protocol::messages::RemoveTopicRecord;

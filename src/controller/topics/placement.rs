@@ -1,25 +1,30 @@
 //! Which brokers, and which of their directories, get a partition's replicas.
 
-use super::Refusal;
+use super::striping::Stripes;
 use crate::base::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
+use crate::controller::{Mode, Refusal};
 use crate::metadata::{BrokerRegistration, LeaderRecoveryState, MetadataImage, PartitionRegistration};
 use std::collections::HashMap;
-use std::sync::Arc;
 
 /// Places the replicas of new partitions. Counts what it placed, so that one request spreads over directories too.
 pub struct Placer<'a> {
     image: &'a MetadataImage,
-    brokers: Vec<&'a Arc<BrokerRegistration>>,
+    stripes: Stripes,
     /// Partitions per directory; counted when first needed.
     load: Option<HashMap<Uuid, usize>>,
-    next: usize,
+    mode: Mode,
 }
 
 impl<'a> Placer<'a> {
-    /// Over the brokers of `image` that may get new replicas. `start` (any number) decides where the round begins.
-    pub fn new(image: &'a MetadataImage, start: usize) -> Self {
-        let brokers = image.brokers().filter(|broker| is_usable(broker)).collect();
-        Self { image, brokers, load: None, next: start }
+    /// Over the brokers of `image` that may get new replicas.
+    pub fn new(image: &'a MetadataImage, seed: u64, mode: Mode) -> Self {
+        let brokers = image.brokers().map(|broker| &**broker).filter(|broker| is_usable(broker));
+        Self { image, stripes: Stripes::new(brokers, seed), load: None, mode }
+    }
+
+    /// The partitions that follow are spread evenly among themselves.
+    pub fn begin_topic(&mut self) {
+        self.stripes.begin_round();
     }
 
     /// Places one partition on `factor` brokers, in a round; the reason in words where there are too few.
@@ -28,26 +33,7 @@ impl<'a> Placer<'a> {
             let text = format!("Unable to replicate the partition {factor} time(s): {why}");
             Refusal::new(ErrorCode::InvalidReplicationFactor, text)
         };
-        let wanted = usize::try_from(factor).unwrap_or(0);
-        if !self.brokers.iter().any(|broker| is_active(broker)) {
-            return Err(refused(
-                "All brokers are currently fenced, or have all their log directories cordoned.".into(),
-            ));
-        }
-        if wanted > self.brokers.len() {
-            return Err(refused(format!(
-                "The target replication factor of {factor} cannot be reached because only {} broker(s) are registered \
-                 or some brokers have all their log directories cordoned.",
-                self.brokers.len()
-            )));
-        }
-        // Brokers that serve come first: a fenced one never becomes the preferred leader while another could.
-        let at = self.next;
-        self.next = self.next.wrapping_add(1);
-        let turned = |i: usize| self.brokers[at.wrapping_add(i) % self.brokers.len()];
-        let mut chosen: Vec<_> = (0..self.brokers.len()).map(turned).collect();
-        chosen.sort_by_key(|broker| !is_active(broker));
-        let replicas: Vec<BrokerId> = chosen.iter().take(wanted).map(|broker| broker.id).collect();
+        let replicas = self.stripes.place(usize::try_from(factor).unwrap_or(0)).map_err(refused)?;
         self.register(replicas).ok_or_else(|| refused("All chosen brokers are fenced.".into()))
     }
 
@@ -71,7 +57,7 @@ impl<'a> Placer<'a> {
 
     /// `None` where no replica is in service.
     fn register(&mut self, replicas: Vec<BrokerId>) -> Option<PartitionRegistration> {
-        let active = |id: &&BrokerId| self.image.broker(**id).is_some_and(|broker| is_active(broker));
+        let active = |id: &&BrokerId| self.image.broker(**id).is_some_and(|broker| broker.is_active());
         let isr: Vec<BrokerId> = replicas.iter().filter(active).copied().collect();
         let leader = *isr.first()?;
         let directories = replicas.iter().map(|id| self.directory(*id)).collect();
@@ -90,9 +76,13 @@ impl<'a> Placer<'a> {
         })
     }
 
-    /// The directory of `broker` with the fewest partitions; zero where it names none (before directory ids).
+    /// A broker of a cluster chooses among its directories itself. A standalone node gets the one with the fewest
+    /// partitions.
     fn directory(&mut self, broker: BrokerId) -> Uuid {
         let Some(broker) = self.image.broker(broker) else { return Uuid::ZERO };
+        if self.mode == Mode::Quorum {
+            return broker.default_directory();
+        }
         let open: Vec<Uuid> = broker.log_dirs.iter().filter(|dir| !is_cordoned(broker, dir)).copied().collect();
         let open = if open.is_empty() { &broker.log_dirs } else { &open };
         if let [only] = open[..] {
@@ -142,15 +132,12 @@ pub fn check_manual_assignment(image: &MetadataImage, replicas: &[i32], factor: 
     }
 }
 
-fn is_active(broker: &BrokerRegistration) -> bool {
-    !broker.fenced && !broker.in_controlled_shutdown
-}
-
 fn is_cordoned(broker: &BrokerRegistration, dir: &Uuid) -> bool {
     broker.cordoned_log_dirs.as_ref().is_some_and(|cordoned| cordoned.contains(dir))
 }
 
-/// May get new replicas: has a directory that is not cordoned (KIP-1066).
+/// May get new replicas: is not shutting down, and has a directory that is not cordoned (KIP-1066).
 fn is_usable(broker: &BrokerRegistration) -> bool {
-    broker.log_dirs.is_empty() || broker.log_dirs.iter().any(|dir| !is_cordoned(broker, dir))
+    (broker.fenced || !broker.in_controlled_shutdown)
+        && (broker.log_dirs.is_empty() || broker.log_dirs.iter().any(|dir| !is_cordoned(broker, dir)))
 }

@@ -1,20 +1,21 @@
 //! AlterConfigs and IncrementalAlterConfigs (`ConfigAdminManager`, `ConfigurationControlManager`; KIP-226, 339).
 
-use super::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
+pub mod any_node;
+
+use super::{Decision, MIN_ISR, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::base::topic::validate_topic_name;
 use crate::base::{BrokerId, ErrorCode, logging};
 use crate::config::client_metrics::{ClientMetrics, InvalidClientMetrics};
 use crate::config::dynamic::check_change;
 use crate::config::table::{KeyDef, Table};
 use crate::config::{Config, ConfigType, LiveSettings, group, topic};
+use crate::metadata::features::{ELR_VERSION, METADATA_VERSION_CORDONING};
 use crate::metadata::{ConfigMap, MetadataImage, MetadataRecord, ResourceType};
 use crate::protocol::Str;
-use crate::protocol::messages::ConfigRecord;
+use crate::protocol::messages::{ClearElrRecord, ConfigRecord};
 use std::collections::HashSet;
 
-/// The feature under which `min.insync.replicas` belongs to the whole cluster (KIP-966).
-const ELR: &str = "eligible.leader.replicas.version";
-
+const CORDONED_DIRS: &str = "cordoned.log.dirs";
 const REPEATED: &str = "Each resource must appear at most once.";
 
 /// What is done to one key.
@@ -64,24 +65,44 @@ pub fn alter_configs(
     validate_only: bool,
     context: AlterContext<'_>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
+    alter_each(image, alterations, validate_only, |alteration| alter(image, alteration, context))
+}
+
+fn alter_each(
+    image: &MetadataImage,
+    alterations: &[Alteration],
+    validate_only: bool,
+    alter: impl Fn(&Alteration) -> Result<Vec<MetadataRecord>, Refusal>,
+) -> Decision<Vec<Result<(), Refusal>>> {
     let twice = repeated(alterations);
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(alterations.len());
     for alteration in alterations {
         let altered = match twice.contains(&resource(alteration)) {
             true => Err(invalid_request(REPEATED)),
-            false => alter(image, alteration, context),
+            false => alter(alteration),
         };
         response.push(altered.map(|mut new| records.append(&mut new)));
     }
+    let cleared: Vec<_> = records.iter().filter_map(|record| clear_elr(image, record)).collect();
+    records.extend(cleared);
     if records.len() > RECORDS_PER_REQUEST_MAX {
-        let refusal = Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.");
+        let refusal = Refusal::too_many_records();
         return Decision::unchanged(response.iter().map(|_| Err(refusal.clone())).collect());
     }
     if validate_only {
         records.clear();
     }
     Decision { records, response }
+}
+
+/// Under another `min.insync.replicas` the high watermark may pass the eligible leader replicas.
+fn clear_elr(image: &MetadataImage, record: &MetadataRecord) -> Option<MetadataRecord> {
+    let MetadataRecord::Config(record) = record else { return None };
+    let kind = ResourceType::of(record.resource_type).filter(|_| *record.name == *MIN_ISR)?;
+    let is_changed = image.config_value(kind, &record.resource_name, MIN_ISR) != record.value.as_deref();
+    let topic_name = if kind == ResourceType::Topic { record.resource_name.clone() } else { Str::new() };
+    (is_changed && image.feature(ELR_VERSION) > 0).then(|| ClearElrRecord { topic_name }.into())
 }
 
 /// The checks that a member makes itself: the form of each alteration, and all that concerns brokers.
@@ -281,8 +302,20 @@ fn no_list(change: &KeyChange, _: Option<&KeyDef>) -> String {
     format!("Can't {operation} to key {} because its type is not LIST.", change.key)
 }
 
-/// metadata.version 4.3-IV0: brokers may say which of their directories are cordoned.
-const CORDONS_VERSION: i16 = 30;
+fn check_operations(alteration: &Alteration) -> Result<(), Refusal> {
+    let unknown = unknown_operation(alteration);
+    unknown.map_or(Ok(()), |unknown| Err(invalid_request(format!("Unknown operations type {unknown}"))))
+}
+
+fn check_cordoning_supported(image: &MetadataImage, alteration: &Alteration) -> Result<(), Refusal> {
+    let cordons = alteration.changes.iter().any(|change| &*change.key == CORDONED_DIRS);
+    if cordons && image.metadata_version() < METADATA_VERSION_CORDONING {
+        return Err(invalid_config(
+            "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0",
+        ));
+    }
+    Ok(())
+}
 
 fn alter_broker(
     image: &MetadataImage,
@@ -297,9 +330,7 @@ fn alter_broker(
             return Err(invalid_request(format!("Unexpected broker id, expected {node}, but received {name}")));
         }
     }
-    if let Some(unknown) = unknown_operation(alteration) {
-        return Err(invalid_request(format!("Unknown operations type {unknown}")));
-    }
+    check_operations(alteration)?;
     let for_all = name.is_empty();
     let (own, all) = image.broker_configs(node);
     let live = LiveSettings::new(context.config, &own, &all);
@@ -314,12 +345,7 @@ fn alter_broker(
     let new = changed(live.set_for(for_all), alteration, Table::broker(), not_a_list).map_err(invalid_config)?;
     check_lengths(&new)?;
     check_change(context.config, &live, &new, for_all).map_err(invalid_request)?;
-    let cordons = alteration.changes.iter().any(|change| &*change.key == "cordoned.log.dirs");
-    if cordons && image.metadata_version() < CORDONS_VERSION {
-        return Err(invalid_config(
-            "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0",
-        ));
-    }
+    check_cordoning_supported(image, alteration)?;
     let old = if for_all { &all } else { &own };
     check_min_isr(image, alteration, old, &new, for_all)?;
     let unheeded = old.iter().filter(|(key, _)| !alteration.replaces_all && !live.set_for(for_all).contains_key(*key));
@@ -337,15 +363,14 @@ fn check_min_isr(
     new: &ConfigMap,
     for_all: bool,
 ) -> Result<(), Refusal> {
-    const KEY: &str = "min.insync.replicas";
-    if image.feature(ELR) == 0 {
+    if image.feature(ELR_VERSION) == 0 {
         return Ok(());
     }
-    if !for_all && alteration.changes.iter().any(|change| &*change.key == KEY) {
-        return Err(invalid_config(format!("Broker-level {KEY} cannot be altered while ELR is enabled.")));
+    if !for_all && alteration.changes.iter().any(|change| &*change.key == MIN_ISR) {
+        return Err(invalid_config(format!("Broker-level {MIN_ISR} cannot be altered while ELR is enabled.")));
     }
-    if for_all && old.contains_key(KEY) && !new.contains_key(KEY) {
-        return Err(invalid_config(format!("Cluster-level {KEY} cannot be removed while ELR is enabled.")));
+    if for_all && old.contains_key(MIN_ISR) && !new.contains_key(MIN_ISR) {
+        return Err(invalid_config(format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled.")));
     }
     Ok(())
 }
@@ -383,22 +408,29 @@ fn changed(
     Ok(new)
 }
 
-/// What turns `old` into `new`: the keys in the order of the request, then those that it leaves out.
+/// What turns `old` into `new`.
 fn records(alteration: &Alteration, old: &ConfigMap, new: &ConfigMap) -> Vec<MetadataRecord> {
-    let named: Vec<&str> = alteration.changes.iter().map(|change| &*change.key).collect();
-    let left_out = old.keys().map(String::as_str).filter(|key| !new.contains_key(*key) && !named.contains(key));
-    let keys = named.iter().copied().chain(left_out);
-    let differs = keys.filter(|key| old.get(*key) != new.get(*key));
-    let record = |key: &str| {
-        ConfigRecord {
-            resource_type: alteration.resource_type,
-            resource_name: alteration.resource_name.clone(),
-            name: key.into(),
-            value: new.get(key).map(|value| value.as_str().into()),
-        }
-        .into()
-    };
-    differs.map(record).collect()
+    let changed = affected_keys(alteration, old, new).filter(|key| old.get(*key) != new.get(*key));
+    changed.map(|key| record(alteration, key, new)).collect()
+}
+
+/// The keys in the order of the request, then those that it removes by leaving them out.
+fn affected_keys<'a>(
+    alteration: &'a Alteration,
+    old: &'a ConfigMap,
+    new: &'a ConfigMap,
+) -> impl Iterator<Item = &'a str> {
+    let left_out = old.keys().filter(|key| alteration.replaces_all && !new.contains_key(*key));
+    alteration.changes.iter().map(|change| &*change.key).chain(left_out.map(String::as_str))
+}
+
+fn record(alteration: &Alteration, key: &str, new: &ConfigMap) -> MetadataRecord {
+    MetadataRecord::from(ConfigRecord {
+        resource_type: alteration.resource_type,
+        resource_name: alteration.resource_name.clone(),
+        name: key.into(),
+        value: new.get(key).map(|value| value.as_str().into()),
+    })
 }
 
 #[cfg(test)]

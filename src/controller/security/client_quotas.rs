@@ -1,7 +1,7 @@
 //! AlterClientQuotas (`ClientQuotaControlManager`; KIP-546): limits of users, client ids and addresses.
 
-use super::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::base::ErrorCode;
+use crate::controller::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::Str;
 use crate::protocol::messages::ClientQuotaRecord;

@@ -1,7 +1,7 @@
 //! Creating, renewing and expiring delegation tokens (`DelegationTokenControlManager`; KIP-48, KIP-373).
 
-use super::Decision;
 use crate::base::{ErrorCode, TimestampMs, Uuid};
+use crate::controller::Decision;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::messages::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 use crate::security::Principal;

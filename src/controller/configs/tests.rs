@@ -241,7 +241,7 @@ fn what_the_broker_does_not_heed_stands_in_no_changes_way_and_stays() {
 fn with_eligible_leader_replicas_min_isr_is_the_clusters() {
     let mut node = Node::new();
     assert_eq!(node.alter(BROKER, "1", &[("min.insync.replicas", SET, Some("1"))]), ok());
-    let elr = FeatureLevelRecord { name: ELR.into(), feature_level: 1 };
+    let elr = FeatureLevelRecord { name: ELR_VERSION.into(), feature_level: 1 };
     node.apply(vec![elr.into()]);
     assert_eq!(node.alter(BROKER, "1", &[("min.insync.replicas", DELETE, None)]).0, 40);
     assert_eq!(node.alter(BROKER, "", &[("min.insync.replicas", SET, Some("2"))]), ok());

@@ -1,8 +1,8 @@
 //! The configuration a topic is created with.
 
-use super::Refusal;
 use crate::base::ErrorCode;
 use crate::config::topic::{self, TopicDefaults};
+use crate::controller::Refusal;
 use crate::metadata::{MetadataRecord, ResourceType};
 use crate::protocol::messages::ConfigRecord;
 use crate::protocol::messages::create_topics_request::CreatableTopicConfig;

@@ -1,0 +1,6 @@
+//! The life cycle of brokers: registration, heartbeats, fencing, controlled shutdown.
+
+mod fencing;
+pub mod registration;
+pub mod sessions;
+pub mod standalone;
