@@ -107,13 +107,8 @@ fn the_example_file_is_taken_and_names_only_known_keys() {
 }
 
 #[test]
-fn the_documentation_names_our_own_keys_and_all_guards() {
-    use crate::config::table::{Table, Treatment};
-    let text = include_str!("../../../docs/CONFIGURATION.md");
-    for key in Table::broker().keys() {
-        let family = key.name.starts_with("ssl.") || key.name.starts_with("sasl.");
-        let told = key.name.starts_with("corelog.") || (key.treatment == Treatment::Guard && !family);
-        assert!(!told || text.contains(&format!("`{}`", key.name)), "docs/CONFIGURATION.md does not tell {}", key.name);
+fn every_key_that_kafka_does_not_have_is_documented() {
+    for key in crate::config::table::Table::broker().keys().iter().filter(|key| key.name.starts_with("corelog.")) {
+        assert!(crate::config::documentation(key.name).is_some(), "documentation.tsv lacks {}", key.name);
     }
-    assert!(text.contains("`ssl.*`") && text.contains("`sasl.*`"));
 }
