@@ -52,6 +52,9 @@ fn main() -> ExitCode {
         Some(Command::Verify(arguments)) => verify(arguments),
         Some(Command::Takeover(arguments)) => takeover(&arguments),
         Some(Command::Doctor(arguments)) => examine(arguments),
+        Some(Command::Size(arguments)) => {
+            corelog::tools::size::run(&arguments).map_or_else(|why| tell(&why, false), |report| tell(&report, true))
+        }
         Some(Command::Restart(arguments)) => restart(arguments),
         Some(Command::Status(node)) => on_node(&node, broker::restart::ask_status),
         Some(Command::Backup(given)) => {

@@ -1,6 +1,7 @@
 //! The command line.
 
 use super::node_arguments::{BackupArguments, NodeArguments, RestoreArguments};
+use super::size_arguments::SizeArguments;
 use super::tool_arguments::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
@@ -50,6 +51,8 @@ pub enum Command {
     /// Restarts the running broker in place with the current binary and properties, without moving leaders. If these
     /// would fail to start, the broker keeps running and the exit code is 1
     Restart(RestartArguments),
+    /// Calculates the brokers, partitions, disks, memory and network that a workload needs
+    Size(SizeArguments),
     /// Reports whether a node of this machine is running and has finished starting: exit code 0 if so, else 1
     Status(NodeArguments),
     /// Copies a running or stopped node as of one instant; check the copy with verify

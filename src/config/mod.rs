@@ -32,6 +32,7 @@ mod rules;
 mod security;
 pub mod settings;
 mod share;
+pub mod size_arguments;
 mod spelling;
 mod streams_groups;
 mod synonyms;

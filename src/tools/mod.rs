@@ -1,7 +1,8 @@
-//! Looking into a stopped node's files: what the command line offers beside serving. Nothing here changes a file.
+//! Commands that need no running node and change no file: `dump-log`, `verify` and `size`.
 
 pub mod dump;
 mod segment_file;
+pub mod size;
 pub mod verify;
 
 use std::io;

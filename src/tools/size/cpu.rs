@@ -1,0 +1,58 @@
+//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/PERFORMANCE.md.
+
+use crate::config::size_arguments::{ProducerCodec, SizeArguments};
+
+const KIB: f64 = 1024.0;
+const MIB: f64 = KIB * KIB;
+
+/// One workload, measured with small requests and with requests of 1 MiB.
+struct Measured {
+    small_request_bytes: f64,
+    small: f64,
+    large: f64,
+}
+
+const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.04, large: 0.54 };
+const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.83, large: 0.15 };
+const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 9.5, large: 1.65 };
+const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.3, large: 1.02 };
+
+/// With TLS, less the same in plaintext.
+const TLS_RECEIVE: f64 = 2.6 - 0.9;
+const TLS_SEND: f64 = 1.7 - 0.29;
+
+impl Measured {
+    /// Fits a cost per byte and a cost per request through the two measurements.
+    fn at(&self, request_bytes: f64) -> f64 {
+        let extra_requests = |bytes: f64| MIB / bytes.min(MIB) - 1.0;
+        let share = extra_requests(request_bytes) / extra_requests(self.small_request_bytes);
+        self.large + (self.small - self.large) * share
+    }
+}
+
+/// Validated less trusted, divided by the compression ratio of the bench's text.
+fn decompression(codec: ProducerCodec) -> f64 {
+    match codec {
+        ProducerCodec::None => 0.0,
+        ProducerCodec::Lz4 => (0.75 - 0.33) / 0.77,
+        ProducerCodec::Snappy => (1.04 - 0.34) / 0.75,
+        ProducerCodec::Zstd => (1.47 - 0.22) / 0.42,
+        ProducerCodec::Gzip => (5.43 - 0.23) / 0.43,
+    }
+}
+
+/// What one produced GB costs the whole cluster, by cause. A fetch is taken to return a single batch, the worst case.
+pub fn costs(input: &SizeArguments, batch_bytes: f64) -> Vec<(&'static str, f64)> {
+    let (followers, groups) = (f64::from(input.replicas - 1), f64::from(input.consumer_groups));
+    let produce = PRODUCE.at(batch_bytes);
+    let per_follower = (LEADER_OF_THREE.at(batch_bytes) - produce) / 2.0 + FOLLOWER.at(batch_bytes);
+    let tls = TLS_RECEIVE * (1.0 + followers) + TLS_SEND * (followers + groups);
+    let all = [
+        ("produce", produce),
+        ("replication", followers * per_follower),
+        ("fetch", groups * FETCH.at(batch_bytes)),
+        ("decompression", decompression(input.compression)),
+        ("TLS", if input.tls { tls } else { 0.0 }),
+    ];
+    all.into_iter().filter(|(_, cost)| *cost > 0.0).collect()
+}
