@@ -4,7 +4,7 @@
 # bytes: every byte of a 1 MiB tail flipped, the tail cut at every length, every kind of damage to each index, snapshot,
 # checkpoint and meta file (about an hour on one core). As root, on ext4 and on XFS each: a block device that fails 100 times
 # (25 rounds of each of four faults); 50 power cuts under load, 50 after a clean stop; 50 times a full disk.
-# Seeds and what was seen are printed; docs/PERFORMANCE.md has the last results.
+# Seeds and what was seen are printed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 what=${1:-all}

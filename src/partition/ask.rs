@@ -79,7 +79,7 @@ impl AppendOutcome {
     }
 }
 
-/// Who reads: it decides how far (CLUSTER.md of the design: consumers to the high watermark).
+/// Who reads: it decides how far (consumers to the high watermark).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
     /// An ordinary consumer, below the high watermark.

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Who this node is. One value, also on a single node (CLUSTER.md of the design, 10.1).
+/// Who this node is. One value, also on a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// `node.id`.

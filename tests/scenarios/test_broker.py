@@ -10,12 +10,11 @@ import pytest
 
 from harness import clients
 from harness.clients import CODECS
-from harness.paths import CORELOG, ROOT
+from harness.paths import CORELOG
 from harness.process import run
 
 pytestmark = pytest.mark.corelog
 
-#: The commands of Apache Kafka that README's walk names
 FETCH_PATHS = ("auto", "sendfile", "splice", "read")
 CONNECTIONS = 1000
 
@@ -212,62 +211,3 @@ def test_a_client_is_told_the_endpoint_of_the_listener_it_came_by(make_broker):
         finally:
             admin.close()
         assert [(b["host"], b["port"]) for b in brokers] == [(host, port)]
-
-
-#: The walk's last command stops the broker: that must have found one, and it must end.
-WALK_ENDS = """
-ended=$?
-for _ in $(seq 300); do pgrep -x corelog >/dev/null || exit $ended; sleep 0.1; done
-echo "a broker still runs"; exit 1
-"""
-
-
-#: `cargo run --release` of the README, but built already and with its data elsewhere.
-SERVE_HERE = """
-node=$(mktemp -d)
-(cd "$node" && exec "$CORELOG_BIN") >"$node/server.log" 2>&1 &
-until (exec 3<>/dev/tcp/127.0.0.1/9092) 2>/dev/null; do kill -0 $! || { cat "$node/server.log"; exit 1; }; sleep 0.1; done
-set -euo pipefail
-"""
-
-
-def readme_blocks(label, page="README.md"):
-    """A page's shell blocks of this label, as one script."""
-    blocks = re.findall(rf"^```sh {label}\n(.*?)^```", (ROOT / page).read_text(), re.M | re.S)
-    assert blocks, f"{page} has no block ```sh {label}"
-    return "".join(blocks)
-
-
-def run_on_a_machine_of_its_own(script):
-    """Runs a script in namespaces of its own: port 9092 is free, and kafka-server-stop.sh sees only its own brokers."""
-    done = run(
-        ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-c", "ip link set lo up\n" + script],
-        timeout=280, check=False, cwd=ROOT,
-        env={**os.environ, "CORELOG_BIN": str(CORELOG)},
-    )
-    assert done.code == 0, f"{script}\n{done.out}\n{done.err}"
-    return done
-
-
-@pytest.mark.timeout(300)
-def test_the_bare_metal_walk_of_the_readme_works_as_written():
-    # As a user types it: `tune.sh check` tells by its exit code that something deviates, and the walk goes on.
-    done = run_on_a_machine_of_its_own(readme_blocks("bare-metal-walk") + WALK_ENDS)
-    lines = done.out.splitlines()
-    assert "AAA" in lines and "BBB" in lines and lines.index("AAA") < lines.index("BBB"), done.out + done.err
-
-
-@pytest.mark.timeout(300)
-def test_the_first_records_of_the_readme_are_written_and_read_as_written():
-    done = run_on_a_machine_of_its_own(SERVE_HERE + readme_blocks("first-records"))
-    lines = done.out.splitlines()
-    for record in ("hello", "world", "one", "two"):
-        assert record in lines, f"{record} was not read back\n{done.out}\n{done.err}"
-    committed = [line.split() for line in lines if line.startswith("me ")]
-    assert sum(int(columns[3]) for columns in committed) == 2, done.out
-
-
-@pytest.mark.timeout(300)
-def test_the_secured_node_of_the_manual_works_as_written():
-    done = run_on_a_machine_of_its_own("set -e\n" + readme_blocks("secured-node", "docs/SECURITY.md") + "set +e\n" + WALK_ENDS)
-    assert "hello" in done.out.splitlines(), done.out + done.err

@@ -1,0 +1,130 @@
+"""The manual against the program: links, generated pages, figures, and commands as they are printed."""
+
+import os
+import re
+import sys
+
+import pytest
+
+from harness import manual
+from harness.paths import CORELOG, ROOT
+from harness.process import run
+
+pytestmark = pytest.mark.corelog
+
+DOCS = ROOT / "docs"
+FILES = manual.project_files()
+#: The links of the compatibility template are checked in the page that is made from it.
+PAGES = [path for path in FILES if path.suffix == ".md" and path != ROOT / "tests" / "compat" / "page.md"]
+
+#: `cargo run --release`, already built and with its data elsewhere.
+START_NODE = """
+(cd "$(mktemp -d)" && exec corelog) >&2 &
+until (exec 3<>/dev/tcp/127.0.0.1/9092) 2>/dev/null; do kill -0 $!; sleep 0.1; done
+"""
+UNTIL_STOPPED = "while pgrep -x corelog >/dev/null; do sleep 0.1; done\n"
+
+
+@pytest.fixture
+def shell(tmp_path):
+    """Runs a script up to its first failure and returns its output lines. It has its own network and process namespaces,
+    so port 9092 is free, kafka-server-stop.sh sees only its brokers, and nothing outlives it."""
+    (tmp_path / "corelog").symlink_to(CORELOG)
+    env = {**os.environ, "CORELOG_BIN": str(CORELOG), "PATH": f"{tmp_path}:{os.environ['PATH']}", "TMPDIR": str(tmp_path)}
+
+    def execute(script):
+        isolated = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        done = run([*isolated, "bash", "-eo", "pipefail", "-c", "ip link set lo up\n" + script], timeout=150, check=False, cwd=ROOT, env=env)
+        assert done.code == 0, f"{script}\n{done.out}\n{done.err}"
+        return done.out.splitlines()
+
+    return execute
+
+
+def commands(page, label):
+    return "".join(manual.blocks(page, f"sh {label}"))
+
+
+def test_every_link_and_anchor_resolves():
+    assert [f"{page}: {link}" for page in PAGES for link in manual.links(page) if not manual.resolves(link, page)] == []
+
+
+def test_the_link_check_finds_missing_files_and_headings(tmp_path):
+    page = tmp_path / "page.md"
+    page.write_text("# A `b.c`\n# A b.c\n```sh\n# comment [x](code.md)\n```\n[`ok`](#a-bc) [ok](page.md#a-bc-1) [x](#comment) [x](gone.md)\n")
+    assert [link for link in manual.links(page) if not manual.resolves(link, page)] == ["#comment", "gone.md"]
+
+
+def test_pages_named_in_code_and_paths_named_in_pages_exist():
+    named = [(file, name) for file in FILES for name in manual.NAMED_PAGE.findall(file.read_text(errors="replace"))]
+    named += [(page, name) for page in PAGES for name in manual.NAMED_PATH.findall(page.read_text())]
+    assert any(file.suffix == ".rs" for file, _ in named)
+    assert [f"{file}: {name}" for file, name in named if not manual.resolves(name, ROOT / "README.md")] == []
+
+
+def test_the_index_lists_every_page():
+    index = DOCS / "README.md"
+    listed = {(DOCS / link.partition("#")[0]).resolve() for link in manual.links(index)}
+    assert set(DOCS.rglob("*.md")) - listed == {index}
+
+
+def test_the_reference_is_what_the_program_generates(tmp_path):
+    run([sys.executable, str(ROOT / "scripts" / "reference.py"), str(tmp_path)])
+    assert sorted(os.listdir(tmp_path)) == sorted(os.listdir(DOCS / "reference"))
+    for page in tmp_path.iterdir():
+        assert (DOCS / "reference" / page.name).read_text().splitlines() == page.read_text().splitlines(), "run scripts/reference.py"
+
+
+def test_metrics_named_in_pages_exist():
+    reference = (DOCS / "reference" / "METRICS.md").read_text()
+    named = [(page, name) for page in PAGES for name in re.findall(r"`((?:corelog|kafka)_\w+)[`{*]", page.read_text())]
+    assert [f"{page}: {name}" for page, name in named if f"`{name}" not in reference] == []
+
+
+def test_the_sizing_examples_show_the_real_output(shell):
+    for example in manual.blocks("docs/SIZING.md", "console"):
+        command, *shown = example.replace("\\\n", "").removesuffix("...\n").splitlines()
+        assert shell(command.removeprefix("$ "))[: len(shown)] == shown
+
+
+def test_sizing_uses_the_published_cpu_figures():
+    source = (ROOT / "src" / "tools" / "size" / "cpu.rs").read_text()
+    used = {figure for figure in re.findall(r"\d+\.\d+", source) if not figure.endswith(".0")}
+    assert used and used - set(re.findall(r"\d+\.\d+", (DOCS / "PERFORMANCE.md").read_text())) == set()
+
+
+def test_no_command_block_of_the_readme_is_left_untested():
+    openings = [opening for opening, _ in manual.FENCED.findall((ROOT / "README.md").read_text())]
+    assert openings == ["sh build", "sh first-records", "sh cluster"]
+    # These two are what builds the binary under test and runs this file.
+    assert [line.split("#")[0].strip() for line in commands("README.md", "build").splitlines()] == ["cargo run --release", "./scripts/test.sh"]
+
+
+def test_the_first_records_of_the_readme(shell):
+    assert {"one", "two"} <= set(shell(START_NODE + commands("README.md", "first-records")))
+
+
+def test_the_cluster_of_the_readme(shell):
+    start, others = commands("README.md", "cluster").split("\n", 1)
+    ready = 'until grep -q Ctrl-C "$TMPDIR/out"; do kill -0 $!; sleep 0.1; done\n'
+    lines = shell(f'({start}\n) >"$TMPDIR/out" &\n{ready}{others}')
+    assert sum(bool(re.search(r"Isr: \d,\d,\d", line)) for line in lines) == 3, lines
+
+
+def test_the_first_steps_and_the_commands_that_build_on_them(shell):
+    pages = ("FIRST_STEPS", "CONFIGURATION", "RETENTION", "GROUPS", "SHARE", "TRANSACTIONS", "MONITORING")
+    lines = shell(START_NODE + "".join(commands(f"docs/{page}.md", "running-node") for page in pages))
+    assert {"alice\tbook", "bob\tlamp", "hello"} <= set(lines)
+
+
+def test_a_node_with_a_properties_file(shell):
+    lines = shell(commands("docs/FIRST_STEPS.md", "bare-metal-walk") + UNTIL_STOPPED)
+    assert [line for line in lines if line in ("AAA", "BBB")] == ["AAA", "BBB"]
+
+
+def test_a_large_record_end_to_end(shell):
+    assert shell(START_NODE + commands("docs/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
+
+
+def test_the_secured_node(shell):
+    assert "hello" in shell(commands("docs/SECURITY.md", "secured-node") + UNTIL_STOPPED)
