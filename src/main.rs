@@ -10,7 +10,6 @@ use corelog::config::tool_arguments::{DoctorArguments, DumpArguments, TakeoverAr
 use corelog::config::{Config, ConfigError, Given, Outside};
 use corelog::container;
 use corelog::doctor;
-use corelog::ring::process::output;
 use corelog::ring::{clock, fs};
 use corelog::storage;
 use corelog::tools::dump::{self, DumpError, DumpRequest, Streams};
@@ -93,18 +92,13 @@ fn ask(tool: &str, given: &clap::ArgMatches) -> ExitCode {
 }
 
 fn serve(config: Config) -> ExitCode {
-    corelog::base::logging::init(|| output::LogWriter);
-    output::report_panics();
-    match broker::run(config) {
-        Ok(()) => {
-            output::flush();
-            ExitCode::SUCCESS
-        }
-        Err(failure) => {
-            output::last_words(&failure.to_string());
-            ExitCode::FAILURE
-        }
-    }
+    let log = match broker::logging::ServerLog::start(&config) {
+        Ok(log) => log,
+        Err(error) => return tell(&error, false),
+    };
+    let failure = broker::run(config).err().map(|failure| failure.to_string());
+    log.finish(failure.as_deref());
+    if failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 fn restart(arguments: RestartArguments) -> ExitCode {

@@ -1,6 +1,8 @@
 //! The process and the machine, from `/proc`. Blocking.
 
+use crate::base::logging;
 use crate::ring::fs;
+use crate::ring::probe;
 use crate::ring::process::{limits, output};
 use std::path::Path;
 
@@ -17,6 +19,10 @@ pub struct MachineFacts {
     pub open_files_max: u64,
     /// Log lines dropped since the start.
     pub log_lines_dropped: u64,
+    /// Repeated warnings and errors that were not written.
+    pub log_lines_suppressed: u64,
+    /// The name of the I/O backend.
+    pub io_backend: &'static str,
     /// Memory of the machine.
     pub memory_bytes: u64,
     /// What of it could be had without swapping.
@@ -46,6 +52,8 @@ pub fn ask() -> MachineFacts {
         open_files: limits::open_files_now().unwrap_or(0),
         open_files_max: limits::open_files().unwrap_or(0),
         log_lines_dropped: output::dropped_log_lines(),
+        log_lines_suppressed: logging::suppressed_lines(),
+        io_backend: probe::chosen().backend.name(),
         memory_bytes: kib("MemTotal:"),
         memory_available_bytes: kib("MemAvailable:"),
         cached_bytes: kib("Cached:") + kib("Buffers:"),

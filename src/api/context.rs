@@ -4,6 +4,7 @@ use super::audit::{Denials, RecentCommit};
 use super::data::produce_in_transaction::KnownOpen;
 use super::throttle::Throttle;
 use super::traffic::Traffic;
+use crate::base::logging::REQUEST;
 use crate::base::{BrokerId, ErrorCode, Now};
 use crate::config::SecurityProtocol;
 use crate::protocol::{ApiKey, Message, Str};
@@ -136,6 +137,7 @@ impl RequestContext {
     pub fn count_errors<M: Message>(&self, response: &M) {
         response.errors(&mut |error| {
             self.shard.stats.apis.failed(self.api_key, error);
+            tracing::debug!(target: REQUEST, error = ErrorCode::from_wire(error).name(), "response has an error");
             if let Some(forwarded) = &self.connection.forwarded
                 && error == ErrorCode::NotController.code()
             {

@@ -3,7 +3,7 @@
 use super::context::{ConnectionInfo, RequestContext};
 use super::reply::Close;
 use super::table::{self, ReplyFuture};
-use super::{audit, throttle};
+use super::{audit, request_log, throttle};
 use crate::base::Instant;
 use crate::protocol::messages::RequestHeader;
 use crate::protocol::{ApiKey, Decoder, Message};
@@ -25,6 +25,11 @@ impl ResponseHeader {
     /// For the request of this id.
     pub const fn new(correlation_id: i32, flexible: bool) -> Self {
         Self { correlation_id: Some(correlation_id), flexible }
+    }
+
+    /// `None` without a header.
+    pub fn correlation_id(self) -> Option<i32> {
+        self.correlation_id
     }
 
     /// Bytes it takes.
@@ -79,10 +84,14 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
         denials: Default::default(),
     });
     let flexible = supported && api.key.response_header_version(version) >= 1;
+    let span = request_log::is_enabled().then(|| request_log::received(&context, header.correlation_id, frame_bytes));
     let request_time = throttle::begin(&context, frame_bytes);
     let mut reply = audit::handle(api, context, decoder.rest());
     if let Some(bucket) = request_time {
         reply = throttle::timed(shard.clone(), bucket, reply);
+    }
+    if let Some(span) = span {
+        reply = request_log::follow(span, reply);
     }
     Ok(Started {
         response_header: ResponseHeader::new(header.correlation_id, flexible),

@@ -22,6 +22,7 @@ mod transactions;
 pub mod context;
 pub mod dispatch;
 pub mod reply;
+mod request_log;
 pub mod table;
 pub mod traffic;
 

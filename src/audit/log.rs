@@ -1,7 +1,6 @@
 //! The queue between the cores and the thread that writes the audit file. No core waits for the device.
 
 use super::entry::{Actor, Entry, Event, lost_line};
-use crate::base::Instant;
 use crate::ring::clock;
 use crate::ring::rotating_file::RotatingFile;
 use crate::security::Principal;
@@ -18,7 +17,6 @@ const QUEUED_BYTES_MAX: usize = 8 << 20;
 const QUEUED_REFUSAL_BYTES_MAX: usize = 2 << 20;
 /// With one more line, this fits into the smallest `corelog.audit.file.bytes`.
 const BATCH_BYTES: usize = 16 << 10;
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stopping broker waits for the file.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -47,18 +45,13 @@ struct Queue {
     counts: AuditCounts,
     /// Lost lines that the file does not mention yet.
     unmarked: u64,
-    warned_at: Instant,
 }
 
 impl Queue {
     fn lose(&mut self, lines: u64, reason: impl std::fmt::Display) {
         self.counts.lost += lines;
         self.unmarked += lines;
-        let now = clock::mono();
-        if now.since(self.warned_at) >= WARNING_INTERVAL {
-            self.warned_at = now;
-            tracing::warn!("audit lines are being lost ({} so far): {reason}", self.counts.lost);
-        }
+        tracing::warn!("audit lines are being lost: {reason}");
     }
 }
 

@@ -8,6 +8,7 @@ use crate::ring::Residency;
 use crate::ring::append::AppendPath;
 use crate::ring::file::{File, OpenMode};
 use crate::ring::fs::{self, FsKind};
+use crate::ring::probe;
 use crate::ring::process::quotas::Quotas;
 use crate::shard::SharedServices;
 use std::path::Path;
@@ -63,4 +64,16 @@ fn residency(dir: &Path) -> Option<Residency> {
     let file = File::open(&dir.join(META_PROPERTIES), OpenMode::Read).ok()?;
     file.read_at(&mut [0], 0).ok()?;
     Some(file.residency())
+}
+
+/// Says which I/O backend is used, and why if it is a fallback.
+pub fn print_backend() {
+    let choice = probe::chosen();
+    let backend = choice.backend.name();
+    match &choice.fallback_reason {
+        Some(reason) => {
+            tracing::warn!(backend, "using epoll and threads for I/O, which takes more CPU, because {reason}")
+        }
+        None => tracing::info!(backend, "using {backend} for I/O"),
+    }
 }

@@ -10,6 +10,7 @@ mod banner;
 mod bind;
 mod cores;
 mod initial_topics;
+pub mod logging;
 mod member;
 mod notify;
 pub mod restart;

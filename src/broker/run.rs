@@ -107,11 +107,12 @@ pub fn run(config: Config) -> Result<(), Failure> {
 /// Locks the log directories, binds the listeners and starts the cores. A member continues `session` if all its directories
 /// were closed cleanly in that broker epoch.
 pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
-    probe::check().map_err(Failure)?;
+    probe::check(config.io_backend).map_err(Failure)?;
     let nofile = limits::raise_open_files().map_err(|e| Failure(format!("cannot read the open file limit: {e}")))?;
     let signals = Signals::install().map_err(|e| Failure(format!("cannot install signal handlers: {e}")))?;
     // Where it is refused the default action stays.
     let _ = signals.ignore_what_java_survives();
+    super::banner::print_backend();
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let mut opened = storage::open(&config, clock::now().wall).map_err(Failure)?;
     opened.formatted.iter().for_each(|line| tracing::info!("{line}"));

@@ -8,12 +8,14 @@ use super::consumer_groups::ConsumerGroupConfig;
 use super::dynamic::Dynamic;
 use super::listeners::Listeners;
 use super::log_dirs::check_cordoned;
+use super::logging::LoggingConfig;
 use super::member::MemberConfig;
 use super::role::{self, Role};
 use super::settings::Settings;
 use super::share::ShareConfig;
 use super::streams_groups::StreamsGroupConfig;
 use super::topic::TopicDefaults;
+use crate::ring::Backend;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +53,10 @@ pub struct Config {
     pub connection_limits: ConnectionLimitSettings,
     /// `corelog.admin.listener`; none where it is empty.
     pub admin_listener: Option<AdminListener>,
+    /// `corelog.io.backend`; `None` is auto.
+    pub io_backend: Option<Backend>,
+    /// The server's own log.
+    pub logging: LoggingConfig,
     /// `corelog.fetch.path`.
     pub fetch_path: FetchPath,
     /// `corelog.produce.trust.compressed`.
@@ -288,6 +294,8 @@ impl Config {
             network: network_config(s),
             connection_limits,
             admin_listener,
+            io_backend: s.text("corelog.io.backend").and_then(Backend::named),
+            logging: LoggingConfig::read(s).map_err(|e| vec![e])?,
             fetch_path: match s.text("corelog.fetch.path") {
                 Some("sendfile") => FetchPath::Sendfile,
                 Some("splice") => FetchPath::Splice,

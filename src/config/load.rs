@@ -2,7 +2,7 @@
 
 use super::consistency::Contradictions;
 use super::settings::Settings;
-use super::{Config, Role, properties, providers, rules, typing};
+use super::{Config, Role, properties, providers, rules, typing, variables};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -115,6 +115,7 @@ impl Given {
             given = typing::settled(entries, warnings);
             properties_file = Some(path);
         }
+        given.extend(variables::read(outside)?);
         given.extend(self.overrides);
         providers::expand(&mut given, outside)?;
         Ok((given, properties_file))

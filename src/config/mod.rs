@@ -19,6 +19,7 @@ mod group_numbers;
 pub mod listeners;
 mod load;
 mod log_dirs;
+pub mod logging;
 #[cfg(test)]
 mod marks;
 mod member;
@@ -41,6 +42,7 @@ pub mod tool_arguments;
 pub mod topic;
 mod typing;
 pub mod value;
+mod variables;
 
 pub use admin::AdminListener;
 pub use admin_access::AdminAccess;

@@ -25,9 +25,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-/// Between two complaints about appends that fail.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
-
 /// Before a log that could not be read is read again; twice as long each time, up to the longest.
 const RELOAD_PAUSE: Duration = Duration::from_millis(250);
 const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -71,7 +68,6 @@ pub struct Coordinator<M: Machine> {
     epoch: Cell<LeaderEpoch>,
     state: RefCell<State<M>>,
     wake: Event,
-    complained: Cell<Option<Instant>>,
 }
 
 struct State<M: Machine> {
@@ -118,7 +114,6 @@ impl<M: Machine> Coordinator<M> {
             epoch: Cell::new(LeaderEpoch::UNKNOWN),
             state: RefCell::new(state),
             wake: Event::default(),
-            complained: Cell::new(None),
         })
     }
 
@@ -381,23 +376,12 @@ impl<M: Machine> Coordinator<M> {
     fn written(&self, outcome: Outcome) {
         let now = clock::now();
         if let Err(error) = outcome {
-            self.complain(error, now.mono);
+            tracing::warn!(partition = self.config.name, %error, "coordinator append failed; rejecting pending requests");
         }
         self.state.borrow_mut().stall.end();
         let told = self.state.borrow_mut().pipeline.done(outcome);
         for (id, outcome) in told {
             self.step(now, |machine, step| machine.on_append(id, outcome, step));
-        }
-    }
-
-    /// A full disk fails every append: one line now and then says enough.
-    fn complain(&self, error: ErrorCode, now: Instant) {
-        if self.complained.get().is_none_or(|last| now.since(last) >= COMPLAINT_PAUSE) {
-            self.complained.set(Some(now));
-            tracing::warn!(
-                partition = self.config.name, %error,
-                "coordinator append failed; rejecting pending requests"
-            );
         }
     }
 

@@ -5,7 +5,7 @@ use super::{ReadFile, Report, settings};
 use crate::config::{Config, OWN_SEND_BUFFER_BYTES};
 use crate::ring::process::limits;
 use crate::ring::process::quotas::Quotas;
-use crate::ring::{fs, probe};
+use crate::ring::{Backend, fs, probe};
 use std::path::{Path, PathBuf};
 
 /// Descriptors for a broker of some size.
@@ -28,14 +28,30 @@ fn chosen(text: &str) -> &str {
 }
 
 /// The kernel, io_uring, the clock, the cores.
-pub fn kernel(report: &mut Report, read: ReadFile) {
+pub fn kernel(report: &mut Report, config: &Config, read: ReadFile) {
     let release = text(read, "/proc/sys/kernel/osrelease").unwrap_or_else(|| "unknown".into());
-    match probe::check() {
+    let checked = probe::check(config.io_backend);
+    match &checked {
         Ok(()) => report.compare("kernel", "corelog runs here", "yes", "yes", true, ""),
-        Err(why) => report.broken("kernel", "corelog runs here", "no", &why),
+        Err(why) => report.broken("kernel", "corelog runs here", "no", why),
     }
     report.note("kernel", "release", &release, "");
     clock_and_cores(report, read);
+    if checked.is_ok() {
+        io_backend(report);
+    }
+}
+
+fn io_backend(report: &mut Report) {
+    let choice = probe::chosen();
+    let name = choice.backend.name();
+    match &choice.fallback_reason {
+        Some(reason) => report.compare("kernel", "I/O backend", name, Backend::IoUring.name(), false, reason),
+        None => report.compare("kernel", "I/O backend", name, name, true, ""),
+    }
+    if choice.backend != Backend::IoUring {
+        return;
+    }
     match probe::operations() {
         Ok(operations) => {
             for (name, there) in operations {

@@ -37,7 +37,7 @@ pub fn deviations(read: ReadFile) -> Option<String> {
 /// and writes to the disks.
 pub fn run(config: &Config, read: ReadFile, self_test: bool) -> Report {
     let mut report = Report::default();
-    look::kernel(&mut report, read);
+    look::kernel(&mut report, config, read);
     look::limits(&mut report, config);
     look::disks(&mut report, config, read);
     look::memory(&mut report, read);

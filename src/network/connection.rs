@@ -6,6 +6,7 @@ use super::sasl_gate::SaslGate;
 use super::send;
 use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
 use crate::base::Instant;
+use crate::base::logging::REQUEST;
 use crate::config;
 use crate::protocol::ApiKey;
 use crate::ring::clock;
@@ -35,6 +36,7 @@ const PATIENCE_AFTER_END: Duration = Duration::from_secs(30);
 
 /// A request whose answer is on its way, to be counted when that has left.
 struct Answered {
+    header: ResponseHeader,
     key: ApiKey,
     began: Instant,
     request_bytes: usize,
@@ -296,8 +298,19 @@ impl Connection {
             let sent = batch.send(&self.stream, fetch_path).await;
             let now = clock::mono();
             self.last_active.set(now);
-            for Answered { key, began, request_bytes, response_bytes } in answered.drain(..) {
+            for Answered { header, key, began, request_bytes, response_bytes } in answered.drain(..) {
                 shard.stats.apis.answered(key, request_bytes, response_bytes, now.since(began));
+                if sent.is_ok() && response_bytes > 0 {
+                    tracing::debug!(
+                        target: REQUEST,
+                        bytes = response_bytes,
+                        elapsed_us = now.since(began).as_micros() as u64,
+                        api = %key,
+                        peer = %self.info.peer,
+                        correlation_id = header.correlation_id(),
+                        "response sent"
+                    );
+                }
             }
             match (end, sent) {
                 (None, Ok(())) => continue,
@@ -328,7 +341,7 @@ impl Connection {
         let end = Self::add_reply(batch, header, reply);
         if end.is_none() {
             let response_bytes = batch.bytes() - before;
-            answered.push(Answered { key, began, request_bytes: SIZE_BYTES + frame_len, response_bytes });
+            answered.push(Answered { header, key, began, request_bytes: SIZE_BYTES + frame_len, response_bytes });
         }
         end
     }

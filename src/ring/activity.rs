@@ -1,6 +1,6 @@
 //! What a core's tasks do, as far as the pump must know it before it puts the core to sleep.
 
-use super::uring::Core;
+use super::uring::executor::wake_pump;
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -51,6 +51,11 @@ impl Activity {
     /// A number that changes whenever a task was polled or dropped.
     pub(crate) fn seen(&self) -> u64 {
         self.steps.count.get()
+    }
+
+    /// One poll of `task`, for an executor that knows by itself what is runnable.
+    pub(crate) fn poll<T>(&self, task: &'static str, poll: impl FnOnce() -> T) -> T {
+        self.steps.poll(task, poll)
     }
 
     /// How often tasks were polled.
@@ -113,7 +118,7 @@ impl Activity {
                 leaves.0.begins(cx);
                 let outcome = steps.poll(task, || future.as_mut().poll(&mut Context::from_waker(&waker)));
                 // What it started must be looked at, and the core may sleep now.
-                Core::try_with(|core| core.wake_pump());
+                wake_pump();
                 outcome
             })
             .await
@@ -182,6 +187,6 @@ impl Drop for Leaves {
     fn drop(&mut self) {
         drop(self.0.task.lock().unwrap_or_else(PoisonError::into_inner).take());
         self.0.is_not_runnable();
-        Core::try_with(|core| core.wake_pump());
+        wake_pump();
     }
 }

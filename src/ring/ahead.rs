@@ -173,7 +173,7 @@ pub(super) fn peek(file: &File, pos: u64, len: usize) -> Option<Bytes> {
 mod tests {
     use super::*;
     use crate::ring::cold::tests::cold_file;
-    use crate::ring::runtime::block_on_test;
+    use crate::ring::runtime::on_each_backend;
 
     fn readers() -> usize {
         TABLE.with(|table| table.readers.borrow().len())
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_range_is_read_one_chunk_ahead_and_the_next_range_finds_its_beginning_read() {
-        block_on_test(async {
+        on_each_backend(async || {
             let (_dir, file, content) = cold_file(3 << 20);
             let mut pos = 0;
             while pos < 2_000_000 {
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn what_was_cut_is_not_served_from_memory() {
-        block_on_test(async {
+        on_each_backend(async || {
             let (_dir, file, _) = cold_file(1 << 20);
             let _ = read(&file, 0, CHUNK_BYTES, true).await.unwrap();
             arrived(&file, CHUNK_BYTES as u64).await;
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn readers_are_bounded_and_forgotten_and_the_end_of_the_file_is_told() {
-        block_on_test(async {
+        on_each_backend(async || {
             let (_dir, file, content) = cold_file(8 << 20);
             for at in (0..40).map(|n| n * 200_000) {
                 assert_eq!(read(&file, at as u64, 1000, false).await.unwrap(), content[at..at + 1000]);
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn what_is_in_the_page_cache_is_not_read_ahead() {
-        block_on_test(async {
+        on_each_backend(async || {
             let (_dir, file, content) = cold_file(1 << 20);
             let hot = CHUNK_BYTES as u64;
             assert_eq!(file.read(hot, CHUNK_BYTES).await.unwrap(), content[CHUNK_BYTES..2 * CHUNK_BYTES]);

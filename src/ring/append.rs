@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The ways an append can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendPath {
-    /// `IORING_OP_WRITEV` on the core's ring.
+    /// `IORING_OP_WRITEV` on the core's ring; with epoll, `pwritev(2)` on another thread.
     Ring,
     /// `pwritev(2)` on the shard's thread while the device is healthy.
     Plain,
@@ -35,8 +35,8 @@ impl AppendPath {
     /// For the log at start.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Ring => "io_uring write",
-            Self::Plain => "pwritev while the device is healthy, else io_uring write",
+            Self::Ring => "asynchronous write",
+            Self::Plain => "pwritev while the device is healthy, else asynchronous write",
         }
     }
 }

@@ -8,12 +8,10 @@ use super::buffer::Buffer;
 use super::errno;
 use super::file::{ColdBytes, File};
 use super::process::limits::page_bytes;
+use super::reactor::{Core, FileCall, Keep, Request};
 use super::residency::pages_of;
 use super::runtime;
-use super::uring::{Core, Keep};
 use bytes::Bytes;
-use io_uring::squeue::Flags;
-use io_uring::{opcode, types};
 use std::io;
 use std::rc::Rc;
 
@@ -41,7 +39,7 @@ impl File {
         if was_cold {
             self.stop_kernel_ahead();
         }
-        buffer = self.read_by_ring(&core, buffer, pos + done as u64, len - done, true, Flags::ASYNC).await?;
+        buffer = self.read_by_ring(&core, buffer, pos + done as u64, len - done, true, true).await?;
         if !self.device().uncached_reads() && was_cold {
             self.give_up_pages(&core, pos, buffer.len());
         }
@@ -76,9 +74,9 @@ impl File {
         // The page that the range before ended in is wholly read only now.
         let from = pos / page_bytes() * page_bytes();
         let len = (pos + len as u64 - from) as libc::off_t;
-        let entry = opcode::Fadvise::new(types::Fd(self.fd()), len, libc::POSIX_FADV_DONTNEED).offset(from).build();
+        let evict = Request::File(self.fd(), FileCall::Evict { position: from, len });
         let (core, owner) = (core.clone(), self.owner());
-        let giving_up = async move { drop(core.run_on_worker(entry.flags(Flags::ASYNC), Keep::Nothing, owner).await) };
+        let giving_up = async move { drop(core.run_on_worker(evict, Keep::Nothing, owner).await) };
         runtime::spawn(giving_up).detach();
     }
 }
@@ -87,7 +85,7 @@ impl File {
 pub(super) mod tests {
     use super::*;
     use crate::ring::file::OpenMode;
-    use crate::ring::runtime::block_on_test;
+    use crate::ring::runtime::on_each_backend;
     use std::time::Duration;
 
     /// A file that is not in the page cache. Not in the temporary directory, which may be memory.
@@ -104,7 +102,7 @@ pub(super) mod tests {
 
     #[test]
     fn what_was_not_in_the_page_cache_is_read_and_not_there_afterwards() {
-        block_on_test(async {
+        on_each_backend(async || {
             for uncached in [true, false] {
                 let (_dir, file, content) = cold_file(1 << 20);
                 let file = file.on_device_of_its_own();
@@ -136,7 +134,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_small_read_that_finds_nothing_leaves_nothing() {
-        block_on_test(async {
+        on_each_backend(async || {
             let (_dir, file, content) = cold_file(1 << 20);
             let read = file.read_into(Buffer::with_capacity(5000), 70_000, 5000, ColdBytes::PassThrough).await.unwrap();
             assert_eq!(read.freeze(), content[70_000..75_000]);

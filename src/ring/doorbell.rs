@@ -31,7 +31,7 @@ impl Doorbell {
     }
 
     /// Called on any core: `waker` is woken by the owner in its next turn. [`Self::end_park`] has to follow.
-    fn post(&self, waker: Waker) {
+    pub(crate) fn post(&self, waker: Waker) {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner).push(waker);
         self.rung.store(true, Ordering::SeqCst);
     }
@@ -87,7 +87,7 @@ pub(crate) struct RemoteWaker {
 impl RemoteWaker {
     /// For the task being polled. Outside a core's runtime it is the plain waker.
     pub(crate) fn new(cx: &Context<'_>) -> Self {
-        let home = super::uring::Core::try_with(|core| core.doorbell.clone());
+        let home = super::reactor::Core::try_with(|core| core.doorbell.clone());
         Self { waker: cx.waker().clone(), home }
     }
 
@@ -95,12 +95,12 @@ impl RemoteWaker {
     pub(crate) fn fire(self) {
         match self.home {
             Some(home) => {
-                let here = super::uring::Core::try_with(|core| Arc::ptr_eq(&core.doorbell, &home));
+                let here = super::reactor::Core::try_with(|core| Arc::ptr_eq(&core.doorbell, &home));
                 if here == Some(true) {
                     return self.waker.wake();
                 }
                 home.post(self.waker);
-                if super::uring::Core::try_with(|core| core.ring_later(home.clone())).is_none() {
+                if super::reactor::Core::try_with(|core| core.ring_later(home.clone())).is_none() {
                     home.end_park();
                 }
             }

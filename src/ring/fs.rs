@@ -307,7 +307,12 @@ fn lock_now(path: &Path) -> io::Result<Lock> {
     // Java locks with POSIX record locks, which flock does not see; a lock of the open file description meets both.
     let whole =
         libc::flock { l_type: libc::F_WRLCK as _, l_whence: libc::SEEK_SET as _, l_start: 0, l_len: 0, l_pid: 0 };
-    fcntl(&file, FcntlArg::F_OFD_SETLK(&whole)).map_err(|errno| match errno {
+    let locked = match fcntl(&file, FcntlArg::F_OFD_SETLK(&whole)) {
+        // gVisor before 2023 has only the locks of a process.
+        Err(nix::errno::Errno::EINVAL) => fcntl(&file, FcntlArg::F_SETLK(&whole)),
+        locked => locked,
+    };
+    locked.map_err(|errno| match errno {
         nix::errno::Errno::EACCES => io::ErrorKind::WouldBlock.into(),
         other => io::Error::from(other),
     })?;
@@ -326,7 +331,7 @@ pub fn is_locked(path: &Path) -> io::Result<bool> {
     };
     let mut whole =
         libc::flock { l_type: libc::F_WRLCK as _, l_whence: libc::SEEK_SET as _, l_start: 0, l_len: 0, l_pid: 0 };
-    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut whole))?;
+    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut whole)).or_else(|_| fcntl(&file, FcntlArg::F_GETLK(&mut whole)))?;
     Ok(whole.l_type != libc::F_UNLCK as libc::c_short)
 }
 

@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn messages_arrive_in_order_from_another_thread() {
-        runtime::block_on_test(async {
+        runtime::on_each_backend(async || {
             let (sender, mut receiver) = channel();
             let thread = std::thread::spawn(move || (0..1000).for_each(|n| sender.send(n).unwrap()));
             for expected in 0..1000 {
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_parked_core_is_woken_by_each_of_many_single_messages() {
-        runtime::block_on_test(async {
+        runtime::on_each_backend(async || {
             let (ping, mut pings) = channel::<u32>();
             let (pong, pongs) = std::sync::mpsc::channel::<u32>();
             let thread = std::thread::spawn(move || {

@@ -1,21 +1,24 @@
 //! The only module with `unsafe` and with syscalls: files, sockets, clocks, timers, threads, messages between cores.
 //!
-//! Everything above awaits futures of this module and names none of what is behind them. The body behind is
-//! io_uring (`uring/`): one data ring per core, turned by a pump task on a pinned glommio executor.
+//! Everything above awaits futures of this module and names none of what is behind them. Sockets and files submit
+//! requests to their core's `reactor`, and one of two backends performs them: `uring`, or `epoll` where io_uring is not
+//! available. Each backend has a driver and an executor.
 //!
-//! A second body, [`sim`], serves tests: virtual time, sockets and disks. A thread uses it while it is inside
+//! A third body, [`sim`], serves tests: virtual time, sockets and disks. A thread uses it while it is inside
 //! [`sim::run`]. Tasks, files, sockets and listeners have a variant for each body, and free functions ask `sim` first.
 //! A new function that a running broker calls must do the same.
 
 mod activity;
 mod ahead;
 pub mod append;
+mod backend;
 pub mod buffer;
 pub mod clock;
 mod cold;
 pub mod copy;
 mod descriptor;
 mod doorbell;
+mod epoll;
 pub mod errno;
 #[cfg(test)]
 pub(crate) mod fault;
@@ -32,6 +35,7 @@ pub mod plain;
 mod pool;
 pub mod probe;
 pub mod process;
+mod reactor;
 mod residency;
 mod retry;
 pub mod rotating_file;
@@ -44,5 +48,6 @@ mod turns;
 mod uring;
 
 pub use append::AppendPath;
+pub use backend::Backend;
 pub use pool::set_cores as set_blocking_cores;
 pub use residency::Residency;

@@ -45,6 +45,12 @@ impl Pool {
         POOL.get_or_init(|| Self { gives_way: true, ..Self::default() })
     }
 
+    /// For the file calls of the epoll backend. Appends and syncs must not queue behind recovery or name lookups.
+    fn files() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        POOL.get_or_init(Self::default)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,6 +122,12 @@ impl Pool {
 pub fn set_cores(cores: &[usize]) {
     Pool::get().lock().cores = cores.to_vec();
     Pool::background().lock().cores = cores.to_vec();
+    Pool::files().lock().cores = cores.to_vec();
+}
+
+/// Runs a file call of the epoll backend.
+pub(super) fn run_file_call(call: impl FnOnce() + Send + 'static) {
+    Pool::files().submit(Box::new(call));
 }
 
 enum Outcome<T> {
@@ -178,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_job_runs_off_the_shard_and_its_result_comes_back() {
-        runtime::block_on_test(async {
+        runtime::on_each_backend(async || {
             let shard = std::thread::current().id();
             let (sum, thread) = blocking(|| ((1..=10).sum::<u32>(), std::thread::current().id())).await;
             assert_eq!(sum, 55);
@@ -205,7 +217,7 @@ mod tests {
 
     #[test]
     fn more_jobs_than_threads_all_finish() {
-        runtime::block_on_test(async {
+        runtime::on_each_backend(async || {
             let jobs: Vec<_> = (0..THREADS_MAX * 4).map(|n| blocking(move || n)).collect();
             for (n, job) in jobs.into_iter().enumerate() {
                 assert_eq!(job.await, n);

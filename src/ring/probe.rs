@@ -1,31 +1,19 @@
-//! Whether this machine lets corelog run: one clear sentence with cause and remedy when not.
+//! Chooses the I/O backend, and checks that this machine lets corelog run. Each message has the cause and the remedy.
 
 use super::process::{KernelVersion, kernel_version, limits};
-use super::sim;
-use io_uring::{IoUring, Probe, opcode};
+use super::{Backend, sim, uring};
 use std::io;
+use std::sync::OnceLock;
 
+/// What the kernel allows holds for the whole process.
+static CHOSEN: OnceLock<Choice> = OnceLock::new();
+
+/// The oldest kernel for the io_uring backend.
 const KERNEL_MIN: KernelVersion = KernelVersion { major: 6, minor: 1 };
 /// Less than this many descriptors do not hold the logs of a small broker and its clients.
 const OPEN_FILES_MIN: u64 = 1024;
 /// glommio registers 64 KiB a core and refuses to start below this.
 const LOCKED_MEMORY_BYTES_MIN: u64 = 512 << 10;
-
-/// The operations the ring uses, with their names for the sentence.
-const OPERATIONS: [(u8, &str); 12] = [
-    (opcode::AcceptMulti::CODE, "accept"),
-    (opcode::RecvMulti::CODE, "recv"),
-    (opcode::Send::CODE, "send"),
-    (opcode::SendMsg::CODE, "sendmsg"),
-    (opcode::Read::CODE, "read"),
-    (opcode::Writev::CODE, "writev"),
-    (opcode::Fsync::CODE, "fsync"),
-    (opcode::Splice::CODE, "splice"),
-    (opcode::PollAdd::CODE, "poll"),
-    (opcode::Timeout::CODE, "timeout"),
-    (opcode::AsyncCancel::CODE, "cancel"),
-    (opcode::Connect::CODE, "connect"),
-];
 
 /// What was found out; judged by [`judge`], so that each case can be tried without the machine for it.
 struct Facts {
@@ -35,20 +23,60 @@ struct Facts {
     /// Setting up a ring as the cores do.
     ring: io::Result<()>,
     missing_operation: Option<&'static str>,
-    open_files: u64,
     locked_memory_bytes: u64,
 }
 
-/// Checks kernel, io_uring and limits; raises the limit on open files as far as allowed first.
+/// A backend, and why it was chosen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Choice {
+    /// The backend.
+    pub backend: Backend,
+    /// Why io_uring cannot be used and how to allow it, if epoll was chosen for that reason.
+    pub fallback_reason: Option<String>,
+}
+
+/// Raises and checks the limit on open files, and chooses the backend: `wanted`, or else the best that works. The process's
+/// first choice is the one that its cores use.
 ///
 /// # Errors
 /// One sentence that names the cause and the remedy.
-pub fn check() -> Result<(), String> {
+pub fn check(wanted: Option<Backend>) -> Result<(), String> {
     if sim::is_active() {
         return Ok(());
     }
     // Failing to raise it shows as a limit too low below.
     let open_files = limits::raise_open_files().or_else(|_| limits::open_files()).unwrap_or(0);
+    if open_files < OPEN_FILES_MIN {
+        return Err(format!(
+            "the limit on open files is {open_files}, corelog needs at least {OPEN_FILES_MIN}: raise it (`ulimit -Hn`, LimitNOFILE= in systemd, --ulimit nofile=100000 with Docker, /etc/security/limits.d)"
+        ));
+    }
+    let choice = choose(wanted);
+    if let (Some(Backend::IoUring), Some(reason)) = (wanted, &choice.fallback_reason) {
+        return Err(format!("corelog.io.backend is io_uring, but {reason}; or set it to auto to run on epoll"));
+    }
+    CHOSEN.get_or_init(|| choice);
+    Ok(())
+}
+
+/// The backend of this process. Without a [`check`] (in tests and benchmarks) the environment says which is wanted.
+pub fn chosen() -> &'static Choice {
+    if sim::is_active() {
+        return &Choice { backend: Backend::IoUring, fallback_reason: None };
+    }
+    CHOSEN.get_or_init(|| choose(std::env::var(Backend::VARIABLE).ok().and_then(|name| Backend::named(&name))))
+}
+
+fn choose(wanted: Option<Backend>) -> Choice {
+    // Not even a probe then: some seccomp filters kill the process for it.
+    if wanted == Some(Backend::Epoll) {
+        return Choice { backend: Backend::Epoll, fallback_reason: None };
+    }
+    let fallback_reason = check_io_uring().err();
+    Choice { backend: if fallback_reason.is_some() { Backend::Epoll } else { Backend::IoUring }, fallback_reason }
+}
+
+fn check_io_uring() -> Result<(), String> {
     let (ring, missing_operation) = match try_ring() {
         Ok(missing) => (Ok(()), missing),
         Err(error) => (Err(error), None),
@@ -59,7 +87,6 @@ pub fn check() -> Result<(), String> {
         io_uring_disabled: disabled.and_then(|text| text.trim().parse().ok()),
         ring,
         missing_operation,
-        open_files,
         locked_memory_bytes: limits::locked_memory_bytes().unwrap_or(u64::MAX),
     })
 }
@@ -69,15 +96,7 @@ pub fn check() -> Result<(), String> {
 /// # Errors
 /// When no ring can be set up.
 pub fn operations() -> io::Result<Vec<(&'static str, bool)>> {
-    let ring: IoUring = IoUring::builder()
-        .setup_single_issuer()
-        .setup_defer_taskrun()
-        .setup_coop_taskrun()
-        .setup_taskrun_flag()
-        .build(8)?;
-    let mut probe = Probe::new();
-    ring.submitter().register_probe(&mut probe)?;
-    Ok(OPERATIONS.iter().map(|(code, name)| (*name, probe.is_supported(*code))).collect())
+    uring::supported_operations()
 }
 
 /// Sets up a ring and asks for its operations. The first that is missing.
@@ -90,7 +109,7 @@ fn judge(facts: &Facts) -> Result<(), String> {
         && kernel < KERNEL_MIN
     {
         return Err(format!(
-            "Linux {kernel} is too old: corelog needs Linux {KERNEL_MIN} or newer; boot a newer kernel"
+            "Linux {kernel} is too old: the io_uring backend needs Linux {KERNEL_MIN} or newer; boot a newer kernel"
         ));
     }
     if let Err(error) = &facts.ring {
@@ -101,15 +120,9 @@ fn judge(facts: &Facts) -> Result<(), String> {
             "io_uring here lacks the operation \"{operation}\": a newer or fuller kernel (Linux {KERNEL_MIN} or newer) is needed"
         ));
     }
-    if facts.open_files < OPEN_FILES_MIN {
-        return Err(format!(
-            "the limit on open files is {}, corelog needs at least {OPEN_FILES_MIN}: raise it (`ulimit -Hn`, LimitNOFILE= in systemd, --ulimit nofile=100000 with Docker, /etc/security/limits.d)",
-            facts.open_files
-        ));
-    }
     if facts.locked_memory_bytes < LOCKED_MEMORY_BYTES_MIN {
         return Err(format!(
-            "the limit on locked memory is {} KiB, corelog needs at least {} KiB: raise it (`ulimit -l`, LimitMEMLOCK= in systemd, --ulimit memlock=-1 with Docker, /etc/security/limits.d)",
+            "the limit on locked memory is {} KiB, io_uring needs at least {} KiB: raise it (`ulimit -l`, LimitMEMLOCK= in systemd, --ulimit memlock=-1 with Docker, /etc/security/limits.d)",
             facts.locked_memory_bytes >> 10,
             LOCKED_MEMORY_BYTES_MIN >> 10
         ));
@@ -138,7 +151,7 @@ pub(super) fn explain_ring(error: &io::Error, disabled: Option<u8>) -> String {
         (Some(libc::EMFILE | libc::ENFILE), _) => {
             "no file descriptor left for an io_uring ring: raise the limit on open files (`ulimit -n`, LimitNOFILE= in systemd)".into()
         }
-        _ => format!("an io_uring ring cannot be set up: {error}; corelog needs Linux {KERNEL_MIN} or newer with io_uring allowed"),
+        _ => format!("an io_uring ring cannot be set up: {error}; this backend needs Linux {KERNEL_MIN} or newer with io_uring allowed"),
     }
 }
 
@@ -152,7 +165,6 @@ mod tests {
             io_uring_disabled: Some(0),
             ring: Ok(()),
             missing_operation: None,
-            open_files: OPEN_FILES_MIN,
             locked_memory_bytes: LOCKED_MEMORY_BYTES_MIN,
         }
     }
@@ -163,7 +175,7 @@ mod tests {
 
     #[test]
     fn this_machine_will_do() {
-        assert_eq!(check(), Ok(()));
+        assert_eq!(choose(None).backend, Backend::IoUring);
         assert_eq!(judge(&good()), Ok(()));
     }
 
@@ -183,7 +195,6 @@ mod tests {
             (ring(libc::ENOMEM, None), "memory", "ulimit -l"),
             (ring(libc::EMFILE, None), "descriptor", "ulimit -n"),
             (Facts { missing_operation: Some("recv"), ..good() }, "\"recv\"", "newer"),
-            (Facts { open_files: 256, ..good() }, "open files is 256", "LimitNOFILE"),
             (Facts { locked_memory_bytes: 64 << 10, ..good() }, "locked memory is 64 KiB", "LimitMEMLOCK"),
         ];
         for (facts, cause, remedy) in cases {
@@ -198,7 +209,8 @@ mod tests {
         // The filter holds for the thread that sets it: one of its own.
         let result = std::thread::spawn(|| {
             forbid_io_uring_setup();
-            check()
+            assert_eq!(choose(None).backend, Backend::Epoll);
+            check(Some(Backend::IoUring))
         });
         let sentence = result.join().unwrap().unwrap_err();
         assert!(sentence.contains("seccomp"), "{sentence}");

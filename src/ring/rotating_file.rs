@@ -54,18 +54,23 @@ impl RotatingFile {
     }
 
     fn open(&self) -> io::Result<(File, u64)> {
+        self.open_with_mode(0o600)
+    }
+
+    /// The current file and its length.
+    pub(super) fn open_with_mode(&self, mode: u32) -> io::Result<(File, u64)> {
         // Rotation would rename a device or a link.
         if fs::symlink_metadata(&self.path).is_ok_and(|found| !found.is_file()) {
             return Err(io::Error::other("not a regular file"));
         }
         let mut options = OpenOptions::new();
-        options.read(true).append(true).create(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
+        options.read(true).append(true).create(true).mode(mode).custom_flags(libc::O_NOFOLLOW);
         let file = options.open(&self.path)?;
         let len = file.metadata()?.len();
         Ok((file, len))
     }
 
-    fn rotate(&self) -> io::Result<()> {
+    pub(super) fn rotate(&self) -> io::Result<()> {
         for number in (1..self.files_max).rev() {
             match fs::rename(self.numbered(number - 1), self.numbered(number)) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),

@@ -1,7 +1,7 @@
 //! What a core's runtime knows of itself, as plain values for whoever asks on that core.
 
+use super::reactor::Core;
 pub use super::turns::{STALL, Stall};
-use super::uring::Core;
 use crate::base::histogram::Distribution;
 
 /// One core's runtime, at one moment.

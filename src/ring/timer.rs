@@ -2,8 +2,8 @@
 //! earliest. (glommio's own timers fire late on a busy core: its scheduler looks
 //! at them only when all tasks are done or the preemption timer is up.)
 
+use super::reactor::Core;
 use super::sim;
-use super::uring::Core;
 use crate::base::Instant;
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -210,7 +210,7 @@ fn limits_that_are_too_low_are_told_in_one_sentence_with_the_remedy() {
     for (limit, words) in [("-n 64", ["open files", "ulimit -Hn"]), ("-l 64", ["locked memory", "ulimit -l"])] {
         let dir = scratch();
         let mut command = Command::new("bash");
-        let script = format!("ulimit {limit}; exec \"$0\" --override \"$1\"");
+        let script = format!("ulimit {limit}; exec \"$0\" --override \"$1\" --override corelog.io.backend=io_uring");
         command.args(["-c", &script, CORELOG, PORT_0]).current_dir(dir.path());
         let done = said(command);
         assert_refused(&done, &words);

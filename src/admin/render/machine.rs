@@ -9,9 +9,16 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     out.counter("process_cpu_seconds_total", "User and system CPU time of the process, in seconds.", m.cpu_seconds);
     out.counter(
         "corelog_log_lines_dropped_total",
-        "Log lines dropped because standard output was not read or could not be written.",
+        "Log lines dropped because the log's output was not read or could not be written.",
         m.log_lines_dropped,
     );
+    out.counter(
+        "corelog_log_lines_suppressed_total",
+        "Repeated warnings and errors that were counted instead of logged.",
+        m.log_lines_suppressed,
+    );
+    out.family("corelog_io_backend", Kind::Gauge, "The I/O backend in use, io_uring or epoll; the value is always 1.")
+        .sample(&[("backend", &m.io_backend)], 1);
     let started = snapshot.started.0 as f64 / 1000.0;
     out.gauge("process_start_time_seconds", "Start time of the process, in seconds since the Unix epoch.", started);
     let uptime = snapshot.uptime_ms as f64 / 1000.0;

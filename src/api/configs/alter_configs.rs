@@ -3,10 +3,13 @@
 use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::base::logging;
 use crate::controller::{AlterContext, Alteration, KeyChange, Refusal, SET, alter_configs, apply_log_levels};
+use crate::metadata::ResourceType;
 use crate::protocol::Str;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use crate::protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use crate::ring::{fs, runtime};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -65,6 +68,17 @@ pub(in crate::api) async fn alter(
     Ok(outcomes)
 }
 
+/// A failure does not fail the request: a full disk is one of the reasons to turn on debug lines.
+async fn save_log_levels(ctx: &RequestContext) {
+    let file = ctx.shard.shared.config.log_levels_file();
+    let save = move || {
+        if let Err(error) = logging::save(|levels| fs::write_atomic(&file, levels.as_bytes())) {
+            tracing::warn!(file = %file.display(), %error, "cannot save the log levels; they apply until the next restart");
+        }
+    };
+    runtime::blocking(save).await;
+}
+
 async fn apply(
     ctx: &RequestContext,
     alterations: Vec<Alteration>,
@@ -83,7 +97,10 @@ async fn apply(
     };
     for (alteration, outcome) in alterations.iter().zip(&outcomes) {
         if outcome.is_ok() && !validate_only {
-            apply_log_levels(alteration);
+            if ResourceType::of(alteration.resource_type) == Some(ResourceType::BrokerLogger) {
+                apply_log_levels(alteration);
+                save_log_levels(ctx).await;
+            }
             if sasl_changes::concerns_sasl(alteration) {
                 tracing::warn!("the changed SASL configuration is stored and takes effect at the next start");
             }

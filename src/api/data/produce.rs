@@ -6,6 +6,7 @@
 use crate::api::RequestContext;
 use crate::api::data::produce_in_transaction::{self as in_transaction, Unsure};
 use crate::api::reply::{Close, Reply, Response};
+use crate::api::request_log;
 use crate::base::topic::is_internal;
 use crate::base::{ErrorCode, TopicIdPartition, TopicPartition};
 use crate::log::{Verification, check_produced};
@@ -59,6 +60,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
             }
         }
     };
+    if request_log::is_enabled() {
+        request_log::appended(&ctx, &request, &outcomes);
+    }
     if acks == RequiredAcks::None {
         let failed = outcomes.iter().any(|o| o.error != ErrorCode::None);
         return if failed { Reply::Close(Close::FailedWithoutAcks) } else { Reply::Silent };

@@ -13,9 +13,6 @@ use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A lasting failure is logged this often.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-
 enum RequestError {
     Refused(ErrorCode),
     Unreachable(PeerError),
@@ -33,14 +30,12 @@ struct Sender {
     reported_dirs: usize,
     /// Since when more than these have failed.
     unreported_since: Option<Instant>,
-    last_warning: Option<(Instant, Option<ErrorCode>)>,
 }
 
 /// Runs until the broker may exit.
 pub async fn run(member: Rc<Member>) {
     let started = clock::mono();
-    let mut sender =
-        Sender { member: member.clone(), started, reported_dirs: 0, unreported_since: None, last_warning: None };
+    let mut sender = Sender { member: member.clone(), started, reported_dirs: 0, unreported_since: None };
     let next_request = || member.lifecycle.borrow().next_request();
     while let Some(request) = next_request() {
         let wanted = member.shard.membership.heartbeat_wanted.listen();
@@ -145,10 +140,7 @@ impl Sender {
             let limit = config.log_dir_failure_timeout.as_millis();
             return Err(format!("a failed log dir was not reported within log.dir.failure.timeout.ms={limit}: {why}"));
         }
-        if self.last_warning.is_none_or(|(at, warned)| warned != code || now.since(at) >= WARNING_INTERVAL) {
-            self.last_warning = Some((now, code));
-            tracing::warn!("{}: {why}", if joined { "heartbeat failed" } else { "waiting to register" });
-        }
+        tracing::warn!("{}: {why}", if joined { "heartbeat failed" } else { "waiting to register" });
         Ok(())
     }
 }

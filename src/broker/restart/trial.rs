@@ -63,7 +63,8 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
             member.controllers_property
         ));
     }
-    probe::check()?;
+    probe::check(config.io_backend)?;
+    crate::broker::logging::open(&config.logging)?;
     Cores::choose(&config.cores, cores::available(), Quotas::get().cpus).map_err(|failure| failure.0)?;
     // Where the running broker holds the port, only the host can be tried.
     let mut listeners = config.listeners.broker.clone();

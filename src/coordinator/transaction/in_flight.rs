@@ -134,7 +134,15 @@ impl Transactions {
 
     fn unchanged(&mut self, transit: Transit, error: ErrorCode, step: &mut Step) {
         let Transit { id, to, mut after } = transit;
-        self.complaints.not_written(&id, &after, error, step.now.mono);
+        let consequence = match &after {
+            After::Begun(_) => "rejecting InitProducerId",
+            After::Ended(_) => "rejecting EndTxn",
+            After::Added(..) => "rejecting AddPartitionsToTxn",
+            After::Fenced(_) => "cannot fence the previous producer",
+            After::TimedOut => "the abort of a timed-out transaction will be retried",
+            After::Completed => "completing the transaction will be retried",
+        };
+        tracing::warn!(transactional_id = %id, %error, "append failed; {consequence}");
         let answer = after.refuse(error);
         if let Some(token) = after.token() {
             step.fx.answer(*token, answer);

@@ -5,7 +5,6 @@
 //! tells the whole story.
 
 mod add;
-mod complaints;
 mod config;
 mod end;
 mod expiry;
@@ -34,7 +33,6 @@ pub use survey::{Counts, TransactionFacts};
 
 use super::machine::{AppendId, Token};
 use crate::base::{Instant, LeaderEpoch, Now, ProducerId};
-use complaints::Complaints;
 use in_flight::Then;
 use metadata::{Metadata, TIMEOUT_NEVER_MS};
 use parked::Parked;
@@ -63,7 +61,6 @@ pub struct Transactions {
     /// Records of unknown versions, met while loading.
     passed_over: u64,
     counts: Counts,
-    complaints: Complaints,
 }
 
 /// One transactional id.
@@ -121,7 +118,6 @@ impl Transactions {
             waiting_for_ids: VecDeque::new(),
             passed_over: 0,
             counts: Counts::default(),
-            complaints: Complaints::default(),
         }
     }
 

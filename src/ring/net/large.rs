@@ -4,10 +4,9 @@ use super::budget::Ticket;
 use super::stream::Stream;
 use crate::ring::buffer::Buffer;
 use crate::ring::errno;
+use crate::ring::reactor::{Core, Keep, Op, Owner, Request, SocketCall};
 use crate::ring::runtime::sleep;
-use crate::ring::uring::{Core, Keep, Op, Owner};
 use bytes::Bytes;
-use io_uring::{opcode, types};
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -25,8 +24,6 @@ const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
 const ENCRYPTED_PIECE_BYTES_MAX: usize = 256 << 10;
 /// ... while at least this much of it is owed. For less, stopping the multishot receive costs more than it saves.
 const ENCRYPTED_PIECE_BYTES_MIN: usize = 64 << 10;
-/// `IORING_RECVSEND_POLL_FIRST`.
-const POLL_FIRST: u16 = 1;
 
 /// A large frame whose bytes the caller puts in, because they arrive encrypted. Charged to the core's budget like one
 /// of [`Stream::recv_exact`].
@@ -149,9 +146,9 @@ impl Stream {
     async fn recv_into(&self, core: &Rc<Core>, mut buffer: Buffer, want: usize, awaited: usize) -> io::Result<Buffer> {
         let (room, spare) = buffer.spare();
         self.socket().readable_from(awaited);
-        let entry =
-            opcode::Recv::new(types::Fd(self.socket().fd()), room, want.min(spare) as u32).ioprio(POLL_FIRST).build();
-        let receive = Op::new(core, entry, Keep::Buffer(buffer), Owner::socket(self.socket().clone()));
+        let request =
+            Request::Socket(self.socket().fd(), SocketCall::ReceiveInto { room, len: want.min(spare) as u32 });
+        let receive = Op::new(core, request, Keep::Buffer(buffer), Owner::socket(self.socket().clone()));
         let (result, keep) = self.unless_stalled(receive, core.config.large_frame_stalls_after).await?;
         let Keep::Buffer(mut buffer) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
         match errno::of(result) {

@@ -2,10 +2,9 @@
 
 use super::stream::{Socket, Stream};
 use crate::ring::errno;
+use crate::ring::reactor::{Completion, Core, Op, Outcome, Request, SocketCall};
 use crate::ring::retry::while_in_use;
 use crate::ring::sim;
-use crate::ring::uring::{Completion, Core, Op};
-use io_uring::{opcode, types};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -270,22 +269,20 @@ impl Accepting {
         }
         inner.waker = Some(waker.clone());
         if inner.armed.is_none() {
-            let entry = opcode::AcceptMulti::new(types::Fd(self.socket.as_raw_fd()))
-                // Non-blocking for sendfile; io_uring's own operations do not look at it.
-                .flags(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK);
-            inner.armed = Some(Core::with(|core| Op::multi(core, entry.build(), self.clone())));
+            let request = Request::Socket(self.socket.as_raw_fd(), SocketCall::Accept);
+            inner.armed = Some(Core::with(|core| Op::multi(core, request, self.clone())));
         }
         Poll::Pending
     }
 }
 
 impl Completion for Accepting {
-    fn complete(self: Rc<Self>, _core: &Core, result: i32, flags: u32) {
+    fn complete(self: Rc<Self>, _core: &Core, outcome: Outcome) {
         let mut inner = self.inner.borrow_mut();
-        if !io_uring::cqueue::more(flags) {
+        if !outcome.more {
             inner.armed = None;
         }
-        let accepted = errno::of(result).map(|fd| {
+        let accepted = errno::of(outcome.result).map(|fd| {
             // SAFETY: the kernel just made this descriptor for us; nobody else owns it.
             unsafe { OwnedFd::from_raw_fd(fd as i32) }
         });
@@ -302,7 +299,7 @@ impl Completion for Accepting {
 mod tests {
     use super::*;
     use crate::ring::clock::mono;
-    use crate::ring::runtime::block_on_test;
+    use crate::ring::runtime::on_each_backend;
     use std::net::TcpStream;
 
     fn accepting(listener: &Listener) -> &Rc<Accepting> {
@@ -365,10 +362,10 @@ mod tests {
 
     #[test]
     fn without_descriptors_accepting_pauses_and_then_goes_on() {
-        block_on_test(async {
+        on_each_backend(async || {
             let listener = Listener::bind(([127, 0, 0, 1], 0).into(), ListenerOptions::default()).unwrap();
             let address = listener.local_addr().unwrap();
-            Core::with(|core| accepting(&listener).clone().complete(core, -libc::EMFILE, 0));
+            Core::with(|core| accepting(&listener).clone().complete(core, Outcome::last(-libc::EMFILE)));
             let _client = TcpStream::connect(address).unwrap();
             let begun = mono();
             listener.accept().await.unwrap();
@@ -378,10 +375,10 @@ mod tests {
 
     #[test]
     fn a_connection_that_broke_before_it_was_accepted_does_not_end_the_listener() {
-        block_on_test(async {
+        on_each_backend(async || {
             let listener = Listener::bind(([127, 0, 0, 1], 0).into(), ListenerOptions::default()).unwrap();
             let address = listener.local_addr().unwrap();
-            Core::with(|core| accepting(&listener).clone().complete(core, -libc::ECONNABORTED, 0));
+            Core::with(|core| accepting(&listener).clone().complete(core, Outcome::last(-libc::ECONNABORTED)));
             let client = TcpStream::connect(address).unwrap();
             assert_eq!(listener.accept().await.unwrap().1, client.local_addr().unwrap());
         });

@@ -5,9 +5,8 @@
 //! each of its bytes would be copied once more.
 
 use super::stream::{Socket, Stream};
-use crate::ring::uring::{Completion, Core, GROUP, Op};
+use crate::ring::reactor::{Completion, Core, Op, Outcome, Request, SocketCall};
 use bytes::Bytes;
-use io_uring::{cqueue, opcode, squeue, types};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -108,22 +107,21 @@ impl Receive {
         }
         inner.waker = Some(waker.clone());
         if inner.armed.is_none() && !inner.starved {
-            let entry = self.entry();
-            inner.armed = Some(Core::with(|core| Op::multi(core, entry, self.clone())));
+            let request = self.request();
+            inner.armed = Some(Core::with(|core| Op::multi(core, request, self.clone())));
         }
         Poll::Pending
     }
 
-    fn entry(&self) -> squeue::Entry {
-        let fd = types::Fd(self.socket.fd());
-        match self.large_mode.get() {
-            0 => opcode::RecvMulti::new(fd, GROUP).build(),
+    fn request(&self) -> Request {
+        let call = match self.large_mode.get() {
+            0 => SocketCall::Receive,
             left => {
                 self.large_mode.set(left - 1);
-                let recv = opcode::Recv::new(fd, std::ptr::null_mut(), HEAD_BYTES).buf_group(GROUP);
-                recv.build().flags(squeue::Flags::BUFFER_SELECT)
+                SocketCall::ReceiveOnce { len: HEAD_BYTES }
             }
-        }
+        };
+        Request::Socket(self.socket.fd(), call)
     }
 
     /// Stops the receive in flight, if any, and waits until it has ended. What it still brought is queued in order.
@@ -153,31 +151,31 @@ impl Receive {
         let mut inner = self.inner.borrow_mut();
         inner.starved = false;
         if inner.armed.is_none() && inner.end.is_none() && inner.waker.is_some() {
-            inner.armed = Some(Op::multi(core, self.entry(), self.clone()));
+            inner.armed = Some(Op::multi(core, self.request(), self.clone()));
         }
     }
 }
 
 impl Completion for Receive {
-    fn complete(self: Rc<Self>, core: &Core, result: i32, flags: u32) {
+    fn complete(self: Rc<Self>, core: &Core, Outcome { result, more, buffer }: Outcome) {
         let mut inner = self.inner.borrow_mut();
-        if !cqueue::more(flags) {
+        if !more {
             inner.armed = None;
             inner.cancelled = false;
         }
-        match (result, cqueue::buffer_select(flags)) {
+        match (result, buffer) {
             (1.., Some(id)) => {
-                let chunk = core.provided.take(id, result as usize, &self.held);
+                let chunk = core.buffers.take(id, result as usize, &self.held);
                 inner.queued_bytes += chunk.len();
                 inner.chunks.push_back(chunk);
             }
             (_, Some(id)) => {
-                core.provided.unused(id);
+                core.buffers.unused(id);
                 inner.end = Some(End::Eof);
             }
             (0.., None) => inner.end = Some(End::Eof),
             (_, None) if -result == libc::ENOBUFS => {
-                core.provided.ran_out();
+                core.buffers.ran_out();
                 if !std::mem::replace(&mut inner.starved, true) {
                     core.starved.borrow_mut().push_back(self.clone());
                 }

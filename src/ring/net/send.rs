@@ -2,14 +2,10 @@
 
 use super::stream::Stream;
 use crate::ring::errno;
-use crate::ring::uring::{Core, Keep, Op, Owner, SendParts};
+use crate::ring::reactor::{Core, Keep, Op, Owner, Request, SendParts, SocketCall};
 use bytes::Bytes;
-use io_uring::{opcode, types};
 use nix::sys::socket::{MsgFlags, sendmsg};
 use std::io;
-
-/// No SIGPIPE, and the kernel itself goes on after a short send.
-const FLAGS: i32 = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
 
 /// So little is sent by a plain call, ahead of a file.
 const SENT_AT_ONCE_BYTES_MAX: usize = 2048;
@@ -81,10 +77,11 @@ impl Stream {
         }
         let core = Core::with(Clone::clone);
         loop {
-            let fd = types::Fd(self.socket().fd());
-            let entry = opcode::Send::new(fd, part.as_ptr(), part.len() as u32).flags(FLAGS | flags).build();
+            let send =
+                SocketCall::Send { bytes: part.as_ptr(), len: part.len() as u32, flags: flags | libc::MSG_NOSIGNAL };
+            let request = Request::Socket(self.socket().fd(), send);
             let owner = Owner::socket(self.socket().clone());
-            let (result, keep) = Op::new(&core, entry, Keep::Bytes(part), owner).await;
+            let (result, keep) = Op::new(&core, request, Keep::Bytes(part), owner).await;
             let Keep::Bytes(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
             part = returned;
             let sent = unless_passing(errno::of(result))?;
@@ -102,10 +99,10 @@ impl Stream {
         let core = Core::with(Clone::clone);
         while !parts.is_empty() {
             let vectors = SendParts::new(parts);
-            let fd = types::Fd(self.socket().fd());
-            let entry = opcode::SendMsg::new(fd, vectors.header()).flags((FLAGS | flags) as u32).build();
+            let send = SocketCall::SendMessage { header: vectors.header(), flags: flags | libc::MSG_NOSIGNAL };
+            let request = Request::Socket(self.socket().fd(), send);
             let owner = Owner::socket(self.socket().clone());
-            let (result, keep) = Op::new(&core, entry, Keep::Parts(vectors), owner).await;
+            let (result, keep) = Op::new(&core, request, Keep::Parts(vectors), owner).await;
             let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
             parts = vectors.rest(unless_passing(errno::of(result))?);
         }

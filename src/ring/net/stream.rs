@@ -1,8 +1,8 @@
 //! A connection. Stays on the core that accepted it; its clones are the same connection.
 
 use super::receive::Receive;
+use crate::ring::reactor::{Core, Op};
 use crate::ring::sim;
-use crate::ring::uring::{Core, Op};
 use bytes::Bytes;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -142,7 +142,12 @@ impl Stream {
             let status = libc::getsockopt(self.0.socket.fd(), libc::IPPROTO_TCP, libc::TCP_INFO, at, &raw mut len);
             (status, info)
         };
-        if status == 0 { Duration::from_millis(info.tcpi_last_data_recv.into()) } else { Duration::MAX }
+        // gVisor leaves these fields zero. It ignores SO_RCVLOWAT too, so any byte would have ended the receive.
+        if status == 0 && info.tcpi_rcv_mss > 0 {
+            Duration::from_millis(info.tcpi_last_data_recv.into())
+        } else {
+            Duration::MAX
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::ring::file::{File, OpenMode};
-use crate::ring::runtime::{self, block_on_test, blocking, spawn};
+use crate::ring::runtime::{self, blocking, on_each_backend, spawn};
 use bytes::{Bytes, BytesMut};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,7 +14,10 @@ fn listener() -> (Listener, SocketAddr) {
 
 /// Bytes that tell when one is missing, doubled or out of place.
 fn pattern(len: usize) -> Vec<u8> {
-    (0..len as u64).map(|n| (n.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8).collect()
+    const PRIME: usize = 65_521;
+    let period: Vec<_> =
+        (0..len.min(PRIME) as u64).map(|n| (n.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8).collect();
+    period.repeat(len.div_ceil(PRIME))[..len].to_vec()
 }
 
 async fn accept_from(client: impl FnOnce(TcpStream) + Send + 'static) -> (Stream, runtime::Blocking<()>) {
@@ -38,7 +41,7 @@ async fn recv_all(stream: &Stream) -> BytesMut {
 
 #[test]
 fn what_is_sent_is_received_in_order_until_the_end_of_the_stream() {
-    block_on_test(async {
+    on_each_backend(async || {
         let sent = pattern(3 << 20);
         let expected = sent.clone();
         let (stream, client) = accept_from(move |mut socket| socket.write_all(&sent).unwrap()).await;
@@ -49,7 +52,7 @@ fn what_is_sent_is_received_in_order_until_the_end_of_the_stream() {
 
 #[test]
 fn chunks_held_for_long_keep_their_bytes_and_starve_nobody() {
-    block_on_test(async {
+    on_each_backend(async || {
         let sent = pattern(40 << 20);
         let expected = sent.clone();
         let (stream, client) = accept_from(move |mut socket| socket.write_all(&sent).unwrap()).await;
@@ -68,7 +71,7 @@ fn chunks_held_for_long_keep_their_bytes_and_starve_nobody() {
 
 #[test]
 fn a_stream_that_is_detached_and_attached_again_loses_nothing() {
-    block_on_test(async {
+    on_each_backend(async || {
         let sent = pattern(20 << 20);
         let expected = sent.clone();
         let (mut stream, client) = accept_from(move |mut socket| socket.write_all(&sent).unwrap()).await;
@@ -89,7 +92,7 @@ fn a_stream_that_is_detached_and_attached_again_loses_nothing() {
 #[test]
 fn what_left_receives_nothing_when_buffers_come_back() {
     let config = runtime::RingConfig { receive_buffers: 2, ..runtime::RingConfig::default() };
-    runtime::block_on_test_with(config, async {
+    runtime::on_each_backend_with(config, async || {
         let sent = pattern(2 << 20);
         let expected = sent.clone();
         let (stream, client) = accept_from(move |mut socket| socket.write_all(&sent).unwrap()).await;
@@ -113,7 +116,7 @@ fn what_left_receives_nothing_when_buffers_come_back() {
 #[test]
 fn when_buffers_run_out_receiving_goes_on_when_they_come_back() {
     let config = runtime::RingConfig { receive_buffers: 4, receive_buffer_bytes: 4096, ..Default::default() };
-    runtime::block_on_test_with(config, async {
+    runtime::on_each_backend_with(config, async || {
         let (listener, address) = listener();
         let clients: Vec<_> = (0..12_u8)
             .map(|n| blocking(move || TcpStream::connect(address).unwrap().write_all(&vec![n; 300_000]).unwrap()))
@@ -137,7 +140,7 @@ fn when_buffers_run_out_receiving_goes_on_when_they_come_back() {
 #[test]
 fn a_chunk_dropped_on_another_core_returns_its_buffer() {
     let config = runtime::RingConfig { receive_buffers: 4, receive_buffer_bytes: 4096, ..Default::default() };
-    runtime::block_on_test_with(config, async {
+    runtime::on_each_backend_with(config, async || {
         let sent = pattern(1 << 20);
         let expected = sent.clone();
         let (stream, client) = accept_from(move |mut socket| socket.write_all(&sent).unwrap()).await;
@@ -153,7 +156,7 @@ fn a_chunk_dropped_on_another_core_returns_its_buffer() {
 
 #[test]
 fn large_frames_between_small_ones_arrive_whole_and_in_order() {
-    block_on_test(async {
+    on_each_backend(async || {
         let sizes = [10_usize, 700_000, 20, 3 << 20, 5, 40_000, 40_000, 9 << 20, 1, 2, 3];
         let frames: Vec<Vec<u8>> = sizes.iter().map(|&size| pattern(size)).collect();
         let sent = frames.clone();
@@ -181,7 +184,7 @@ fn large_frames_between_small_ones_arrive_whole_and_in_order() {
 
 #[test]
 fn a_peer_that_leaves_within_a_large_frame_is_an_error() {
-    block_on_test(async {
+    on_each_backend(async || {
         let (stream, client) = accept_from(|mut socket| socket.write_all(&[1; 1000]).unwrap()).await;
         let result = stream.recv_exact(1 << 20, Vec::new()).await;
         assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
@@ -192,7 +195,7 @@ fn a_peer_that_leaves_within_a_large_frame_is_an_error() {
 #[test]
 fn a_large_frame_that_stalls_is_given_up_and_its_memory_is_free() {
     let config = runtime::RingConfig { large_frame_stalls_after: Duration::from_millis(20), ..Default::default() };
-    runtime::block_on_test_with(config, async {
+    runtime::on_each_backend_with(config, async || {
         let (done, wait) = std::sync::mpsc::channel::<()>();
         let (stream, client) = accept_from(move |mut socket| {
             socket.write_all(&[1; 1000]).unwrap();
@@ -209,7 +212,7 @@ fn a_large_frame_that_stalls_is_given_up_and_its_memory_is_free() {
 #[test]
 fn a_large_frame_that_trickles_in_is_no_stall() {
     let config = runtime::RingConfig { large_frame_stalls_after: Duration::from_millis(300), ..Default::default() };
-    runtime::block_on_test_with(config, async {
+    runtime::on_each_backend_with(config, async || {
         let (stream, client) = accept_from(|mut socket| {
             for _ in 0..20 {
                 socket.write_all(&[1; 100]).unwrap();
@@ -225,8 +228,8 @@ fn a_large_frame_that_trickles_in_is_no_stall() {
 
 #[test]
 fn a_frame_charges_the_budget_while_it_lives() {
-    block_on_test(async {
-        let used = || crate::ring::uring::Core::with(|core| core.budget.used());
+    on_each_backend(async || {
+        let used = || crate::ring::reactor::Core::with(|core| core.budget.used());
         let (stream, client) = accept_from(|mut socket| socket.write_all(&[1; 100_000]).unwrap()).await;
         let frame = stream.recv_exact(100_000, Vec::new()).await.unwrap();
         assert_eq!(used(), 100_000);
@@ -238,7 +241,7 @@ fn a_frame_charges_the_budget_while_it_lives() {
 
 #[test]
 fn all_parts_are_sent_also_when_the_peer_is_slow_and_they_are_many() {
-    block_on_test(async {
+    on_each_backend(async || {
         let parts: Vec<_> = (0..5000_usize).map(|n| Bytes::from(pattern(n % 2000))).collect();
         let expected = parts.concat();
         let len = expected.len();
@@ -257,7 +260,7 @@ fn all_parts_are_sent_also_when_the_peer_is_slow_and_they_are_many() {
 
 #[test]
 fn a_file_leaves_with_equal_bytes_on_each_path() {
-    block_on_test(async {
+    on_each_backend(async || {
         let dir = tempfile::tempdir().unwrap();
         let file = File::open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
         let content = pattern(2_500_000);
@@ -289,7 +292,7 @@ fn a_file_leaves_with_equal_bytes_on_each_path() {
 
 #[test]
 fn a_file_shorter_than_promised_is_an_error_on_each_path() {
-    block_on_test(async {
+    on_each_backend(async || {
         let dir = tempfile::tempdir().unwrap();
         let file = File::open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
         file.write_at(&[1; 1000], 0).unwrap();
@@ -308,7 +311,7 @@ fn a_file_shorter_than_promised_is_an_error_on_each_path() {
 
 #[test]
 fn a_taken_port_is_refused_with_a_sentence_and_a_reserved_one_is_shared_by_our_cores() {
-    block_on_test(async {
+    on_each_backend(async || {
         let (_first, address) = listener();
         let error = reserve(address).err().unwrap();
         assert!(error.to_string().contains(&address.to_string()), "{error}");
@@ -319,7 +322,7 @@ fn a_taken_port_is_refused_with_a_sentence_and_a_reserved_one_is_shared_by_our_c
 
 #[test]
 fn accepted_connections_do_not_delay_small_packets() {
-    block_on_test(async {
+    on_each_backend(async || {
         let (stream, client) = accept_from(drop).await;
         assert!(stream.socket().tcp().nodelay().unwrap());
         client.await;
@@ -328,7 +331,7 @@ fn accepted_connections_do_not_delay_small_packets() {
 
 #[test]
 fn a_receive_ends_when_the_stream_is_shut_down() {
-    block_on_test(async {
+    on_each_backend(async || {
         let (stream, client) = accept_from(|mut socket| {
             let _ = socket.read(&mut [0]);
         })
@@ -344,7 +347,7 @@ fn a_receive_ends_when_the_stream_is_shut_down() {
 
 #[test]
 fn dropping_the_stream_closes_the_connection_although_a_receive_is_armed() {
-    block_on_test(async {
+    on_each_backend(async || {
         let (stream, client) = accept_from(|mut socket| assert_eq!(socket.read(&mut [0]).unwrap_or(0), 0)).await;
         let other = stream.clone();
         let receiving = spawn(async move { other.recv().await });
@@ -352,5 +355,36 @@ fn dropping_the_stream_closes_the_connection_although_a_receive_is_armed() {
         drop(receiving);
         drop(stream);
         client.await;
+    });
+}
+
+#[test]
+fn a_receive_and_a_send_wait_on_the_same_socket() {
+    on_each_backend(async || {
+        let (stream, client) = accept_from(|socket| drop(std::io::copy(&mut &socket, &mut &socket))).await;
+        let sent = Bytes::from(vec![7; 16 << 20]);
+        let echo = stream.recv_exact(sent.len(), Vec::new());
+        let (sending, echo) = futures_lite::future::zip(stream.send_one(sent.clone()), echo).await;
+        assert!(sending.is_ok() && echo.unwrap() == sent);
+        stream.shutdown();
+        client.await;
+    });
+}
+
+#[test]
+fn more_ready_sockets_than_one_poll_reports_are_all_served() {
+    on_each_backend(async || {
+        let (listener, address) = listener();
+        crate::ring::process::limits::raise_open_files().unwrap();
+        let mut pairs = Vec::new();
+        for _ in 0..300 {
+            let client = connect("127.0.0.1", address.port()).await.unwrap();
+            let (server, _) = listener.accept().await.unwrap();
+            pairs.push((client, spawn(async move { server.recv().await.unwrap() })));
+        }
+        pairs.iter().for_each(|(client, _)| client.direct().write_all(b"x").unwrap());
+        for (_client, received) in pairs {
+            assert_eq!(received.await, "x");
+        }
     });
 }

@@ -7,10 +7,9 @@ use crate::ring::buffer::Buffer;
 use crate::ring::clock;
 use crate::ring::errno;
 use crate::ring::file::{ColdBytes, File};
+use crate::ring::reactor::{Core, FileCall, Keep, Op, Owner, Request, SocketCall};
 use crate::ring::runtime::yield_now;
-use crate::ring::uring::{Core, Keep, Op, Owner};
 use bytes::Bytes;
-use io_uring::{opcode, types};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr::null_mut;
@@ -26,7 +25,7 @@ pub enum FetchPath {
     Sendfile,
     /// Read into a buffer and send that.
     ReadSend,
-    /// io_uring splice through a pipe.
+    /// `splice(2)` through a pipe.
     Splice,
 }
 
@@ -189,22 +188,23 @@ impl Stream {
     /// Waits until the socket takes more.
     pub async fn writable(&self) -> io::Result<()> {
         let core = Core::with(Clone::clone);
-        let fd = types::Fd(self.socket().fd());
-        let entry = opcode::PollAdd::new(fd, libc::POLLOUT as u32).build();
+        let request = Request::Socket(self.socket().fd(), SocketCall::Writable);
         let owner = Owner::socket(self.socket().clone());
-        let (result, _) = Op::new(&core, entry, Keep::Nothing, owner).await;
+        let (result, _) = Op::new(&core, request, Keep::Nothing, owner).await;
         errno::of(result).map(drop)
     }
 
     async fn splice(&self, file: &File, mut position: u64, mut left: u64) -> io::Result<()> {
         let pipe = std::rc::Rc::new(nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?);
-        let (read_end, write_end) = (as_fd(&pipe.0), as_fd(&pipe.1));
-        let socket = types::Fd(self.socket().fd());
+        let (read_end, write_end) = (pipe.0.as_raw_fd(), pipe.1.as_raw_fd());
         let core = Core::with(Clone::clone);
         while left > 0 {
             // A pipe holds 64 KiB unless told otherwise; what is in it must leave before more goes in.
             let chunk = left.min(64 << 10) as u32;
-            let from_file = opcode::Splice::new(types::Fd(file.fd()), position as i64, write_end, -1, chunk).build();
+            let from_file = Request::File(
+                file.fd(),
+                FileCall::Splice { position: Some(position as i64), to: write_end, len: chunk },
+            );
             let owner = Owner::socket(pipe.clone());
             let into_pipe = core.run_on_worker(from_file, Keep::File(file.clone()), owner).await.0;
             let mut in_pipe = match errno::of(into_pipe) {
@@ -217,7 +217,10 @@ impl Stream {
             position += in_pipe as u64;
             left -= in_pipe as u64;
             while in_pipe > 0 {
-                let to_socket = opcode::Splice::new(read_end, -1, socket, -1, in_pipe as u32).build();
+                let to_socket = Request::File(
+                    read_end,
+                    FileCall::Splice { position: None, to: self.socket().fd(), len: in_pipe as u32 },
+                );
                 let keep = Keep::Pipe(pipe.clone());
                 let result = core.run_on_worker(to_socket, keep, Owner::socket(self.socket().clone())).await.0;
                 let result = match errno::of(result) {
@@ -247,8 +250,4 @@ impl Stream {
 fn unreadable(file: &File, why: &io::Error) -> io::Error {
     file.distrust();
     io::Error::other(format!("what was to be sent could not be read: {why}"))
-}
-
-fn as_fd(fd: &OwnedFd) -> types::Fd {
-    types::Fd(fd.as_raw_fd())
 }

@@ -57,6 +57,8 @@ pub fn replace_process(variable: &str, value: &str) -> io::Result<()> {
         // SAFETY: no handler.
         unsafe { signal(stop, SigHandler::SigDfl)? };
     }
+    // SAFETY: no handler. A handler would not survive `execve`, and logrotate's signal would end the new program.
+    unsafe { signal(Signal::SIGUSR1, SigHandler::SigIgn)? };
     if signals::first().is_some() {
         return Ok(());
     }

@@ -9,6 +9,7 @@ pub mod notify;
 pub mod output;
 pub mod quotas;
 pub mod signals;
+pub mod sink;
 
 pub use kernel::{KernelVersion, kernel_version};
 pub use signals::{Signal, Signals};

@@ -1,4 +1,4 @@
-//! Standard output and standard error of the running broker. Lines are queued, and a thread writes them: whoever reads
+//! The log and standard error of the running broker. Lines are queued, and a thread writes them: whoever reads
 //! them may stop reading (a pager, a stalled container runtime), and then a write waits for as long as that lasts. No core
 //! waits for it, and no stop does.
 //!
@@ -6,11 +6,10 @@
 //! oldest, and at the end writes to standard error itself, which waits where nobody reads that either.
 
 use super::cores;
-use crate::ring::errno;
+use super::sink::Sink;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::io::{self, Write};
-use std::os::fd::RawFd;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -25,36 +24,34 @@ const BATCH_BYTES: usize = 16 << 10;
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// ... and at the latest after this time.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
+/// See [`set_log`].
+const TICK_INTERVAL: Duration = Duration::from_secs(10);
 
 thread_local! {
     /// Set on the thread that writes the log: what it logs itself goes out at once.
     static IS_WRITER: Cell<bool> = const { Cell::new(false) };
 }
 
-static LOG: Output = Output::new(libc::STDOUT_FILENO, "standard output");
-static ERRORS: Output = Output::new(libc::STDERR_FILENO, "standard error");
+static LOG: Output = Output::new(Sink::STDOUT);
+static ERRORS: Output = Output::new(Sink::STDERR);
 
-/// The log, for `tracing`: takes one line with each write and never waits.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct LogWriter;
+/// Sets where the log goes, before its first line. The writing thread calls `tick` at least every ten seconds.
+pub fn set_log(sink: Sink, tick: fn()) {
+    *LOG.sink() = sink;
+    LOG.lock().tick = tick;
+}
 
-impl Write for LogWriter {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if IS_WRITER.get() {
-            // An error is the next write's, too.
-            let _ = LOG.write_now(line);
-        } else {
-            LOG.push(line);
-        }
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+/// Queues one line of the log. Never waits for the sink.
+pub fn write_log(line: &[u8]) {
+    if IS_WRITER.get() {
+        // The next write reports a lasting error.
+        let _ = LOG.write_now(&[line.to_vec()]);
+    } else {
+        LOG.push(line);
     }
 }
 
-/// Log lines dropped since the start, because standard output was not read or could not be written.
+/// Log lines dropped since the start, because the sink was not read or could not be written.
 pub fn dropped_log_lines() -> u64 {
     LOG.dropped.load(Ordering::Relaxed)
 }
@@ -84,7 +81,6 @@ pub fn report_panics() {
     }));
 }
 
-#[derive(Default)]
 struct State {
     lines: VecDeque<Vec<u8>>,
     bytes: usize,
@@ -97,19 +93,20 @@ struct State {
     writing: bool,
     /// Counts the writes that went through.
     writes: u64,
+    tick: fn(),
 }
 
 /// One stream of the process, with the lines that wait for it.
 struct Output {
-    fd: RawFd,
-    name: &'static str,
+    /// Held during a write, so only the writing thread takes it.
+    sink: Mutex<Sink>,
     state: Mutex<State>,
     changed: Condvar,
     dropped: AtomicU64,
 }
 
 impl Output {
-    const fn new(fd: RawFd, name: &'static str) -> Self {
+    const fn new(sink: Sink) -> Self {
         let state = State {
             lines: VecDeque::new(),
             bytes: 0,
@@ -118,12 +115,17 @@ impl Output {
             has_thread: false,
             writing: false,
             writes: 0,
+            tick: || (),
         };
-        Self { fd, name, state: Mutex::new(state), changed: Condvar::new(), dropped: AtomicU64::new(0) }
+        Self { sink: Mutex::new(sink), state: Mutex::new(state), changed: Condvar::new(), dropped: AtomicU64::new(0) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn sink(&self) -> MutexGuard<'_, Sink> {
+        self.sink.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a line.
@@ -157,26 +159,31 @@ impl Output {
     fn write_queued(&self) {
         IS_WRITER.set(std::ptr::eq(self, &raw const LOG));
         cores::run_anywhere_or_on(&[], 0);
-        let mut state = self.lock();
+        let name = self.sink().name();
+        let tick = self.lock().tick;
         loop {
+            tick();
+            let mut state = self.lock();
             if state.lines.is_empty() {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                drop(self.changed.wait_timeout(state, TICK_INTERVAL));
                 continue;
             }
             let (dropped, failed) = (std::mem::take(&mut state.dropped), state.failed.take());
-            let count = state.lines.len();
             let batch = take(&mut state, BATCH_BYTES);
-            let count = count - state.lines.len();
+            let count = batch.len();
             state.writing = true;
             drop(state);
-            if dropped > 0 {
-                let why = failed.map_or("was not read".to_owned(), |error| format!("could not be written: {error}"));
-                tracing::warn!("{dropped} log lines dropped because {} {why}", self.name);
-            }
             let written = self.write_now(&batch);
+            if dropped > 0 && written.is_ok() {
+                let why = failed.map_or("was not read".to_owned(), |error| format!("could not be written: {error}"));
+                tracing::warn!("{dropped} log lines dropped because {name} {why}");
+            }
             state = self.lock();
             state.writing = false;
             if let Err(error) = written {
+                if dropped == 0 && IS_WRITER.get() {
+                    ERRORS.push(format!("cannot write to {name}; log lines are being dropped: {error}\n").as_bytes());
+                }
                 state.dropped += dropped + count as u64;
                 state.failed = Some(error);
                 self.dropped.fetch_add(count as u64, Ordering::Relaxed);
@@ -185,32 +192,8 @@ impl Output {
         }
     }
 
-    /// Writes all of `bytes`, however long that takes.
-    fn write_now(&self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            // SAFETY: the pointer and the length are those of `bytes`.
-            let written = errno::of_call(unsafe { libc::write(self.fd, bytes.as_ptr().cast(), bytes.len()) });
-            match written {
-                Ok(n) => {
-                    bytes = bytes.get(n..).unwrap_or_default();
-                    self.lock().writes += 1;
-                }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.wait_until_writable()?,
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
-    }
-
-    /// For a stream that whoever started the process has made non-blocking.
-    fn wait_until_writable(&self) -> io::Result<()> {
-        let mut stream = libc::pollfd { fd: self.fd, events: libc::POLLOUT, revents: 0 };
-        // SAFETY: one entry, which outlives the call.
-        match errno::of_call(unsafe { libc::poll(&raw mut stream, 1, -1) } as isize) {
-            Err(e) if e.kind() != io::ErrorKind::Interrupted => Err(e),
-            _ => Ok(()),
-        }
+    fn write_now(&self, lines: &[Vec<u8>]) -> io::Result<()> {
+        self.sink().write(lines, || self.lock().writes += 1)
     }
 
     /// Waits until all is written, for as long as somebody reads.
@@ -229,13 +212,14 @@ impl Output {
 }
 
 /// Takes lines from the queue, up to `bytes_max` bytes but at least one.
-fn take(state: &mut State, bytes_max: usize) -> Vec<u8> {
-    let mut batch = Vec::new();
-    while state.lines.front().is_some_and(|line| batch.is_empty() || batch.len() + line.len() <= bytes_max)
+fn take(state: &mut State, bytes_max: usize) -> Vec<Vec<u8>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while state.lines.front().is_some_and(|line| batch.is_empty() || bytes + line.len() <= bytes_max)
         && let Some(line) = state.lines.pop_front()
     {
         state.bytes -= line.len() + LINE_COST;
-        batch.extend_from_slice(&line);
+        bytes += line.len();
+        batch.push(line);
     }
     batch
 }
@@ -252,7 +236,7 @@ mod tests {
         let fd = writer.into_raw_fd();
         // SAFETY: takes plain numbers.
         assert!(unsafe { libc::fcntl(fd, libc::F_SETPIPE_SZ, 4096) } >= 0);
-        (Box::leak(Box::new(Output::new(fd, "the pipe"))), BufReader::new(std::fs::File::from(reader)))
+        (Box::leak(Box::new(Output::new(Sink::stream(fd, "the pipe")))), BufReader::new(std::fs::File::from(reader)))
     }
 
     #[test]
@@ -285,7 +269,7 @@ mod tests {
         const PANICS: &str = "CORELOG_TEST_PANICS";
         if std::env::var_os(PANICS).is_some() {
             report_panics();
-            LogWriter.write_all(b"the line before\n").unwrap();
+            write_log(b"the line before\n");
             panic!("the reason");
         }
         // In a process of its own.

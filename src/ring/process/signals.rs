@@ -5,9 +5,8 @@
 use crate::base::Instant;
 use crate::ring::clock;
 use crate::ring::errno;
+use crate::ring::reactor::{Core, Keep, Op, Owner, Request, SocketCall};
 use crate::ring::sim;
-use crate::ring::uring::{Core, Keep, Op, Owner};
-use io_uring::{opcode, types};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::signal::{self, SaFlags, SigAction, SigHandler, SigSet};
 use std::io;
@@ -61,7 +60,7 @@ pub(in crate::ring) fn event() -> Option<BorrowedFd<'static>> {
     EVENT.get().map(AsFd::as_fd)
 }
 
-/// The signals asked to be told. One receiver for the process.
+/// The signals asked to be told.
 pub struct Signals(());
 
 impl Signals {
@@ -73,7 +72,7 @@ impl Signals {
         if sim::is_active() {
             return Ok(Self(()));
         }
-        // Blocking, so that a read through the ring waits.
+        // Never read, so that it wakes every core that waits.
         let event = EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC)?;
         // A second call keeps the first's.
         let _ = EVENT.set(event);
@@ -123,9 +122,8 @@ impl Signals {
     async fn wait(&self) {
         let Some(event) = EVENT.get() else { return };
         let core = Core::with(Clone::clone);
-        let mut counter = Box::new(0_u64);
-        let entry = opcode::Read::new(types::Fd(event.as_fd().as_raw_fd()), (&raw mut *counter).cast(), 8).build();
-        let (result, _) = Op::new(&core, entry, Keep::Counter(counter), Owner::nobody()).await;
+        let request = Request::Socket(event.as_fd().as_raw_fd(), SocketCall::Readable);
+        let (result, _) = Op::new(&core, request, Keep::Nothing, Owner::nobody()).await;
         if let Err(error) = errno::of(result) {
             tracing::warn!(%error, "waiting for signals failed");
             crate::ring::runtime::sleep(std::time::Duration::from_millis(100)).await;
@@ -157,12 +155,13 @@ mod tests {
 
     #[test]
     fn a_signal_wakes_the_one_who_waits() {
-        crate::ring::runtime::block_on_test(async {
+        crate::ring::runtime::on_each_backend(async || {
             let signals = Signals::install().unwrap();
             let waiting = crate::ring::runtime::spawn(async move { signals.recv().await });
             crate::ring::runtime::yield_now().await;
             signal::raise(signal::Signal::SIGTERM).unwrap();
             assert_eq!(waiting.await, Signal::Terminate);
+            EVENT.get().unwrap().read().unwrap();
             FIRST.store(0, Ordering::SeqCst);
             ASKED_AT.store(0, Ordering::SeqCst);
         });

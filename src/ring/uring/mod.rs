@@ -1,12 +1,9 @@
-//! The io_uring body of `ring`: one data ring per core, its operations in flight, and the pump that drives it.
+//! The io_uring backend: one ring per core, turned by a pump task on a glommio executor.
 
-mod core;
-mod op;
-mod provided;
-mod pump;
-mod workers;
+mod buffer_ring;
+mod driver;
+mod entry;
+pub(super) mod executor;
 
-pub(crate) use self::core::Core;
-pub(crate) use op::{Completion, Keep, Op, Owner, SendParts};
-pub(crate) use provided::GROUP;
-pub(crate) use pump::start;
+pub(super) use buffer_ring::BufferRing;
+pub(super) use driver::{Driver, supported_operations};

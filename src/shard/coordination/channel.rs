@@ -3,8 +3,8 @@
 
 use super::batch_queue::{BatchQueue, Batched};
 use super::{CoordinationChannels, within};
+use crate::base::BrokerId;
 use crate::base::local::{self, Event, Receiver, Sender};
-use crate::base::{BrokerId, Instant};
 use crate::peer::{Connection, Node, PeerError};
 use crate::ring::runtime;
 use crate::shard::Shard;
@@ -18,7 +18,6 @@ use std::time::Duration;
 const IDLE_TIME: Duration = Duration::from_secs(60);
 /// Keeps retrying callers from reconnecting in a tight loop.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One item of a request to another broker.
 pub(super) trait Call: Batched + Sized + 'static {
@@ -94,7 +93,6 @@ impl<C: Call> Channel<C> {
     /// Sends requests until the channel has been idle for [`IDLE_TIME`].
     async fn run(&self, shard: &Rc<Shard>, node: &Node) {
         let mut connection = shard.broker_connection(node.clone(), C::PURPOSE);
-        let mut warned_at: Option<Instant> = None;
         loop {
             let (calls, waiters) = self.queue.borrow_mut().take(Sender::is_abandoned);
             if calls.is_empty() {
@@ -106,11 +104,7 @@ impl<C: Call> Channel<C> {
             match C::exchange(&mut connection, &calls, shard.coordination_timeout()).await {
                 Ok(replies) => waiters.into_iter().zip(replies).for_each(|(waiter, reply)| waiter.send(reply)),
                 Err(error) => {
-                    let now = shard.now().mono;
-                    if warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
-                        warned_at = Some(now);
-                        tracing::warn!(%error, "{} request failed", C::PURPOSE);
-                    }
+                    tracing::warn!(%error, "{} request failed", C::PURPOSE);
                     drop(waiters);
                     self.queue.borrow_mut().clear();
                     runtime::sleep(FAILURE_PAUSE).await;

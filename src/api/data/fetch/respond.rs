@@ -3,6 +3,7 @@
 use super::plan::Plan;
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
+use crate::base::logging::REQUEST;
 use crate::base::{BrokerId, ErrorCode, Uuid};
 use crate::log::FileRange;
 use crate::partition::Fetched;
@@ -73,6 +74,14 @@ impl ResponseBuilder {
     }
 
     pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: Fetched) {
+        tracing::debug!(
+            target: REQUEST,
+            partition = format_args!("{}-{}", key.topic, key.partition),
+            bytes = fetched.records.as_ref().map_or(0, |range| range.len),
+            high_watermark = fetched.high_watermark,
+            error = fetched.error.name(),
+            "fetch result"
+        );
         self.leaders.extend(fetched.current_leader.map(|(leader, _)| leader));
         push(&mut self.response.responses, key, partition_data(ctx, key, &fetched));
         self.files.extend(fetched.records.filter(|range| range.len > 0));

@@ -1,10 +1,9 @@
-//! Operations in flight. A slot owns everything the kernel may touch, from the push of the entry until its last
+//! Operations in flight. A slot owns everything the kernel may touch, from the submission until its last
 //! completion is reaped, also when the future that waits for it is dropped: then the operation is cancelled and
 //! the slot lives on alone.
 
-use super::core::Core;
+use super::{Core, Outcome, Request};
 use bytes::Bytes;
-use io_uring::squeue;
 use std::any::Any;
 use std::future::Future;
 use std::os::fd::OwnedFd;
@@ -13,17 +12,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-pub(super) mod user_data {
-    /// Completions nobody waits for (of cancel requests).
-    pub(crate) const IGNORED: u64 = u64::MAX;
-    /// Another core's wake-up.
-    pub(crate) const BELL: u64 = u64::MAX - 1;
-}
-
 /// What multishot operations (accept, receive) do with each of their completions.
 pub(crate) trait Completion {
-    /// Called once per completion on the owning core. `flags` are the CQE's.
-    fn complete(self: Rc<Self>, core: &Core, result: i32, flags: u32);
+    /// Called once per completion on the owning core.
+    fn complete(self: Rc<Self>, core: &Core, outcome: Outcome);
 }
 
 /// Whose descriptor an operation uses: kept open until its last completion. Held for its drop only.
@@ -120,8 +112,6 @@ pub(crate) enum Keep {
     Parts(Box<SendParts>),
     /// A buffer to fill.
     Buffer(crate::ring::buffer::Buffer),
-    /// Eight bytes to fill (of an eventfd).
-    Counter(#[expect(dead_code, reason = "only its coming counts")] Box<u64>),
     /// No memory, but a second descriptor beside the owner's.
     File(#[expect(dead_code, reason = "held for its drop")] crate::ring::file::File),
     /// As above.
@@ -158,11 +148,11 @@ pub(super) enum Call {
 }
 
 impl Call {
-    pub(super) fn run(self, core: &Core, result: i32, flags: u32) {
+    pub(super) fn run(self, core: &Core, outcome: Outcome) {
         match self {
             Self::Nothing | Self::Drop(_) => {}
             Self::Wake(waker) => waker.wake(),
-            Self::Multi(state) => state.complete(core, result, flags),
+            Self::Multi(state) => state.complete(core, outcome),
         }
     }
 }
@@ -192,20 +182,19 @@ impl Slots {
         entry.1.take()
     }
 
-    pub(super) fn complete(&mut self, id: u64, result: i32, flags: u32) -> Call {
+    pub(super) fn complete(&mut self, id: u64, outcome: Outcome) -> Call {
         let Some(slot) = self.get(id) else { return Call::Nothing };
-        let last = !io_uring::cqueue::more(flags);
         match &mut slot.state {
             State::Waiting(waker) => {
                 let waker = waker.take();
-                slot.state = State::Done(result);
+                slot.state = State::Done(outcome.result);
                 waker.map_or(Call::Nothing, Call::Wake)
             }
             State::Done(_) => Call::Nothing,
             State::Abandoned => self.remove(id).map_or(Call::Nothing, |slot| Call::Drop(Box::new(slot))),
             State::Multi(state) => {
                 let state = state.clone();
-                if last {
+                if !outcome.more {
                     // The owner is kept by the state itself, which the caller holds now.
                     self.remove(id);
                 }
@@ -232,19 +221,19 @@ pub(crate) struct Op {
 }
 
 impl Op {
-    /// Submits `entry`, which uses `owner`'s descriptor and the memory of `keep`.
-    pub(crate) fn new(core: &Rc<Core>, entry: squeue::Entry, keep: Keep, owner: Owner) -> Self {
+    /// Submits `request`, which uses `owner`'s descriptor and the memory of `keep`.
+    pub(crate) fn new(core: &Rc<Core>, request: Request, keep: Keep, owner: Owner) -> Self {
         let slot = Slot { state: State::Waiting(None), keep, _owner: Some(owner) };
         let id = core.slots.borrow_mut().insert(slot);
-        core.push(&entry.user_data(id));
+        core.submit(id, request);
         Self { core: core.clone(), id, finished: false }
     }
 
     /// Submits a multishot operation whose completions go to `state`. Returns its id, for [`Self::cancel_multi`].
-    pub(crate) fn multi(core: &Core, entry: squeue::Entry, state: Rc<dyn Completion>) -> u64 {
+    pub(crate) fn multi(core: &Core, request: Request, state: Rc<dyn Completion>) -> u64 {
         let slot = Slot { state: State::Multi(state), keep: Keep::Nothing, _owner: None };
         let id = core.slots.borrow_mut().insert(slot);
-        core.push(&entry.user_data(id));
+        core.submit(id, request);
         id
     }
 

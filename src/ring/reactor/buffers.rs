@@ -1,4 +1,4 @@
-//! Receive buffers the kernel picks from (a provided buffer ring), lent out as [`Bytes`].
+//! Receive buffers, lent out as [`Bytes`]. With io_uring the kernel picks them from a ring; with epoll the driver does.
 //!
 //! The kernel takes buffers in the order in which they were given. It is given no more than it needs in a turn, the one
 //! used last first of those that wait: so few of them are touched, and those are still in the core's cache.
@@ -7,54 +7,22 @@
 //! core, by way of a list on any other. Small chunks are copied out instead of lent, and so is everything while
 //! buffers are short or a connection already holds its share: nobody can starve the others by holding on.
 
+use super::Mapping;
 use crate::ring::doorbell::Doorbell;
+use crate::ring::uring::BufferRing;
 use bytes::Bytes;
-use io_uring::{IoUring, types::BufRingEntry};
-use nix::sys::mman::{MapFlags, ProtFlags, mmap_anonymous, munmap};
 use std::cell::{Cell, RefCell};
-use std::ffi::c_void;
 use std::io;
-use std::num::NonZeroUsize;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The one buffer group of each ring.
-pub(crate) const GROUP: u16 = 0;
 /// Chunks up to this size are copied: that costs less than a lease and frees the buffer at once.
 const COPIED_BYTES_MAX: usize = 512;
 /// The kernel is given this many buffers at first; twice as many each time a receive found none.
 const PUBLISHED_AT_FIRST: u16 = 64;
 /// At most this many buffers are held by one connection; what else comes is copied.
 const LEASES_PER_CONNECTION_MAX: usize = 16;
-
-/// Anonymous memory of its own mapping.
-struct Mapping {
-    start: NonNull<c_void>,
-    len: usize,
-}
-
-// SAFETY: it is plain memory; who may touch which part of it when is said where that is done.
-unsafe impl Send for Mapping {}
-// SAFETY: as above.
-unsafe impl Sync for Mapping {}
-
-impl Mapping {
-    fn new(len: usize) -> io::Result<Self> {
-        let size = NonZeroUsize::new(len).ok_or(io::ErrorKind::InvalidInput)?;
-        // SAFETY: a new private mapping at an address of the kernel's choice touches nothing existing.
-        let start =
-            unsafe { mmap_anonymous(None, size, ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, MapFlags::MAP_PRIVATE)? };
-        Ok(Self { start, len })
-    }
-}
-
-impl Drop for Mapping {
-    fn drop(&mut self) {
-        // SAFETY: nobody refers to it any more: leases hold the `Home` it is in, and the ring is gone or empty.
-        let _ = unsafe { munmap(self.start, self.len) };
-    }
-}
 
 /// What leases refer to, from whichever core they are.
 struct Home {
@@ -68,11 +36,10 @@ struct Home {
 }
 
 /// One core's provided buffers. Owned by its core.
-pub(crate) struct Provided {
-    entries: Mapping,
+pub(crate) struct ReceiveBuffers {
+    ring: Option<BufferRing>,
     home: Arc<Home>,
     count: u16,
-    tail: Cell<u16>,
     /// Buffers the kernel may still pick, as far as completions have told us.
     free: Cell<u16>,
     /// How many it shall have to pick from.
@@ -81,10 +48,14 @@ pub(crate) struct Provided {
     spare: RefCell<Vec<u16>>,
 }
 
-impl Provided {
+impl ReceiveBuffers {
     /// Maps `count` (a power of two) buffers of `buffer_bytes` and gives the first of them to the ring.
-    pub(crate) fn new(ring: &IoUring, count: u16, buffer_bytes: u32, doorbell: Arc<Doorbell>) -> io::Result<Self> {
-        let entries = Mapping::new(usize::from(count) * size_of::<BufRingEntry>())?;
+    pub(crate) fn new(
+        ring: Option<BufferRing>,
+        count: u16,
+        buffer_bytes: u32,
+        doorbell: Arc<Doorbell>,
+    ) -> io::Result<Self> {
         let buffer_bytes = buffer_bytes as usize;
         let home = Arc::new(Home {
             memory: Mapping::new(usize::from(count) * buffer_bytes)?,
@@ -94,14 +65,10 @@ impl Provided {
             wanted: AtomicBool::new(false),
             doorbell,
         });
-        // SAFETY: the mapping is page aligned, holds `count` entries and lives until the ring is gone (`Core`
-        // holds both and drops the ring first).
-        unsafe { ring.submitter().register_buf_ring_with_flags(entries.start.as_ptr() as u64, count, GROUP, 0)? };
         let this = Self {
-            entries,
+            ring,
             home,
             count,
-            tail: Cell::new(0),
             free: Cell::new(0),
             wanted_free: Cell::new(count.min(PUBLISHED_AT_FIRST)),
             spare: RefCell::new((0..count).rev().collect()),
@@ -118,9 +85,11 @@ impl Provided {
 
     /// Lets the kernel have as many as it should.
     fn refill(&self) {
+        let Some(ring) = &self.ring else { return };
         while self.free.get() < self.wanted_free.get() {
             let Some(id) = self.spare.borrow_mut().pop() else { return };
-            self.publish(id);
+            ring.publish(id, self.home.buffer(id), self.home.buffer_bytes);
+            self.free.set(self.free.get() + 1);
         }
     }
 
@@ -130,25 +99,11 @@ impl Provided {
         self.refill();
     }
 
-    /// Puts buffer `id` into the kernel's ring.
-    fn publish(&self, id: u16) {
-        let tail = self.tail.get();
-        let base = self.entries.start.as_ptr().cast::<BufRingEntry>();
-        // SAFETY: the index is below `count`, so it lies within the mapping; the kernel reads the entry only
-        // after the tail below says so, and only this thread writes entries.
-        unsafe {
-            let entry = &mut *base.add(usize::from(tail & (self.count - 1)));
-            entry.set_addr(self.home.buffer(id).as_ptr() as u64);
-            entry.set_len(self.home.buffer_bytes as u32);
-            entry.set_bid(id);
-        }
-        let tail = tail.wrapping_add(1);
-        self.tail.set(tail);
-        // SAFETY: `base` is the ring's first entry, whose reserved field is the tail; the kernel reads it with
-        // acquire, as a u16 aligned to two.
-        let shared_tail = unsafe { AtomicU16::from_ptr(BufRingEntry::tail(base).cast_mut()) };
-        shared_tail.store(tail, Ordering::Release);
+    /// Picks a buffer in the kernel's place. [`Self::take`] or [`Self::unused`] must follow.
+    pub(crate) fn pick(&self) -> Option<(u16, NonNull<u8>)> {
+        let id = self.spare.borrow_mut().pop()?;
         self.free.set(self.free.get() + 1);
+        Some((id, self.home.buffer(id)))
     }
 
     /// The `len` bytes the kernel received into buffer `id`. `held` counts the connection's leases by its clones.
@@ -183,9 +138,9 @@ impl Provided {
         returned.into_iter().for_each(|id| self.give_back(id));
     }
 
-    /// Buffers the kernel may pick.
-    pub(crate) fn free(&self) -> u16 {
-        self.free.get()
+    /// Buffers that can be picked.
+    pub(crate) fn free(&self) -> usize {
+        if self.ring.is_some() { self.free.get().into() } else { self.spare.borrow().len() }
     }
 
     /// Buffers that hold something nobody is done with.
@@ -229,9 +184,9 @@ impl AsRef<[u8]> for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let at_home = super::Core::try_with(|core| {
-            let at_home = Arc::ptr_eq(&core.provided.home, &self.home);
+            let at_home = Arc::ptr_eq(&core.buffers.home, &self.home);
             if at_home {
-                core.provided.give_back(self.id);
+                core.buffers.give_back(self.id);
             }
             at_home
         });

@@ -1,0 +1,119 @@
+//! Appends and syncs that do not block the core.
+
+use super::File;
+use crate::ring::AppendPath;
+use crate::ring::descriptor::Descriptor;
+use crate::ring::errno;
+use crate::ring::process::limits;
+use crate::ring::reactor::{Core, FileCall, Keep, SendParts};
+use bytes::Bytes;
+use std::io;
+use std::sync::atomic::Ordering;
+
+/// Appends to a file of at least this size reserve blocks ahead ...
+const RESERVE_FROM_BYTES: u64 = 4 << 20;
+/// ... an eighth of its size, but no more than this: so much may lie behind the end of a closed segment until it is
+/// deleted or cut.
+const RESERVE_BYTES_MAX: u64 = 8 << 20;
+
+impl File {
+    /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`]).
+    /// Short writes, EINTR and EAGAIN are continued.
+    ///
+    /// # Errors
+    /// Of the write; some of the bytes may have been written. [`errno::is_disk_full`] tells a full disk.
+    pub async fn write_vectored(&self, parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
+        #[cfg(test)]
+        crate::ring::fault::check(&self.0.path, crate::ring::fault::Op::Write)?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            file.wait_if_busy().await;
+            return file.write_at(&parts.concat(), pos);
+        }
+        let mut parts = parts;
+        parts.retain(|part| !part.is_empty());
+        while !parts.is_empty() {
+            let begun = crate::ring::clock::mono();
+            let core = Core::try_with(Clone::clone);
+            let (result, vectors) = match (self.0.device.path(begun), core) {
+                (AppendPath::Ring, Some(core)) => {
+                    let vectors = SendParts::new(parts);
+                    let iovecs = vectors.iovecs();
+                    let write = FileCall::Write { vectors: iovecs.as_ptr(), count: iovecs.len() as u32, position: pos };
+                    let (result, keep) = self.by_ring(&core, write, Keep::Parts(vectors)).await;
+                    let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
+                    match errno::of(result) {
+                        Err(e) if errno::is_without_worker(&e) => (self.plain_write(&vectors, pos), vectors),
+                        result => (result, vectors),
+                    }
+                }
+                _ => {
+                    let vectors = SendParts::new(parts);
+                    let waits = self.0.device.is_watched(begun).then(limits::thread_waits);
+                    if self.0.device.reserves_blocks {
+                        self.reserve_ahead(pos, vectors.len());
+                    }
+                    let result = self.plain_write(&vectors, pos);
+                    let waited = || waits.map(|before| limits::thread_waits() != before);
+                    self.0.device.plain_write_took(begun, crate::ring::clock::mono(), waited);
+                    (result, vectors)
+                }
+            };
+            let done = match result {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(done) => done,
+                Err(e) if errno::is_passing(&e) => 0,
+                Err(e) => return Err(e),
+            };
+            pos += done as u64;
+            parts = vectors.rest(done);
+        }
+        Ok(())
+    }
+
+    /// Before an append of `len` bytes at `pos`: sees to it that its blocks are reserved.
+    fn reserve_ahead(&self, pos: u64, len: usize) {
+        let end = pos + len as u64;
+        if end < RESERVE_FROM_BYTES || end <= self.0.reserved_to.load(Ordering::Relaxed) {
+            return;
+        }
+        let ahead = (end / 8).min(RESERVE_BYTES_MAX);
+        // Where that fails (a full disk) the write itself decides, and no more is tried.
+        let reserved = self.preallocate(pos, len as u64 + ahead).map_or(u64::MAX, |_| end + ahead);
+        self.0.reserved_to.store(reserved, Ordering::Relaxed);
+    }
+
+    fn plain_write(&self, vectors: &SendParts, pos: u64) -> io::Result<usize> {
+        // It may take long: who waits for this core's turn to end does not wait for it.
+        Core::try_with(|core| core.ring_others());
+        let iovecs = vectors.iovecs();
+        // SAFETY: the vectors point into `parts`, which `vectors` owns and which outlives the call.
+        let n = unsafe { libc::pwritev(self.fd(), iovecs.as_ptr(), iovecs.len() as i32, pos as i64) };
+        errno::of_call(n)
+    }
+
+    /// `fdatasync` through the ring: the shard goes on meanwhile.
+    ///
+    /// # Errors
+    /// After an error the bytes may be lost although a second try succeeds: the log dir must be given up. None of them
+    /// is [`errno::is_disk_full`].
+    pub async fn fdatasync(&self) -> io::Result<()> {
+        #[cfg(test)]
+        errno::of_sync(crate::ring::fault::check(&self.0.path, crate::ring::fault::Op::Sync))?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            return file.sync_slowly().await;
+        }
+        let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
+        loop {
+            let (result, _) = self.by_ring(&core, FileCall::SyncData, Keep::Nothing).await;
+            match errno::of(result) {
+                Ok(_) => return Ok(()),
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) if errno::is_without_worker(&e) => {
+                    let file = self.clone();
+                    return crate::ring::pool::blocking(move || file.sync_data()).await;
+                }
+                Err(e) => return errno::of_sync(Err(e)),
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The sizes of a core's queues and buffers.
+
+use std::time::Duration;
+
+/// Fewer receive buffers would be copied from all the time.
+const RECEIVE_BUFFERS_MIN: usize = 64;
+
+/// The sizes of one core's ring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RingConfig {
+    /// Entries of the submission queue; the completion queue has four times as many. A power of two.
+    pub ring_entries: u32,
+    /// Receive buffers the kernel picks from. A power of two, at most 32768.
+    pub receive_buffers: u16,
+    /// Bytes of each.
+    pub receive_buffer_bytes: u32,
+    /// Bytes that large frames being received may occupy on this core together.
+    pub large_frames_budget_bytes: usize,
+    /// A large frame of which nothing arrives for this long is given up: it holds memory others wait for.
+    pub large_frame_stalls_after: Duration,
+    /// While all cores together need but a part of one CPU, their threads share it.
+    pub pack_light_load: bool,
+}
+
+impl Default for RingConfig {
+    fn default() -> Self {
+        Self {
+            ring_entries: 1024,
+            receive_buffers: 512,
+            receive_buffer_bytes: 32 << 10,
+            large_frames_budget_bytes: 256 << 20,
+            large_frame_stalls_after: Duration::from_secs(10),
+            pack_light_load: true,
+        }
+    }
+}
+
+impl RingConfig {
+    /// The default, with smaller buffers where those of `cores` cores would fill a memory of `memory_bytes`: a quarter of it
+    /// is for large frames, a sixteenth for receive buffers. One frame is always taken, whatever its size.
+    pub fn for_memory(memory_bytes: u64, cores: usize) -> Self {
+        let default = Self::default();
+        let part = |parts: u64| usize::try_from(memory_bytes / parts / cores.max(1) as u64).unwrap_or(usize::MAX);
+        let buffers = part(16) / default.receive_buffer_bytes as usize;
+        Self {
+            receive_buffers: match buffers {
+                0..RECEIVE_BUFFERS_MIN => RECEIVE_BUFFERS_MIN as u16,
+                // The power of two below.
+                _ if buffers < usize::from(default.receive_buffers) => 1 << buffers.ilog2(),
+                _ => default.receive_buffers,
+            },
+            large_frames_budget_bytes: part(4).min(default.large_frames_budget_bytes),
+            ..default
+        }
+    }
+}
