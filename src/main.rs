@@ -129,8 +129,11 @@ fn examine(arguments: DoctorArguments) -> ExitCode {
     match load(arguments.config, Vec::new()) {
         Ok(config) => {
             let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
+            doctor::examine_metadata_disk(&mut report, &config);
+            commands::examine_node(&mut report, &config);
             commands::examine_member(&mut report, &config);
-            print(&if arguments.json { report.json() } else { report.text() }, ExitCode::from(report.exit_code()))
+            let is_json = arguments.json || arguments.output == "json";
+            print(&if is_json { report.json() } else { report.text() }, ExitCode::from(report.exit_code()))
         }
         Err(error) => {
             complain(&error);

@@ -15,7 +15,8 @@ pub const LISTENER: &str = "corelog.admin";
 pub struct Credential([u8; 32]);
 
 impl Credential {
-    fn new(scheme: &str, secret: &str) -> Self {
+    /// Hashes both.
+    pub fn new(scheme: &str, secret: &str) -> Self {
         Self(
             Sha256::new_with_prefix(scheme.to_ascii_lowercase())
                 .chain_update(" ")
@@ -67,6 +68,11 @@ impl Access {
             requires_certificate: client_auth.is_some_and(|text| text.eq_ignore_ascii_case("required")),
             health_is_public: config.health_is_public,
         }
+    }
+
+    /// Whether a token or a password is configured.
+    pub fn has_credentials(&self) -> bool {
+        !self.accepted.is_empty()
     }
 
     /// Whether `request` is answered.

@@ -1,6 +1,7 @@
 //! HTTP/1.1, as little of it as a scrape needs (pure): a request's head in, an answer's head out.
 
 use super::access::Credential;
+use super::console;
 use bytes::Bytes;
 
 /// A request's head may be this long.
@@ -19,6 +20,8 @@ pub struct Request {
     pub gzip: bool,
     /// From `Authorization`.
     pub credential: Option<Credential>,
+    /// Present if the request is for the console.
+    pub console: Option<Box<console::Head>>,
 }
 
 /// What stands behind an answer's head.
@@ -52,16 +55,22 @@ pub enum Parsed {
 pub enum Status {
     /// 200.
     Ok,
+    /// 302.
+    Found,
     /// 400: not HTTP, or with a body.
     BadRequest,
     /// 401: without the token or password.
     Unauthorized,
+    /// 403.
+    Forbidden,
     /// 404: no such path.
     NotFound,
     /// 405: neither GET nor HEAD.
     MethodNotAllowed,
     /// 408: the request did not come in time.
     RequestTimeout,
+    /// 413.
+    BodyTooLarge,
     /// 431: the head is too long.
     HeadTooLarge,
     /// 503: not now.
@@ -72,11 +81,14 @@ impl Status {
     fn line(self) -> &'static str {
         match self {
             Self::Ok => "200 OK",
+            Self::Found => "302 Found",
             Self::BadRequest => "400 Bad Request",
             Self::Unauthorized => "401 Unauthorized",
+            Self::Forbidden => "403 Forbidden",
             Self::NotFound => "404 Not Found",
             Self::MethodNotAllowed => "405 Method Not Allowed",
             Self::RequestTimeout => "408 Request Timeout",
+            Self::BodyTooLarge => "413 Content Too Large",
             Self::HeadTooLarge => "431 Request Header Fields Too Large",
             Self::Unavailable => "503 Service Unavailable",
         }
@@ -124,6 +136,8 @@ fn request(head: &str) -> Result<Request, Status> {
     if !is_word || !target.starts_with('/') || !matches!(version, "HTTP/1.1" | "HTTP/1.0") {
         return Err(Status::BadRequest);
     }
+    let console = console::Head::parse([method, target, version], lines.clone())?.map(Box::new);
+    let is_post = console.as_ref().is_some_and(|head| head.is_post);
     let (mut close, mut gzip, mut credential) = (version == "HTTP/1.0", false, None);
     for line in lines.filter(|line| !line.is_empty()) {
         let (name, value) = line.split_once(':').ok_or(Status::BadRequest)?;
@@ -133,8 +147,8 @@ fn request(head: &str) -> Result<Request, Status> {
             "connection" if value.eq_ignore_ascii_case("keep-alive") => close = false,
             "authorization" => credential = Some(Credential::of_header(value)),
             "accept-encoding" => gzip |= takes_gzip(value),
-            // A request with a body is none of ours, and where the next one begins would have to be found out.
-            "content-length" if value != "0" => return Err(Status::BadRequest),
+            // Only a POST to the console has a body.
+            "content-length" if value != "0" && !is_post => return Err(Status::BadRequest),
             "transfer-encoding" => return Err(Status::BadRequest),
             _ => {}
         }
@@ -142,10 +156,11 @@ fn request(head: &str) -> Result<Request, Status> {
     let head_only = match method {
         "GET" => false,
         "HEAD" => true,
+        "POST" if is_post => false,
         _ => return Err(Status::MethodNotAllowed),
     };
     let path = target.split('?').next().unwrap_or_default().to_owned();
-    Ok(Request { head_only, path, close, gzip, credential })
+    Ok(Request { head_only, path, close, gzip, credential, console })
 }
 
 /// `gzip`, `deflate, gzip;q=0.5`: named, and not with the weight 0. What says `*` alone gets plain text, as it may.
@@ -160,15 +175,26 @@ fn takes_gzip(value: &str) -> bool {
 
 /// The bytes of an answer.
 pub fn answer(status: Status, content_type: &str, body: Body, request: Option<&Request>) -> Vec<Bytes> {
-    let closes = request.is_none_or(|request| request.close);
-    let allow = match status {
+    let headers = match status {
         Status::MethodNotAllowed => "Allow: GET, HEAD\r\n",
         Status::Unauthorized => "WWW-Authenticate: Basic realm=\"corelog\"\r\nWWW-Authenticate: Bearer\r\n",
         _ => "",
     };
+    answer_with(status, headers, content_type, body, request)
+}
+
+/// The same with the caller's own `headers`, each ending in CRLF.
+pub fn answer_with(
+    status: Status,
+    headers: &str,
+    content_type: &str,
+    body: Body,
+    request: Option<&Request>,
+) -> Vec<Bytes> {
+    let closes = request.is_none_or(|request| request.close);
     let coding = if body.gzip { "Content-Encoding: gzip\r\nVary: Accept-Encoding\r\n" } else { "" };
     let head = format!(
-        "HTTP/1.1 {}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{coding}{allow}Connection: {}\r\n\r\n",
+        "HTTP/1.1 {}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{coding}{headers}Connection: {}\r\n\r\n",
         status.line(),
         body.bytes.len(),
         if closes { "close" } else { "keep-alive" },
@@ -201,7 +227,14 @@ mod tests {
         for cut in 0..whole {
             assert_eq!(parse_text(&text[..cut]), Parsed::NeedMore, "{cut}");
         }
-        let request = Request { head_only: false, path: "/metrics".into(), close: false, gzip: true, credential: None };
+        let request = Request {
+            head_only: false,
+            path: "/metrics".into(),
+            close: false,
+            gzip: true,
+            credential: None,
+            console: None,
+        };
         assert_eq!(parse_text(text), Parsed::Request(request, whole));
     }
 
@@ -214,7 +247,7 @@ mod tests {
             ("GET /a HTTP/1.1\r\nconnection: close\r\nContent-Length: 0\r\n\r\n", false, "/a", true),
         ];
         for (text, head_only, path, close) in cases {
-            let request = Request { head_only, path: path.into(), close, gzip: false, credential: None };
+            let request = Request { head_only, path: path.into(), close, gzip: false, credential: None, console: None };
             assert_eq!(parse_text(text), Parsed::Request(request, text.len()), "{text}");
         }
     }
@@ -288,7 +321,8 @@ mod tests {
 
     #[test]
     fn an_answer_tells_its_length_also_without_its_body() {
-        let request = Request { head_only: true, path: "/".into(), close: false, gzip: false, credential: None };
+        let request =
+            Request { head_only: true, path: "/".into(), close: false, gzip: false, credential: None, console: None };
         let parts = answer(Status::Ok, "text/plain", "abc".to_owned().into(), Some(&request));
         assert_eq!(parts.len(), 1);
         let head = String::from_utf8(parts[0].to_vec()).unwrap();

@@ -1,4 +1,4 @@
-//! The admin listener: `/metrics` for Prometheus and `/health`, over a small HTTP server on the first core's ring.
+//! The admin listener: `/metrics` for Prometheus, `/health` and the web console, on the first core.
 //!
 //! Metrics are plain fields of each core. A scrape asks each core once, by mail; the core copies its fields in slices,
 //! between which others have their turn; the text is written on the blocking pool. Names are those of the well-known
@@ -6,6 +6,7 @@
 //! counterpart, else they begin with `corelog_`.
 
 mod access;
+mod console;
 mod coordinators;
 mod groups;
 mod health;

@@ -1,6 +1,7 @@
 //! The admin listener's HTTP server, with limits on connections, request size and time.
 
 use super::access::LISTENER;
+use super::console::{Client, Console};
 use super::http::{self, Parsed, Request, Status};
 use super::{Admin, health, render};
 use crate::config::AdminListener;
@@ -14,9 +15,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
+use zeroize::{Zeroize, Zeroizing};
 
 /// Connections served at once; one more is told to come later.
 const CONNECTIONS_MAX: usize = 16;
+/// Connections to the console count separately: a browser keeps six open, and must not lock out scrapes and probes.
+const CONSOLE_CONNECTIONS_MAX: usize = 128;
 /// The rest of a request's head must come within this time.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 /// A connection on which nothing is asked is kept this long: more than the usual time between two scrapes.
@@ -24,7 +28,7 @@ const IDLE_TIME: Duration = Duration::from_secs(120);
 /// An answer must be taken within this time.
 const SEND_TIME: Duration = Duration::from_secs(30);
 /// A wrong credential is answered after this time, which slows guessing.
-const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+pub(super) const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 /// What Prometheus expects.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -49,7 +53,8 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
     }
     let scheme = if admin.access.uses_tls { "https" } else { "http" };
     tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
-    let open = Rc::new(Cell::new(0));
+    let console = Console::start(&admin, held.address());
+    let (open, browsers) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     loop {
         let (stream, peer) = listener.accept().await?;
         if open.get() >= CONNECTIONS_MAX {
@@ -59,10 +64,11 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
             stream.shutdown();
             continue;
         }
-        let (admin, place) = (admin.clone(), Place::take(&open));
+        let (admin, console, browsers) = (admin.clone(), console.clone(), browsers.clone());
+        let mut place = Place::take(&open);
         runtime::spawn(async move {
             if let Some(stream) = secure(&admin, stream, peer).await {
-                converse(&admin, &stream, peer).await;
+                converse(&admin, &console, &stream, peer, || place.move_to(&browsers, CONSOLE_CONNECTIONS_MAX)).await;
                 stream.shutdown();
             }
             drop(place);
@@ -84,7 +90,7 @@ async fn secure(admin: &Admin, stream: Stream, peer: SocketAddr) -> Option<Trans
     accepted.ok().map(Transport::Tls)
 }
 
-fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
+pub(super) fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
     let shared = &admin.shard.shared;
     tracing::warn!(%peer, "admin listener: refused a request: {reason}");
     if let Some(audit) = &shared.audit {
@@ -100,6 +106,14 @@ impl Place {
         open.set(open.get() + 1);
         Self(open.clone())
     }
+
+    /// Gives this place up for one among `others`. False if there is no room.
+    fn move_to(&mut self, others: &Rc<Cell<usize>>, max: usize) -> bool {
+        if others.get() < max {
+            *self = Self::take(others);
+        }
+        Rc::ptr_eq(&self.0, others)
+    }
 }
 
 impl Drop for Place {
@@ -109,10 +123,16 @@ impl Drop for Place {
 }
 
 /// Answers the requests of one connection until either side has had enough.
-async fn converse(admin: &Rc<Admin>, stream: &Transport, peer: SocketAddr) {
+async fn converse(
+    admin: &Rc<Admin>,
+    console: &Console,
+    stream: &Transport,
+    peer: SocketAddr,
+    mut count_as_browser: impl FnMut() -> bool,
+) {
     let mut received = BytesMut::new();
     loop {
-        let request = match next_request(stream, &mut received).await {
+        let mut request = match next_request(stream, &mut received).await {
             Ok(Some(request)) => request,
             Ok(None) => return,
             Err(status) => {
@@ -121,19 +141,47 @@ async fn converse(admin: &Rc<Admin>, stream: &Transport, peer: SocketAddr) {
                 return;
             }
         };
-        if !admin.access.admits(&request) {
+        // The console has a login of its own.
+        let answer = if let Some(head) = request.console.take().filter(|_| request.path != "/" || console.is_enabled())
+        {
+            let Some(Some(body)) = within(HEAD_TIME, read_body(stream, &mut received, head.body_bytes)).await else {
+                return;
+            };
+            request.close |= !count_as_browser();
+            console.respond(&client(admin, stream, peer), &request, &head, &body).await
+        } else if admin.access.admits(&request) {
+            respond(admin, &request).await
+        } else {
             let reason = if request.credential.is_some() { "wrong credentials" } else { "no credentials" };
             refused(admin, peer, "HTTP", reason);
             runtime::sleep(REFUSAL_DELAY).await;
             let refusal = http::plain(Status::Unauthorized, Some(&Request { close: true, ..request }));
             let _ = within(SEND_TIME, stream.send(refusal)).await;
             return;
-        }
-        let answer = respond(admin, &request).await;
+        };
         if !matches!(within(SEND_TIME, stream.send(answer)).await, Some(Ok(()))) || request.close {
             return;
         }
     }
+}
+
+fn client(admin: &Admin, stream: &Transport, address: SocketAddr) -> Client {
+    let certificate = match (stream, admin.shard.shared.tls.get(LISTENER)) {
+        (Transport::Tls(stream), Some(tls)) => stream.principal(&tls).ok().filter(|it| !it.is_anonymous()),
+        _ => None,
+    };
+    Client { address, certificate }
+}
+
+/// A request's body, which may hold a password. `None` if the connection ends first.
+async fn read_body(stream: &Transport, received: &mut BytesMut, len: usize) -> Option<Zeroizing<Vec<u8>>> {
+    while received.len() < len {
+        received.extend_from_slice(&stream.recv().await.ok().filter(|chunk| !chunk.is_empty())?);
+    }
+    let mut original = received.split_to(len);
+    let body = Zeroizing::new(original.to_vec());
+    original[..].zeroize();
+    Some(body)
 }
 
 /// The next request; `None` where there is none, a status where it is none.

@@ -59,7 +59,7 @@ fn stored_cluster_id(report: &mut Report, config: &Config) -> Option<String> {
     None
 }
 
-fn connect(config: &Config, to: &ListenerConfig, mechanism_key: &str) -> Result<Connection, ClientError> {
+pub(super) fn connect(config: &Config, to: &ListenerConfig, mechanism_key: &str) -> Result<Connection, ClientError> {
     let endpoint = Endpoint { host: to.host.clone(), port: to.port };
     let settings = SecuritySettings::of_listener(&config.settings, &to.name);
     let mechanism = settings.text(mechanism_key).unwrap_or("GSSAPI");
@@ -152,6 +152,18 @@ fn partitions(report: &mut Report, metadata: &MetadataResponse) {
     let racks: BTreeMap<i32, &str> =
         metadata.brokers.iter().filter_map(|it| Some((it.node_id, it.rack.as_deref()?))).collect();
     let rack_count = racks.values().collect::<BTreeSet<_>>().len();
+    // Replicas that could be spread better are counted below. These cannot, or nobody can tell.
+    if metadata.brokers.len() > 1 && (rack_count == 1 || racks.len() < metadata.brokers.len()) {
+        let now = match metadata.brokers.len() - racks.len() {
+            0 => "the same on all brokers, so the replicas of every partition share a rack".to_owned(),
+            unset => format!("not set on {unset} of {} brokers, so replicas may share a rack", metadata.brokers.len()),
+        };
+        let wanted = "set on every broker, with at least two racks";
+        match rack_count {
+            0 => report.note(AREA, "broker.rack", &now, wanted),
+            _ => report.compare(AREA, "broker.rack", &now, wanted, false, ""),
+        }
+    }
     let mut count = |what: &str, mend: &str, is_affected: &dyn Fn(&MetadataResponsePartition) -> bool| {
         let all = metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
         let mut affected = all.filter(|(_, partition)| is_affected(partition));

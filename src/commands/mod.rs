@@ -4,6 +4,7 @@
 mod connect;
 mod groups;
 mod member_doctor;
+mod node_doctor;
 mod nodes;
 mod output;
 mod partitions;
@@ -14,8 +15,10 @@ mod scripts;
 mod settings;
 mod shell_files;
 mod table;
+mod top;
 
 pub use member_doctor::examine_member;
+pub use node_doctor::examine_node;
 
 use crate::client::ClientError;
 use crate::ring::plain::stop_signal;

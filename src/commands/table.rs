@@ -22,6 +22,7 @@ pub const TOOLS: &[Tool] = &[
     partitions::reassign_partitions::TOOL,
     settings::acls::TOOL,
     settings::delegation_tokens::TOOL,
+    super::top::TOOL,
     scripts::TOOL,
 ];
 

@@ -58,5 +58,6 @@ pub(super) fn check(settings: &Settings) -> Result<(), Vec<String>> {
     }
     let unknown = settings.unknown.keys().filter(|name| name.starts_with("corelog.admin.ssl.") && !is_tls_key(name));
     refusals.extend(unknown.map(|name| format!("{name} is unknown: one of Kafka's ssl.* keys must follow {PREFIX}")));
+    refusals.extend(super::console::refusals(settings));
     if refusals.is_empty() { Ok(()) } else { Err(refusals) }
 }

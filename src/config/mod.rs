@@ -10,6 +10,7 @@ mod cleaner;
 pub mod client_metrics;
 mod connection_limits;
 mod consistency;
+mod console;
 mod consumer_groups;
 pub mod describe;
 mod documentation;
@@ -53,6 +54,7 @@ pub use broker::{
 };
 pub use cleaner::CleanerConfig;
 pub use connection_limits::{ConnectionLimit, ConnectionLimitSettings};
+pub use console::{ConsoleConfig, ConsoleLogin};
 pub use consumer_groups::ConsumerGroupConfig;
 pub use describe::ConfigEntry;
 pub use documentation::documentation;

@@ -82,6 +82,9 @@ pub struct DoctorArguments {
     /// Also measure disk and loopback speed; takes a few seconds and writes 256 MB to each log directory
     #[arg(long)]
     pub self_test: bool,
+    /// The format of the report
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
+    pub output: String,
 }
 
 /// What `takeover` takes.

@@ -3,10 +3,12 @@
 //! [`deviations`] is the short look at each start: reads of `/proc/sys` only. [`run`] is the whole report.
 
 mod look;
+mod metadata_disk;
 mod mounts;
 mod report;
 mod settings;
 
+pub use metadata_disk::examine_metadata_disk;
 pub use report::{Finding, Report, Verdict};
 
 use crate::config::Config;

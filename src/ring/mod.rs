@@ -43,6 +43,7 @@ pub mod runtime;
 pub mod selftest;
 pub mod sim;
 pub mod stats;
+pub mod terminal;
 mod timer;
 mod turns;
 mod uring;

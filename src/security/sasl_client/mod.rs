@@ -98,12 +98,7 @@ impl Login {
     pub fn start(&self, host: &str, now: TimestampMs) -> Result<(Exchange, Message), String> {
         let (state, message) = match &self.credentials {
             Credentials::Plain(user) => (State::Plain, ["", &user.name, &user.password].join("\0").into_bytes()),
-            Credentials::Scram(mechanism, user) => {
-                let mut nonce = [0; 24];
-                random_bytes(&mut nonce);
-                let (exchange, message) = ScramExchange::start(*mechanism, user, STANDARD.encode(nonce));
-                (State::Scram(exchange), message)
-            }
+            Credentials::Scram(mechanism, user) => start_scram(*mechanism, user),
             Credentials::OAuthBearer(bearer) => (State::OAuthBearer { rejected: false }, bearer.first_message(now)?),
             Credentials::Kerberos(initiator) => {
                 let (exchange, message) = initiator.start(host)?;
@@ -113,6 +108,13 @@ impl Login {
         self.has_had_credentials.store(true, Ordering::Relaxed);
         Ok((Exchange(state), message.into()))
     }
+}
+
+fn start_scram(mechanism: Mechanism, user: &Password) -> (State, Vec<u8>) {
+    let mut nonce = [0; 24];
+    random_bytes(&mut nonce);
+    let (exchange, message) = ScramExchange::start(mechanism, user, STANDARD.encode(nonce));
+    (State::Scram(exchange), message)
 }
 
 impl std::fmt::Debug for Login {
@@ -147,6 +149,25 @@ impl Credentials {
 }
 
 impl Exchange {
+    /// Begins a login with what a person typed: a password for PLAIN or SCRAM, or a token for OAUTHBEARER.
+    pub fn with_secret(mechanism: &str, user: &str, secret: &str) -> (Self, Message) {
+        let (state, message) = match Mechanism::named(mechanism) {
+            Some(scram) => {
+                let password = secret.to_owned().into();
+                start_scram(
+                    scram,
+                    &Password { name: user.into(), password, is_token: false, salted: Default::default() },
+                )
+            }
+            None if mechanism == "PLAIN" => (State::Plain, ["", user, secret].join("\0").into_bytes()),
+            None => (
+                State::OAuthBearer { rejected: false },
+                ["n,,\x01auth=Bearer ", secret, "\x01\x01"].concat().into_bytes(),
+            ),
+        };
+        (Self(state), message.into())
+    }
+
     /// The answer to the broker's message; `None` when the login is complete. No mechanism takes over three steps.
     pub fn step(&mut self, message: &[u8]) -> Result<Option<Message>, String> {
         let answer = match &mut self.0 {

@@ -1,0 +1,94 @@
+// The cluster, this node, and its charts.
+
+import { get } from './api.js';
+import { chart } from './chart.js';
+import { badge, h, link, notice, parameters, patch, remember, select, tiles } from './dom.js';
+import { byteRate, bytes, count, duration, micros, percent, short } from './format.js';
+import { Table } from './table.js';
+
+const SPANS = { 5: '5 minutes', 15: '15 minutes', 60: 'hour' };
+
+function problems({ health }) {
+  return [
+    ...health.failed_log_dirs.map((path) => `The log directory ${path} has failed. Its replicas are offline.`),
+    ...health.full_log_dirs.map((path) => `The log directory ${path} is full. Writes to it are rejected.`),
+    ...health.silent_cores.map((core) => `Core ${core} does not respond.`),
+    (health.membership ?? 'active') !== 'active' && `This node is ${health.membership.replace('_', ' ')}. Its view may be out of date.`,
+  ].filter(Boolean);
+}
+
+function summary(data, user) {
+  const { node, brokers, offline, under_replicated: underReplicated } = data;
+  const active = brokers.filter((broker) => broker.state === 'Active').length;
+  let state = node && badge('Healthy', 'good');
+  if (underReplicated || active < brokers.length || node?.health.status === 'degraded') state = badge('Degraded', 'warn');
+  if (offline) state = badge('Partitions offline', 'bad');
+  if (node?.health.status === 'unavailable') state = badge('Unavailable', 'bad');
+  const about = node && ` · corelog ${node.version} · up ${duration(node.uptime_ms)}`;
+  return [
+    h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
+    node && problems(node).map((text) => notice(text, 'bad')),
+    tiles(
+      ['Active brokers', `${active} of ${brokers.length}`, active < brokers.length && 'warn'],
+      ['Controller', user.member || user.controller ? node?.health.active_controller ?? '–' : 'This node'],
+      ['Topics', count(data.topics)],
+      ['Partitions', count(data.partitions)],
+      ['Under-replicated', count(underReplicated), underReplicated && 'warn'],
+      ['Offline partitions', count(offline), offline && 'bad']),
+    !node && notice('Charts and disks need the DESCRIBE permission on the cluster.', 'muted'),
+  ];
+}
+
+const brokerTable = (user) => new Table({ name: 'brokers', empty: 'No broker is registered.', columns: [
+  ['id', 'Broker', '', (id) => (user.controller ? id : link(`Broker ${id}`, 'broker-config', { name: id }))],
+  ['state', 'State', '', (state) => badge(state, state === 'Active' ? 'good' : 'warn')],
+  ['endpoints', 'Listeners', 'text.wide', (endpoints) => endpoints.join(', ')],
+  ['rack', 'Rack', 'wide'],
+  ['leaders', 'Leaders', 'number', count],
+  ['replicas', 'Replicas', 'number', count],
+] });
+
+const usage = (used) => [h('meter.wide', { value: used, max: 100, low: 80, high: 90, optimum: 0, 'aria-label': 'Used' }), percent(used)];
+
+const diskTable = () => new Table({ name: 'disks', empty: 'No log directory is online.', columns: [
+  ['path', 'Directory', 'text'], ['used', 'Disk used', '', usage], ['free', 'Free', 'number', bytes], ['total', 'Total', 'number.wide', bytes],
+] });
+
+export function overview(user) {
+  const charts = [
+    !user.controller && [
+      chart('Traffic', byteRate, { bytes_in: 'in', bytes_out: 'out' }),
+      chart('Per second', short, { records_in: 'records', requests: 'requests' }),
+      chart('Produce time', micros, { produce_p50_us: 'p50', produce_p99_us: 'p99' }),
+    ],
+    chart('Connections', count, { connections: '' }),
+    chart('CPU (100% is one core)', percent, { cpu_percent: '' }),
+    chart('Resident memory', bytes, { memory: '' }),
+  ].flat().filter(Boolean);
+  let history;
+  function draw() {
+    // Unless chosen, the shortest span that shows all there is.
+    const covering = Object.keys(SPANS).find((minutes) => !(history.time.at(-1) - history.time[0] > minutes * 60_000));
+    const minutes = Object.hasOwn(SPANS, parameters().minutes) ? parameters().minutes : covering ?? 60;
+    span.control.value = minutes;
+    charts.forEach((chart) => chart.show(history, minutes * 60_000));
+  }
+  const span = select('Last', SPANS, null, (minutes) => { remember({ minutes }); draw(); });
+  const [top, brokers, disks] = [h('div'), brokerTable(user), diskTable()];
+  const activity = h('section', h('div.bar', h('h2', `Node ${user.node}`), span), h('div.charts', charts.map((chart) => chart.node)));
+  const storage = h('section', h('h2', 'Log directories'), disks.node);
+  return {
+    title: 'Overview',
+    body: [top, activity, h('h2', 'Brokers'), brokers.node, storage],
+    load: () => get('overview'),
+    show(data) {
+      patch(top, summary(data, user));
+      brokers.show(data.brokers);
+      activity.hidden = storage.hidden = !data.node;
+      if (!data.node) return;
+      disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: dir.total ? 100 - (dir.free / dir.total) * 100 : null })));
+      history = data.node.history;
+      draw();
+    },
+  };
+}

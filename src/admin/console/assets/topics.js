@@ -1,0 +1,117 @@
+// The list of topics, and the partitions of one.
+
+import { get, post } from './api.js';
+import { configs } from './configs.js';
+import { badge, button, dialog, field, go, h, link, parameters, patch, reload, tabs, tiles, toggle } from './dom.js';
+import { big, byteRate, bytes, count, short } from './format.js';
+import { Table } from './table.js';
+
+/** Returns a function that adds to topics their rates since its previous call. */
+function rateMeter() {
+  let [previous, previousAt] = [new Map(), 0];
+  return (topics, at) => {
+    const rate = (topic, counter) => {
+      const [now, before] = [big(topic[counter]), big(previous.get(topic.name)?.[counter])];
+      return now == null || before == null || now < before || at <= previousAt ? null : (Number(now - before) * 1000) / (at - previousAt);
+    };
+    const rows = topics.map((topic) =>
+      ({ ...topic, records: big(topic.records), rate: rate(topic, 'end'), in: rate(topic, 'bytes_in'), out: rate(topic, 'bytes_out') }));
+    [previous, previousAt] = [new Map(topics.map((topic) => [topic.name, topic])), at];
+    return rows;
+  };
+}
+
+const here = (user) => (user.member ? ` (node ${user.node})` : '');
+const dimmed = (format) => (value) => (value ? format(value) : h('span.muted', format(value)));
+
+function createTopic() {
+  const number = { type: 'number', min: 1, placeholder: "The broker's default" };
+  const fields = [field('Name', 'name', { required: true }), field('Partitions', 'partitions', number), field('Replication factor', 'replicas', number)];
+  dialog('Create a topic', fields, 'Create', (values) => post('create-topic', values).then(() => go('topic', { name: values.name })));
+}
+
+function addPartitions(name) {
+  const content = [h('p', 'Keys will map to other partitions than before. Partitions cannot be removed again.'),
+    field('Partitions in total', 'partitions', { type: 'number', min: 2, required: true })];
+  dialog(`Add partitions to ${name}`, content, 'Add', (values) => post('add-partitions', { name, ...values }).then(reload));
+}
+
+function deleteTopic(name) {
+  const content = [h('p', 'All its records are deleted. This cannot be undone.'), field('Type its name to confirm', 'typed')];
+  dialog(`Delete ${name}`, content, 'Delete', async ({ typed }) => {
+    if (typed !== name) throw new Error('The name does not match.');
+    await post('delete-topic', { name });
+    go('topics');
+  });
+}
+
+export const topicHeading = (user, name, page) => [
+  h('div.bar', h('h1', name), user.changes &&
+    [button('Add partitions', () => addPartitions(name)), button('Delete topic', () => deleteTopic(name), { class: 'bad' })]),
+  h('nav', { 'aria-label': 'Topic' }, tabs({ topic: 'Partitions', records: 'Records', 'topic-config': 'Configuration' }, page, { name })),
+];
+
+function replication(offline, underReplicated) {
+  if (offline) return badge('Offline', 'bad');
+  return underReplicated ? badge('Under-replicated', 'warn') : null;
+}
+
+export function topics(user) {
+  const withRates = rateMeter();
+  let rows = [];
+  function draw() {
+    const { internal, unhealthy } = parameters();
+    table.empty = unhealthy ? 'All partitions are online and in sync.' : 'No topics to show. Create one with: corelog topics --create';
+    table.show(rows.filter((row) => (unhealthy ? row.offline || row.under_replicated : internal || !row.internal)));
+  }
+  const controls = [toggle('Internal topics', 'internal', draw), toggle('Only unhealthy', 'unhealthy', draw)];
+  const table = new Table({ name: 'topics', search: (row) => row.name, controls, columns: [
+    ['name', 'Topic', 'text', (name, row) => [link(name, 'topic', { name }), replication(row.offline, row.under_replicated)]],
+    ['partitions', 'Partitions', 'number.wide', count],
+    ['replicas', 'Replicas', 'number.wide'],
+    ['records', 'Records', 'number.wide', dimmed(count)],
+    ['size', 'Size', 'number', dimmed(bytes)],
+    ['rate', 'Records/s', 'number', dimmed(short)],
+    ['in', `In${here(user)}`, 'number.wide', dimmed(byteRate)],
+    ['out', `Out${here(user)}`, 'number.wide', dimmed(byteRate)],
+  ] });
+  return {
+    title: 'Topics',
+    heading: h('div.bar', h('h1', 'Topics'), user.changes && button('Create topic', createTopic, { class: 'primary' })),
+    body: table.node,
+    load: () => get('topics'),
+    show(data) {
+      rows = withRates(data.topics, data.at);
+      draw();
+    },
+  };
+}
+
+export function topic(user, { name = '' }) {
+  const [withRates, top] = [rateMeter(), h('div')];
+  const table = new Table({ name: 'partitions', columns: [
+    ['partition', 'Partition', '', (partition, row) =>
+      [link(`Partition ${partition}`, 'records', { name, partition }), replication(row.leader < 0, row.isr.length < row.replicas.length)]],
+    ['leader', 'Leader', '', (leader) => (leader < 0 ? 'none' : leader)],
+    ['replicas', 'Replicas', 'wide', (ids) => ids.join(', ')],
+    ['isr', 'In sync', 'wide', (ids) => ids.join(', ')],
+    ['start', 'Start offset', 'number.wide'],
+    ['end', 'End offset', 'number'],
+    ['size', 'Size', 'number', bytes],
+  ] });
+  return {
+    title: name,
+    heading: topicHeading(user, name, 'topic'),
+    body: [top, table.node],
+    load: () => get('topic', { name }),
+    show(data) {
+      const [row] = withRates([data.topic], data.at);
+      patch(top, tiles(['Partitions', count(row.partitions)], ['Records', count(row.records)], ['Size', bytes(row.size)],
+        ['Records/s', short(row.rate)], [`In${here(user)}`, byteRate(row.in)], [`Out${here(user)}`, byteRate(row.out)]));
+      table.show(data.partitions.map((partition) => ({ ...partition, start: big(partition.start), end: big(partition.end) })));
+    },
+  };
+}
+
+export const topicConfig = (user, { name = '' }) =>
+  ({ title: name, heading: topicHeading(user, name, 'topic-config'), ...configs('topic', name, user.changes) });

@@ -1,0 +1,75 @@
+"""A client of the web console's API, and data for it to show."""
+
+import http.client
+import json
+from urllib.parse import urlencode
+
+from kafka.record.default_records import DefaultRecordBatchBuilder
+
+from .observe import admin_port, eventually
+from .wire import Connection
+
+#: 2023-11-14 22:13:20 UTC
+THEN = 1_700_000_000_000
+
+
+class Console:
+    def __init__(self, broker, tls=None):
+        self.port, self.tls, self.session = admin_port(broker), tls, ""
+
+    def url(self, page="", **query):
+        return f"http://127.0.0.1:{self.port}/console/#/{page}?{urlencode(query)}"
+
+    def request(self, endpoint, body=None, headers=(), **query):
+        """Status and body. With a `body` it is a POST."""
+        kind, options = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
+        connection = kind("127.0.0.1", self.port, timeout=60, **options)
+        headers = {"Corelog-Session": self.session, "Content-Type": "application/json", **dict(headers)}
+        method, body = ("GET", None) if body is None else ("POST", json.dumps(body))
+        try:
+            connection.request(method, f"/console/api/{endpoint}?{urlencode(query)}", body, headers)
+            response = connection.getresponse()
+            return response.status, json.load(response) if "json" in response.headers["Content-Type"] else response.read()
+        finally:
+            connection.close()
+
+    def status(self, *arguments, **query):
+        return self.request(*arguments, **query)[0]
+
+    def __call__(self, *arguments, **query):
+        status, body = self.request(*arguments, **query)
+        assert status == 200, body
+        return body
+
+    def log_in(self, **fields):
+        self.session = self("login", fields)["session"]
+        return self
+
+
+def ask(broker, key, version, **body):
+    with Connection(broker.address, timeout=120) as connection:
+        return connection.ask(key, version, **body)
+
+
+def create_topics(broker, *names, partitions=1, **configs):
+    configs = [{"Name": key.replace("_", "."), "Value": str(value)} for key, value in ({"retention_ms": -1} | configs).items()]
+    topics = [{"Name": name, "NumPartitions": partitions, "ReplicationFactor": 1, "Configs": configs} for name in names]
+    assert not any(topic["ErrorCode"] for topic in ask(broker, 19, 5, Topics=topics)["Topics"])
+
+
+def produce(broker, topic, values, key=None, headers=(), codec=0, time=THEN, partition=0):
+    """One batch, whose records are a second apart."""
+    batch = DefaultRecordBatchBuilder(2, codec, False, -1, -1, -1, 1 << 30)
+    for index, value in enumerate(values):
+        batch.append(index, time + 1000 * index, key, value, list(headers))
+    data = [{"Name": topic, "PartitionData": [{"Index": partition, "Records": bytes(batch.build())}]}]
+    response = ask(broker, 0, 9, TransactionalId=None, Acks=-1, TimeoutMs=30000, TopicData=data)
+    assert response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+
+def commit(brokers, group, **offsets):
+    """For partition 0 of each topic. One of `brokers` is the coordinator."""
+    topics = [{"Name": name, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": offset}]} for name, offset in offsets.items()]
+    ask(brokers[0], 10, 2, Key=group)
+    accepts = lambda broker: ask(broker, 8, 8, GroupId=group, Topics=topics)["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+    eventually(lambda: any(map(accepts, brokers)), "the commit", 90)

@@ -1,0 +1,145 @@
+"""Who can use the web console, and what they see. A cluster member's console is in `test_cluster_security.py`."""
+
+import http.client
+import ssl
+
+import pytest
+
+from harness import jwt
+from harness.certificates import authority
+from harness.console import Console, commit, create_topics, produce
+from harness.observe import ADMIN, audit_file, audit_lines, eventually, get
+from harness.process import run
+from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow, set_scram_password
+
+pytestmark = pytest.mark.corelog
+TOPIC, GROUP, READ, CREATE, DESCRIBE = 2, 3, 3, 5, 8
+ALICE = {"user": "alice", "secret": "alice-secret"}
+
+
+@pytest.fixture(scope="module")
+def plain(_module_brokers):
+    return _module_brokers(offsets_topic_num_partitions=1, **ADMIN).start(until="ready")
+
+
+@pytest.fixture(scope="module")
+def secured(_module_brokers):
+    broker = _module_brokers(super_users="User:ANONYMOUS;User:carol", corelog_console_allow_changes="true", corelog_admin_token="scraper",
+                             offsets_topic_num_partitions=1, **AUTHORIZER, **ADMIN)
+    add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS, "SCRAM-SHA-512": {}, "OAUTHBEARER": {"unsecuredLoginStringClaim_sub": "x"}})
+    return broker.start(until="ready")
+
+
+def test_foreign_hosts_origins_and_proxies_are_refused_and_nothing_can_be_changed(plain):
+    console = Console(plain)
+    assert console.status("topics", headers={"Host": "localhost:1", "Origin": "http://localhost:1"}) == 200
+    for header in [("Host", "localhost.example"), ("Host", ""), ("Origin", "http://127.0.0.1:1"), ("Origin", "null"),
+                   ("Sec-Fetch-Site", "same-site"), ("X-Forwarded-For", "127.0.0.1")]:
+        assert console.status("topics", headers=[header]) == 403, header
+    assert console.status("logout", {}, {"Content-Type": "text/plain"}) == 403
+    assert "read-only" in console.request("create-topic", {"name": "t"})[1]["error"]
+    assert get(plain, "/") == (200, "corelog\n/metrics\n/health\n")
+
+
+def test_browsers_do_not_use_up_the_connections_of_scrapers(plain):
+    kept = []
+    connections = [http.client.HTTPConnection("127.0.0.1", Console(plain).port) for _ in range(130)]
+    for connection in connections:
+        connection.request("GET", "/console/icon.svg")
+        kept.append(not connection.getresponse().will_close)
+    assert sum(kept) == 128 and get(plain, "/health")[0] == 200
+    for connection in connections:
+        connection.close()
+
+
+def test_pages_of_records_and_lists_of_groups_are_bounded(plain):
+    console = Console(plain)
+    create_topics(plain, "large")
+    produce(plain, "large", [b"first"], headers=[("h", b"v" * 600)] * 70)
+    produce(plain, "large", [bytes(65 << 20)], codec=4)
+    produce(plain, "large", [b"last"])
+    page = console("records", name="large", partition=0, offset=0)
+    first, too_large = page["records"]
+    assert (len(first["headers"]), first["header_count"], len(first["headers"][0][1]["base64"])) == (64, 70, 684)
+    assert "Cannot show" in too_large["error"] and page["next"] == "2"
+    for number in range(1001):
+        commit([plain], f"g{number:04}", large=1)
+    listed = console("groups")
+    assert len(listed["groups"]) == 1000 and "of 1001" in listed["warnings"][0]
+    assert [(group["name"], group["lag"]) for group in console("groups", q="G1000")["groups"]] == [("g1000", "2")]
+
+
+def test_a_listener_opened_for_prometheus_has_no_console_until_it_is_enabled(make_broker):
+    broker = make_broker(corelog_admin_listener="0.0.0.0:0").start(until="ready")
+    assert "corelog.console.enable=true" in Console(broker).request("topics")[1]["error"]
+    console = Console(broker.restart(until="ready", corelog_console_enable="true", corelog_console_hosts="Kafka.example"))
+    assert [console.status("topics", headers={"Host": host}) for host in ("kafka.example:443", "other.example")] == [200, 403]
+    assert "can read all records" in broker.log.read_text()
+    broker.restart(until="ready", corelog_console_enable="false", **ADMIN)
+    assert [get(broker, path)[0] for path in ("/console/", "/metrics")] == [403, 200]
+
+
+@pytest.mark.parametrize("control", ["authorizer", "SSL", "SASL_SSL"])
+def test_no_password_opens_a_cluster_that_passwords_do_not_open(make_broker, tmp_path, control):
+    broker = make_broker(corelog_admin_password="scraper", **ADMIN, **(AUTHORIZER if control == "authorizer" else {}))
+    if control != "authorizer":
+        ca = authority(tmp_path)
+        keys = ca.issue("broker").key_store() | ca.trust_store() | {"ssl.client.auth": "required"}
+        add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS} if control == "SASL_SSL" else {}, keys, control)
+    console = Console(broker.start(until="ready"))
+    assert {console.status("topics"), console.status("login", ALICE), console.status("login", {"user": "admin", "secret": "scraper"})} == {401}
+
+
+def test_the_admin_password_logs_in_but_not_the_token_beside_it(make_broker):
+    console = Console(make_broker(corelog_admin_password="human", corelog_admin_token="scraper", **ADMIN).start(until="ready"))
+    assert {console.status("topics"), console.status("login", {"secret": "scraper"}), console.status("login", {"user": "x", "secret": "human"})} == {401}
+    assert console.log_in(user="admin", secret="human").status("topics") == 200
+
+
+def test_a_client_certificate_names_the_user(make_broker, tmp_path):
+    ca = authority(tmp_path)
+    broker = make_broker(corelog_console_login="certificate", corelog_admin_ssl_client_auth="requested", **ca.issue("broker").key_store(), **ca.trust_store(), **ADMIN)
+    console = Console(broker.start(until="ready"), ssl.create_default_context(cafile=ca.certificate))
+    assert console.status("topics") == 401
+    console.tls.load_cert_chain(ca.issue("alice", "/CN=alice").pem)
+    assert console("session")["user"]["principal"] == "User:CN=alice"
+
+
+def test_a_session_ends_with_its_credential_or_a_logout(secured):
+    console = Console(secured)
+    assert console.status("topics", headers={"Authorization": "Bearer scraper"}) == 401
+    set_scram_password(secured, "SCRAM-SHA-512", "d,a=ve", "pässword")
+    assert {console.status("login", {"user": "d,a=ve", "secret": "wrong"}), console.status("login", {"secret": "wrong"})} == {401}
+    assert console.log_in(user="d,a=ve", secret="pässword").status("topics") == 200
+    set_scram_password(secured, "SCRAM-SHA-512", "d,a=ve", "changed")
+    assert console.status("topics") == 401
+    assert console.log_in(secret=jwt.unsecured())("session")["user"]["principal"] == "User:alice"
+    console("logout", {})
+    assert console.status("topics") == 401
+    eventually(lambda: len(audit_lines(audit_file(secured), event="login_failed", listener="corelog.console")) == 2, "both failures")
+    assert "pässword" not in secured.log.read_text() + audit_file(secured).read_text()
+
+
+def test_a_user_sees_and_changes_what_the_acls_allow(secured):
+    create_topics(secured, "readable", "listed", "hidden")
+    for group in "own", "hidden":
+        commit([secured], group, readable=0, hidden=0)
+    for acl in (READ, TOPIC, "readable"), (DESCRIBE, TOPIC, "listed"), (DESCRIBE, GROUP, "own"), (CREATE, TOPIC, "new"):
+        allow(secured, "alice", *acl)
+    alice = Console(secured).log_in(**ALICE)
+    assert {topic["name"] for topic in alice("topics")["topics"]} == {"readable", "listed"}
+    assert [(group["name"], group["topics"]) for group in alice("groups")["groups"]] == [("own", ["readable"])]
+    assert alice("overview")["topics"] == 2 and "node" not in alice("overview")
+    assert [alice.status("records", name=name, partition=0) for name in ("readable", "listed", "absent")] == [200, 403, 403]
+    assert {alice.status(view, name="hidden", type="topic", partition=0, offset=0) for view in ("topic", "group", "record", "configs")} == {403}
+    assert [alice.status("create-topic", {"name": "new"}), alice.status("delete-topic", {"name": "readable"})] == [200, 403]
+    for event, resource in ("changed", "new"), ("denied", "listed"):
+        eventually(lambda: audit_lines(audit_file(secured), event=event, resource=resource, principal="User:alice"), event)
+    configs = Console(secured).log_in(user="carol", secret="carol-secret")("configs", type="broker", name=1)["configs"]
+    assert not any(secret in str(config["value"]) for config in configs for secret in ("scraper", "alice-secret"))
+
+
+@pytest.mark.parametrize("key, value", [("login", "sasl"), ("login", "admin"), ("login", "certificate"), ("sasl.listener", "PLAINTEXT"), ("hosts", "a:1"), ("enable", "no")])
+def test_a_key_that_cannot_be_honoured_refuses_the_start(make_broker, key, value):
+    done = run(make_broker(**{f"corelog.console.{key}": value}).command(), check=False)
+    assert done.code == 1 and f"corelog.console.{key}" in done.err

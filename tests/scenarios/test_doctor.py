@@ -1,0 +1,44 @@
+"""What `corelog doctor` finds on a node. Its findings about a cluster are in `test_cluster_operation.py`."""
+
+import json
+import time
+
+import pytest
+
+from harness.console import ask, create_topics, produce
+from harness.paths import CORELOG
+from harness.process import free_port, run
+
+pytestmark = pytest.mark.corelog
+
+
+def finding(broker, area, *lines):
+    file = broker.directory / "doctor.properties"
+    file.write_text("\n".join([*broker.command()[2::2], *lines]))
+    report = json.loads(run([CORELOG, "doctor", "--output", "json", "-c", file], check=False).out)
+    (found,) = [it for it in report["findings"] if it["area"].startswith(area)]
+    return f"{found['verdict']}: {found['now']}"
+
+
+def test_an_advertised_address_that_clients_cannot_reach(broker, make_broker):
+    advertising = lambda address, *more: finding(broker, "advertised", f"advertised.listeners=PLAINTEXT://{address}", *more)
+    assert advertising(broker.address).startswith("ok: reachable")
+    assert "but this address does not" in advertising(f"127.0.0.1:{free_port()}")
+    assert advertising(make_broker().start().address).startswith("deviates: it leads to a broker of another cluster")
+    assert advertising(broker.address, f"listeners=PLAINTEXT://:{broker.port}").startswith("deviates: a loopback address")
+    assert "not tried" in finding(make_broker(), "advertised")
+
+
+def test_records_from_the_future_count_where_retention_is_by_time(broker):
+    for name, configs in {"held": {"retention_ms": 1000}, "forever": {}, "compacted": {"retention_ms": 1000, "cleanup_policy": "compact"}}.items():
+        create_topics(broker, name, message_timestamp_after_max_ms=2**62, **configs)
+        produce(broker, name, [b"x"], b"key", time=int(time.time() + 86400) * 1000)
+    produce(broker, "held", [b"y"])
+    assert finding(broker, "retention").startswith("deviates: 1: held-0 at offset 0, dated 20")
+    ask(broker, 20, 5, TopicNames=["held"], TimeoutMs=30000)
+    assert finding(broker, "retention") == "ok: 0"
+
+
+def test_the_syncs_of_the_metadata_disk_are_timed_and_leave_nothing(broker):
+    assert "median" in finding(broker, "metadata log")
+    assert not list(broker.data.glob(".corelog-sync*"))
