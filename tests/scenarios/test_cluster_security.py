@@ -7,6 +7,7 @@ import pytest
 
 from harness.certificates import authority
 from harness.cluster import CORELOG, JAVA, wait_for
+from harness.console import THEN, Console, commit, produce
 from harness.kdc import Kdc
 from harness.observe import audit_file, audit_lines, metric
 from harness.sasl import AUTHORIZER, PLAIN_USERS, Refused, Session, allow, jaas, set_scram_password
@@ -97,6 +98,26 @@ def test_forwarded_requests_are_audited(cluster):
         wait_for(lambda: create(carol, "audited") == 0, "carol may create her topic")
     seen = lambda: {(line.get("resource"), line["result"]) for line in audit_lines(audit_file(cluster[1]), principal="User:carol")}
     wait_for(lambda: seen() >= {("forbidden", "DENIED"), ("audited", "OK")}, "both are in the audit log", within=30)
+
+
+@pytest.mark.corelog
+def test_the_console_shows_partitions_and_groups_of_other_brokers_under_the_users_acls(cluster):
+    read, group = 3, 3
+    for topic in "__consumer_offsets", "remote", "remote-hidden":
+        cluster.create_topic(topic, [[2]], retention_ms=-1)
+    produce(cluster[2], "remote", [b"a", b"b", b"c"])
+    for name in "remote", "remote-hidden":
+        commit([cluster[2]], name, **{"remote": 1, "remote-hidden": 0})
+    allow(cluster[1], "carol", DESCRIBE, group, "remote")
+    allow(cluster[1], "carol", read, TOPIC, "remote")
+    carol = Console(cluster[1]).log_in(user="carol", secret="carol-secret")
+    (topic,) = wait_for(lambda: [it for it in carol("topics")["topics"] if "remote" in it["name"]], "the ACLs apply")
+    assert (topic["records"], topic["size"]) == ("3", next(cluster[2].partition_dir("remote").glob("*.log")).stat().st_size)
+    assert [it["offset"] for it in carol("records", name="remote", partition=0, time=THEN + 1)["records"]] == ["1", "2"]
+    assert [(it["name"], it["coordinator"], it["topics"], it["lag"]) for it in carol("groups")["groups"]] == [("remote", 2, ["remote"], "2")]
+    assert carol("group", name="remote")["members"] == []
+    assert {carol.status(view, name="remote-hidden", partition=0, offset=0) for view in ("topic", "records", "record", "group")} == {403}
+    assert carol.status("configs", type="broker", name=2) == 403
 
 
 def test_a_delegation_token_belongs_to_the_client_and_is_valid_on_all_brokers(cluster):
