@@ -18,9 +18,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// A lasting problem is logged this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long deleted segments and snapshots stay under their new names, as in Kafka.
-const DELETE_DELAY: Duration = Duration::from_secs(60);
+pub(super) const DELETE_DELAY: Duration = Duration::from_secs(60);
 
-/// The node on which the observer runs.
+/// The node on which the observer or the quorum runs.
 pub trait QuorumHost {
     /// A new connection to a controller.
     fn connection(&self, controller: Node) -> Connection;

@@ -1,9 +1,14 @@
-//! The metadata quorum (KIP-595, KIP-630), followed as an observer: a replica that fetches and never votes.
+//! The metadata quorum (KIP-595, KIP-630, KIP-853, KIP-996; docs/RAFT.md).
 //!
-//! `observer` decides whom to ask for what, without I/O. `driver` sends its requests and keeps the local log.
+//! On a controller `replica` decides, without I/O, and `quorum` performs. A broker never votes and stores only committed
+//! records: `observer` decides whom it asks for what, and `driver` sends its requests and keeps its copy of the log.
 
 mod driver;
 mod observer;
+mod quorum;
+mod replica;
 
 pub use driver::{Driver, QuorumHost};
 pub use observer::ObserverConfig;
+pub use quorum::{Quorum, QuorumConfig, QuorumStatus};
+pub use replica::{Endpoint, ReplicaKey, Voter};

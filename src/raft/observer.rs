@@ -1,5 +1,6 @@
 //! The observer's decisions: finding the leader, and what its responses mean. Pure.
 
+use super::replica::{self, Fetch, LogPosition, ReplicaKey};
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
 use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use crate::config::MemberConfig;
@@ -19,8 +20,7 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 const COMMIT_WAIT: Duration = Duration::from_millis(10);
 /// The first Fetch version with ReplicaState instead of ReplicaId.
 const REPLICA_STATE_VERSION: i16 = 15;
-/// A snapshot is collected in memory. This is room for some ten million partitions.
-const SNAPSHOT_BYTES_MAX: i64 = 2 << 30;
+const SNAPSHOT_BYTES_MAX: i64 = replica::SNAPSHOT_BYTES_MAX as i64;
 
 /// Who observes, and with which settings.
 #[derive(Clone, Debug)]
@@ -122,35 +122,20 @@ impl Observer {
 
     /// The fetch that continues a log at `end`.
     pub fn fetch(&self, version: i16, end: LogEnd, awaits_commit: bool) -> FetchRequest {
-        let ObserverConfig { node_id, cluster_id, directory_id, member } = &self.config;
+        let ObserverConfig { cluster_id, member, .. } = &self.config;
         let wait = if awaits_commit || !self.target_leads { COMMIT_WAIT } else { FETCH_WAIT };
-        let partition = fetch_request::FetchPartition {
-            current_leader_epoch: self.epoch.0,
-            fetch_offset: end.offset.0,
-            last_fetched_epoch: end.epoch.0,
-            partition_max_bytes: member.quorum_fetch_bytes_max,
-            replica_directory_id: *directory_id,
-            high_watermark: self.high_watermark.0,
-            ..Default::default()
+        let fetch = Fetch {
+            epoch: self.epoch,
+            replica: self.key(),
+            log_end: LogPosition { epoch: end.epoch, offset: end.offset },
+            high_watermark: Some(self.high_watermark),
+            max_wait: wait.min(member.quorum_request_timeout / 2),
         };
-        let topic = fetch_request::FetchTopic {
-            topic: CLUSTER_METADATA_TOPIC.into(),
-            topic_id: Uuid::ONE,
-            partitions: vec![partition].into(),
-        };
-        let mut request = FetchRequest {
-            cluster_id: Some((&**cluster_id).into()),
-            max_wait_ms: wait.min(member.quorum_request_timeout / 2).as_millis() as i32,
-            max_bytes: member.quorum_fetch_bytes_max,
-            topics: vec![topic].into(),
-            ..Default::default()
-        };
-        if version >= REPLICA_STATE_VERSION {
-            request.replica_state.replica_id = node_id.0;
-        } else {
-            request.replica_id = node_id.0;
-        }
-        request
+        fetch_request_for(&fetch, version, cluster_id, member.quorum_fetch_bytes_max)
+    }
+
+    fn key(&self) -> ReplicaKey {
+        ReplicaKey { id: self.config.node_id, directory: self.config.directory_id }
     }
 
     /// Handles the target's response to [`Self::fetch`].
@@ -204,20 +189,8 @@ impl Observer {
     /// The request for the next piece of a snapshot, while one is being fetched.
     pub fn fetch_snapshot(&self) -> Option<FetchSnapshotRequest> {
         let (id, received) = self.download.as_ref()?;
-        let partition = fetch_snapshot_request::PartitionSnapshot {
-            partition: 0,
-            current_leader_epoch: self.epoch.0,
-            snapshot_id: fetch_snapshot_request::SnapshotId { end_offset: id.end_offset.0, epoch: id.epoch.0 },
-            position: received.len() as i64,
-            replica_directory_id: self.config.directory_id,
-        };
-        let name = CLUSTER_METADATA_TOPIC.into();
-        Some(FetchSnapshotRequest {
-            cluster_id: Some((&*self.config.cluster_id).into()),
-            replica_id: self.config.node_id.0,
-            max_bytes: self.config.member.quorum_snapshot_bytes_max,
-            topics: vec![fetch_snapshot_request::TopicSnapshot { name, partitions: vec![partition] }],
-        })
+        let (position, bytes_max) = (received.len() as u64, self.config.member.quorum_snapshot_bytes_max);
+        Some(fetch_snapshot_request_for(self.epoch, self.key(), *id, position, &self.config.cluster_id, bytes_max))
     }
 
     /// Handles the response to [`Self::fetch_snapshot`]. After any error a Fetch finds out how to go on.
@@ -267,7 +240,60 @@ impl Observer {
     }
 }
 
-fn bytes_of(records: &Records) -> Bytes {
+pub(super) fn fetch_request_for(fetch: &Fetch, version: i16, cluster_id: &str, bytes_max: i32) -> FetchRequest {
+    let partition = fetch_request::FetchPartition {
+        current_leader_epoch: fetch.epoch.0,
+        fetch_offset: fetch.log_end.offset.0,
+        last_fetched_epoch: fetch.log_end.epoch.0,
+        partition_max_bytes: bytes_max,
+        replica_directory_id: fetch.replica.directory,
+        high_watermark: fetch.high_watermark.map_or(-1, |offset| offset.0),
+        ..Default::default()
+    };
+    let topic = fetch_request::FetchTopic {
+        topic: CLUSTER_METADATA_TOPIC.into(),
+        topic_id: Uuid::ONE,
+        partitions: vec![partition].into(),
+    };
+    let mut request = FetchRequest {
+        cluster_id: Some(cluster_id.into()),
+        max_wait_ms: fetch.max_wait.as_millis() as i32,
+        max_bytes: bytes_max,
+        topics: vec![topic].into(),
+        ..Default::default()
+    };
+    if version >= REPLICA_STATE_VERSION {
+        request.replica_state.replica_id = fetch.replica.id.0;
+    } else {
+        request.replica_id = fetch.replica.id.0;
+    }
+    request
+}
+
+pub(super) fn fetch_snapshot_request_for(
+    epoch: LeaderEpoch,
+    replica: ReplicaKey,
+    id: SnapshotId,
+    position: u64,
+    cluster_id: &str,
+    bytes_max: i32,
+) -> FetchSnapshotRequest {
+    let partitions = vec![fetch_snapshot_request::PartitionSnapshot {
+        partition: 0,
+        current_leader_epoch: epoch.0,
+        snapshot_id: fetch_snapshot_request::SnapshotId { end_offset: id.end_offset.0, epoch: id.epoch.0 },
+        position: position as i64,
+        replica_directory_id: replica.directory,
+    }];
+    FetchSnapshotRequest {
+        cluster_id: Some(cluster_id.into()),
+        replica_id: replica.id.0,
+        max_bytes: bytes_max,
+        topics: vec![fetch_snapshot_request::TopicSnapshot { name: CLUSTER_METADATA_TOPIC.into(), partitions }],
+    }
+}
+
+pub(super) fn bytes_of(records: &Records) -> Bytes {
     match records {
         Records::Bytes(bytes) => bytes.clone(),
         Records::Gap(_) => Bytes::new(),

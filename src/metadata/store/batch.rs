@@ -1,7 +1,7 @@
 //! Batches of the metadata log: records and control records in, bytes out, and back.
 
 use crate::base::{LeaderEpoch, Offset, TimestampMs};
-use crate::metadata::image::Provenance;
+use crate::metadata::image::{METADATA_VERSION, Provenance};
 use crate::metadata::record::{MetadataRecord, MetadataRecordError};
 use crate::protocol::messages::{
     KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord, SnapshotHeaderRecord, VotersRecord,
@@ -118,12 +118,17 @@ pub struct Stamp {
 pub fn encode(
     records: &[MetadataRecord],
     mut stamp: Stamp,
-    metadata_version: i16,
+    mut metadata_version: i16,
 ) -> Result<Vec<(usize, Bytes)>, EncodeError> {
     let mut batches = Vec::new();
     let begin = |stamp: Stamp| BatchBuilder::new(stamp.base).leader_epoch(stamp.epoch);
     let (mut builder, mut count, mut bytes) = (begin(stamp), 0, HEADER_MAX);
     for record in records {
+        if let MetadataRecord::FeatureLevel(feature) = record
+            && feature.name == METADATA_VERSION
+        {
+            metadata_version = feature.feature_level;
+        }
         let value = record.encode_for(metadata_version)?;
         if count == BATCH_RECORDS_MAX || (count > 0 && bytes + value.len() + RECORD_FRAME_MAX > BATCH_BYTES_MAX) {
             batches.push((count, builder.build()));

@@ -2,11 +2,13 @@
 //! Kafka opens what corelog wrote, and the other way round.
 //!
 //! [`MetadataLog::replay`] reads what is there, [`ReplayedLog::lead`] begins a new epoch, [`MetadataLog::append`] makes
-//! changes. Whoever holds the [`MetadataLog`] is the one writer of metadata. A member has an [`ObservedLog`] instead.
+//! changes. Whoever holds the [`MetadataLog`] is the one writer of metadata. A member has an [`ObservedLog`] instead,
+//! and a controller a [`VoterLog`].
 
 mod batch;
 mod bootstrap;
 mod checkpoint;
+pub mod disk_marker;
 mod error;
 mod observed;
 mod peek;
@@ -16,9 +18,11 @@ mod retention;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod voter_log;
 mod voters;
 mod writer;
 
+pub use batch::{ControlRecord, decode as decode_batches};
 pub use bootstrap::{
     BOOTSTRAP_CHECKPOINT, Voter, bootstrap_records, read_bootstrap_checkpoint, write_bootstrap_checkpoint,
     write_voters_checkpoint,
@@ -27,10 +31,11 @@ pub use checkpoint::SnapshotId;
 pub use error::StoreError;
 pub use observed::{LogEnd, ObservedLog};
 pub use peek::{Peeked, check_quorum_state, check_snapshot, peek, stored_voters};
-pub use quorum_state::QUORUM_STATE;
+pub use quorum_state::{QUORUM_STATE, QuorumState};
 pub use replay::ReplayedLog;
 pub use retention::Shortening;
 pub use snapshots::{SnapshotFile, SnapshotJob};
+pub use voter_log::{LogRead, VoterLog};
 pub use writer::MetadataLog;
 
 use crate::base::BrokerId;

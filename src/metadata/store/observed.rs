@@ -75,6 +75,10 @@ impl ObservedLog {
         }
     }
 
+    pub(super) fn into_store(self) -> MetadataLog {
+        self.store
+    }
+
     /// The directory of the copy.
     pub fn dir(&self) -> &Path {
         &self.store.dir
@@ -137,7 +141,7 @@ impl ObservedLog {
             self.applied = LogEnd::after(&batch);
             self.store.bytes_since_snapshot += batch.size;
             self.unwritten.push_back((batch.base, bytes));
-            self.store.kraft.note(batch.control, true);
+            self.store.kraft.note(batch.control, batch.end.offset.plus(1));
         }
         match self.store.image().metadata_version() {
             ..=METADATA_VERSION_LATEST => Ok(()),

@@ -94,7 +94,7 @@ fn read(dir: &Path, peeked: &mut Peeked) -> Result<(), StoreError> {
             };
             if batch.end.offset >= from {
                 peeked.gap = peeked.gap.or((batch.base > peeked.end).then_some(peeked.end));
-                peeked.kraft.note(batch.control, true);
+                peeked.kraft.note(batch.control, batch.end.offset.plus(1));
                 peeked.loader.apply(&batch.records, batch.end)?;
                 (peeked.end, peeked.bytes) = (batch.end.offset.plus(1), peeked.bytes + batch.size);
             }

@@ -1,8 +1,11 @@
 //! `quorum-state`: one line of JSON, in which epoch this node voted and who led (`FileQuorumStateStore`). Version 0
 //! belongs to static voters, version 1 to `kraft.version` 1.
 
+use super::StoreError;
 use crate::base::{BrokerId, LeaderEpoch, Uuid};
+use crate::ring::fs;
 use serde_json::Value;
+use std::path::Path;
 
 /// The file's name in the metadata partition's directory.
 pub const QUORUM_STATE: &str = "quorum-state";
@@ -23,6 +26,22 @@ pub struct QuorumState {
 }
 
 impl QuorumState {
+    /// Reads the file in the metadata partition's directory; `None` where there is none. Blocking.
+    pub fn read(dir: &Path) -> Result<Option<Self>, StoreError> {
+        let path = dir.join(QUORUM_STATE);
+        match fs::read(&path) {
+            Ok(bytes) => Self::parse(&bytes).map(Some).map_err(|why| StoreError::Damaged(path, why)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(StoreError::io(&path, error)),
+        }
+    }
+
+    /// Replaces the file durably. Blocking.
+    pub fn write(&self, dir: &Path) -> Result<(), StoreError> {
+        let path = dir.join(QUORUM_STATE);
+        fs::write_atomic(&path, self.text().as_bytes()).map_err(|error| StoreError::io(&path, error))
+    }
+
     /// Reads the file. The error is a clause saying what is wrong.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let json: Value = serde_json::from_slice(bytes).map_err(|error| format!("invalid JSON: {error}"))?;

@@ -2,7 +2,7 @@
 
 use super::batch;
 use super::checkpoint::{self, SnapshotId};
-use super::quorum_state::{QUORUM_STATE, QuorumState};
+use super::quorum_state::QuorumState;
 use super::snapshots::{self, SnapshotFile};
 use super::voters::KRaftState;
 use super::{METADATA_PARTITION_DIR, MetadataLog, Peeked, StoreConfig, StoreError};
@@ -69,7 +69,7 @@ impl MetadataLog {
             0 | METADATA_VERSION_MIN..=METADATA_VERSION_LATEST => {}
             other => return Err(StoreError::MetadataVersion(other)),
         }
-        let quorum = read_quorum_state(&dir)?;
+        let quorum = QuorumState::read(&dir)?;
         let snapshots = snapshots::sift(&dir, log.start_offset(), snapshot).map_err(failed)?;
         Ok(ReplayedLog { config, dir, log, loader, kraft, quorum, snapshots, bytes_since_snapshot: bytes })
     }
@@ -110,7 +110,7 @@ pub(super) fn newest_snapshot(dir: &Path, kraft: &mut KRaftState) -> Result<(Loa
                 continue;
             }
         };
-        kraft.note(content.control, id != SnapshotId::BOOTSTRAP);
+        kraft.note(content.control, id.end_offset);
         let mut loader = Loader::default();
         let end = Provenance {
             offset: id.end_offset.plus(-1),
@@ -157,21 +157,12 @@ fn read_segments(
             if batch.end.offset < from {
                 continue;
             }
-            kraft.note(batch.control, true);
+            kraft.note(batch.control, batch.end.offset.plus(1));
             loader.apply(&batch.records, batch.end)?;
             read += batch.size;
         }
     }
     Ok(read)
-}
-
-fn read_quorum_state(dir: &Path) -> Result<Option<QuorumState>, StoreError> {
-    let path = dir.join(QUORUM_STATE);
-    match fs::read(&path) {
-        Ok(bytes) => QuorumState::parse(&bytes).map(Some).map_err(|why| StoreError::Damaged(path, why)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(StoreError::io(&path, error)),
-    }
 }
 
 /// The epoch after all this node has seen.

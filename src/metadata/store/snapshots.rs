@@ -86,7 +86,11 @@ impl SnapshotJob {
         let content = Content { last_timestamp: at.timestamp, control: kraft.control(), records: image.records() };
         let bytes = checkpoint::encode(&content, id.epoch, now, image.metadata_version())?;
         let path = dir.join(id.file_name());
-        fs::write_atomic(&path, &bytes).map_err(|error| StoreError::io(&path, error))?;
+        if let Err(error) = fs::write_atomic(&path, &bytes) {
+            // On a full disk the log needs the space more. The next start removes what remains.
+            fs::remove_file(&dir.join(id.file_name() + ".tmp")).ok();
+            return Err(StoreError::io(&path, error));
+        }
         Ok(SnapshotFile { id, bytes: bytes.len() as u64, last_timestamp: TimestampMs(at.timestamp.0.max(0)) })
     }
 }

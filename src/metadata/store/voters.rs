@@ -2,7 +2,7 @@
 
 use super::batch::ControlRecord;
 use super::{StoreConfig, StoreError};
-use crate::base::BrokerId;
+use crate::base::{BrokerId, Offset};
 use crate::protocol::messages::VotersRecord;
 
 /// What the control records said so far.
@@ -12,19 +12,21 @@ pub struct KRaftState {
     pub version: i16,
     /// The last VotersRecord.
     pub voters: Option<VotersRecord>,
-    /// The log itself holds them, not only a snapshot from before the log.
-    pub in_log: bool,
+    /// The end of its batch or snapshot; zero while only the snapshot from formatting has it.
+    pub voters_end: Offset,
+    /// The VotersRecord before it, if that was read too.
+    pub previous_voters: Option<VotersRecord>,
 }
 
 impl KRaftState {
     /// Takes what a batch of the log (or of a snapshot) says.
-    pub fn note(&mut self, control: Vec<ControlRecord>, in_log: bool) {
+    pub fn note(&mut self, control: Vec<ControlRecord>, end: Offset) {
         for record in control {
             match record {
                 ControlRecord::KRaftVersion(r) => self.version = r.kraft_version,
                 ControlRecord::Voters(r) => {
-                    self.voters = Some(r);
-                    self.in_log |= in_log;
+                    self.previous_voters = self.voters.replace(r);
+                    self.voters_end = end;
                 }
                 ControlRecord::LeaderChange(_)
                 | ControlRecord::SnapshotHeader(_)

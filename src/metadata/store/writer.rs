@@ -2,7 +2,7 @@
 
 use super::batch::{self, ControlRecord, Stamp};
 use super::bootstrap;
-use super::quorum_state::{QUORUM_STATE, QuorumState};
+use super::quorum_state::QuorumState;
 use super::replay::next_epoch;
 use super::snapshots::SnapshotFile;
 use super::voters::KRaftState;
@@ -17,7 +17,6 @@ use crate::metadata::record::MetadataRecord;
 use crate::protocol::messages::{
     BeginTransactionRecord, EndTransactionRecord, LeaderChangeMessage, leader_change_message::Voter,
 };
-use crate::ring::fs;
 use bytes::Bytes;
 use std::path::PathBuf;
 
@@ -91,8 +90,7 @@ fn write_quorum_state(
         voted_directory: Uuid::ZERO,
         voters: (kraft.version == 0).then(|| vec![config.node_id]),
     };
-    let path = dir.join(QUORUM_STATE);
-    fs::write_atomic(&path, state.text().as_bytes()).map_err(|error| StoreError::io(&path, error))
+    state.write(dir)
 }
 
 impl MetadataLog {
@@ -165,9 +163,9 @@ impl MetadataLog {
             voters: me(),
             granting_voters: me(),
         })];
-        if !self.kraft.in_log {
+        if self.kraft.voters_end == Offset::ZERO {
             control.extend(self.kraft.control());
-            self.kraft.in_log = true;
+            self.kraft.voters_end = self.next_offset().plus(control.len() as i64);
         }
         let stamp = self.stamp(now);
         let bytes: Bytes = batch::encode_control(&control, stamp)?;

@@ -1,0 +1,91 @@
+//! `corelog-disk-marker`: evidence that a voter's files are the ones it last wrote (docs/RAFT.md). The file names its own
+//! inode and birth time, so a restored copy contradicts itself. Apache Kafka ignores it.
+
+use super::{QUORUM_STATE, StoreError};
+use crate::base::Offset;
+use crate::ring::file::{File, OpenMode};
+use crate::ring::file_identity::file_identity;
+use crate::ring::fs;
+use std::io;
+use std::path::Path;
+
+/// The file's name in the metadata partition's directory.
+pub const DISK_MARKER: &str = "corelog-disk-marker";
+/// The content while the replica recovers. An operator writes it after rolling back a whole device.
+const RESTORED: &str = "restored";
+/// An operator writes this to skip the recovery.
+const TRUSTED: &str = "trusted";
+const BYTES_MAX: u64 = 4096;
+
+fn identity(path: &Path) -> io::Result<String> {
+    file_identity(path).map(|(inode, born)| format!("inode={inode} born={born} committed="))
+}
+
+/// Why the directory, whose log ends at `end`, may have lost votes or records; `None` if nothing suggests it. Blocking.
+pub fn check(dir: &Path, end: Offset) -> Result<Option<&'static str>, StoreError> {
+    let path = dir.join(DISK_MARKER);
+    let failed = |error| StoreError::io(&path, error);
+    let bytes = fs::exists(&path).then(|| fs::read_regular(&path, BYTES_MAX)).transpose().map_err(failed)?;
+    // Drops the byte order mark and the zero bytes that an editor may have added.
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';
+    let text: Option<String> = bytes.map(|bytes| bytes.into_iter().filter(is_text).map(char::from).collect());
+    Ok(match text.as_deref().map(str::trim) {
+        Some(TRUSTED) => None,
+        Some(RESTORED) => Some("it is marked as restored"),
+        None if end == Offset::ZERO => Some("it is empty"),
+        _ if !fs::exists(&dir.join(QUORUM_STATE)) => Some("quorum-state is missing"),
+        // Apache Kafka or a standalone node wrote the directory.
+        None => None,
+        Some(text) => match text.strip_prefix(&identity(&path).map_err(failed)?).and_then(|rest| rest.parse().ok()) {
+            Some(committed) => (end < Offset(committed)).then_some("it has lost committed records"),
+            None => Some("its files are copies"),
+        },
+    })
+}
+
+/// Replaces the marker. `committed` is an offset that the log will always reach; `None` while it recovers. Blocking.
+pub fn write(dir: &Path, committed: Option<Offset>) -> Result<(), StoreError> {
+    let path = dir.join(DISK_MARKER);
+    let temporary = path.with_extension("tmp");
+    let replace = || {
+        fs::remove_file(&temporary)?;
+        let file = File::open(&temporary, OpenMode::Create)?;
+        let text = match committed {
+            Some(offset) => format!("{}{offset}\n", identity(&temporary)?),
+            None => format!("{RESTORED}\n"),
+        };
+        file.write_at(text.as_bytes(), 0)?;
+        file.sync_data()?;
+        fs::rename(&temporary, &path)
+    };
+    replace().map_err(|error| StoreError::io(&path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_and_losses_are_noticed_and_an_operator_can_overrule() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(DISK_MARKER));
+        let verdict = |end| check(dir, Offset(end)).unwrap();
+        assert_eq!((verdict(0), verdict(9)), (Some("it is empty"), Some("quorum-state is missing")));
+        std::fs::write(dir.join(QUORUM_STATE), "").unwrap();
+        assert_eq!(verdict(9), None, "taken over from Apache Kafka");
+        write(dir, None).unwrap();
+        assert_eq!(verdict(9), Some("it is marked as restored"));
+        write(dir, Some(Offset(7))).unwrap();
+        assert_eq!((verdict(7), verdict(6)), (None, Some("it has lost committed records")));
+        let backup = std::fs::read(&path).unwrap();
+        write(dir, Some(Offset(8))).unwrap();
+        for len in 0..=backup.len() {
+            std::fs::write(&path, &backup[..len]).unwrap();
+            assert_eq!(verdict(9), Some("its files are copies"));
+        }
+        std::fs::write(&path, "\u{feff}trusted \r\n").unwrap();
+        assert_eq!(verdict(0), None);
+        std::fs::write(&path, [b'x'; BYTES_MAX as usize + 1]).unwrap();
+        assert!(check(dir, Offset(9)).unwrap_err().to_string().contains(DISK_MARKER));
+    }
+}

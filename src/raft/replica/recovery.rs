@@ -1,0 +1,113 @@
+//! A replica whose disk is empty or was restored. It may have forgotten votes and acknowledged records, so it neither
+//! votes nor acknowledges until the other voters have shown it what it could have promised (docs/RAFT.md).
+
+use super::outbox::Channel;
+use super::{Action, Fetch, LeaderHint, LogPosition, Replica, ReplicaKey, Request};
+use crate::base::{BrokerId, Instant, LeaderEpoch, Offset};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    started_at: Instant,
+    /// The voters that have told their epoch, and when they were last asked.
+    surveyed: BTreeMap<BrokerId, Instant>,
+    /// The highest of those epochs. A forgotten vote cannot be in a later one.
+    surveyed_epoch: LeaderEpoch,
+    /// For each voter a position that its log did not exceed, at some time since the start.
+    log_ends: BTreeMap<BrokerId, LogPosition>,
+    /// Another node has had a leader, so the cluster is not new.
+    has_seen_history: bool,
+}
+
+impl Recovery {
+    pub fn new(started_at: Instant) -> Self {
+        Self { started_at, ..Self::default() }
+    }
+
+    pub fn note_response(&mut self, channel: Channel, sent_at: Instant, hint: &LeaderHint) {
+        self.has_seen_history |= hint.id.is_some();
+        if let (Channel::Survey(voter), 0..) = (channel, hint.epoch.0) {
+            self.surveyed.insert(voter, sent_at);
+            self.surveyed_epoch = self.surveyed_epoch.max(hint.epoch);
+        }
+    }
+
+    pub fn note_log_end(&mut self, voter: BrokerId, end: LogPosition) {
+        self.has_seen_history |= end.offset > Offset::ZERO;
+        self.log_ends.insert(voter, end);
+    }
+}
+
+impl Replica {
+    /// From then on no candidacy can still count a forgotten vote.
+    fn old_elections_end(&self, recovery: &Recovery) -> Instant {
+        recovery.started_at.plus(self.config.election_timeout * 2)
+    }
+
+    /// Whether this replica is at or past every epoch in which a forgotten vote can matter. Before that its
+    /// acknowledgement could let a deposed leader commit.
+    pub(super) fn may_acknowledge(&self) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        let voters = self.voters();
+        let asked_at = || voters.except(self.key().id).map(|voter| recovery.surveyed.get(&voter.key.id));
+        let late = asked_at().flatten().filter(|at| **at >= self.old_elections_end(recovery)).count();
+        // All of the others, or enough to include a member of every majority.
+        !voters.is_empty() && (asked_at().all(|at| at.is_some()) || late + voters.majority() > voters.len())
+    }
+
+    /// Whether only reaching the end of the leader's log is missing.
+    pub(super) fn recovers_at_log_end(&self) -> bool {
+        self.is_recovering() && (self.may_acknowledge() || self.voters().by_id(self.key().id).is_none())
+    }
+
+    /// Whether a vote in `epoch` is safe for a candidate, possibly this replica, whose log ends at `log_end`.
+    pub(super) fn recovery_allows_vote(&self, epoch: LeaderEpoch, log_end: LogPosition) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        let is_new_cluster = log_end.offset == Offset::ZERO && !recovery.has_seen_history;
+        let is_covered = |id| recovery.log_ends.get(&id).is_some_and(|end| *end <= log_end);
+        let has_best_log = self.voters().except(self.key().id).all(|voter| is_covered(voter.key.id));
+        is_new_cluster || (has_best_log && self.may_acknowledge() && epoch > recovery.surveyed_epoch)
+    }
+
+    /// A log that names this replica as the only voter may predate the other voters, or come from formatting with
+    /// `--standalone` again. So the bootstrap servers are asked first.
+    pub(super) fn recovery_allows_leading_alone(&mut self) -> bool {
+        let servers = self.config.bootstrap_servers.len();
+        let Some(recovery) = self.recovery.as_ref().filter(|_| servers > 0) else { return true };
+        if self.log.end().offset == Offset::ZERO {
+            let is_foreign_epoch = self.election.epoch.0 > 0 && self.election.vote != Some(self.key());
+            return self.failed_fetches >= servers && !is_foreign_epoch;
+        }
+        // Long enough for other voters to elect a leader, which this replica then follows.
+        let wait = self.config.fetch_timeout + self.config.election_timeout * 4;
+        self.timer.is_due(recovery.started_at.plus(wait)) && self.failed_fetches >= servers
+    }
+
+    /// Asks the other voters for their epochs with a fetch of epoch 0, which changes nothing there.
+    pub(super) fn poll_survey(&mut self) {
+        if self.may_acknowledge() || self.stopping {
+            return;
+        }
+        let fetch = Fetch {
+            epoch: LeaderEpoch(0),
+            replica: ReplicaKey::ANONYMOUS,
+            log_end: LogPosition::default(),
+            high_watermark: None,
+            max_wait: Duration::ZERO,
+        };
+        for voter in self.voters().clone().except(self.key().id) {
+            let Some(recovery) = &self.recovery else { return };
+            let again_at = self.old_elections_end(recovery);
+            if recovery.surveyed.get(&voter.key.id).is_none_or(|at| *at < again_at && self.timer.is_due(again_at)) {
+                self.send_to_voter(Channel::Survey(voter.key.id), voter, |_| Request::Fetch(fetch));
+            }
+        }
+    }
+
+    pub(super) fn finish_recovery(&mut self) {
+        if self.recovery.take().is_some() {
+            self.outbox.local(Action::Recovered);
+        }
+    }
+}
