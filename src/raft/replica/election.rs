@@ -8,11 +8,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The other voters' responses in one round of pre-votes or votes.
+/// The other voters that have agreed in one round of pre-votes or votes.
 #[derive(Debug, Default)]
 pub(super) struct Ballot {
     granted: BTreeSet<BrokerId>,
-    rejected: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug, Default)]
@@ -135,7 +134,7 @@ impl Replica {
         let pre_vote = matches!(self.role, Role::Prospective(_));
         let mut granted = ballot.granted.clone();
         granted.extend(self.is_voter().then_some(candidate.id));
-        if !self.may_stand() || voters.len() < ballot.rejected.len() + voters.majority() {
+        if !self.may_stand() {
             return self.follow();
         }
         if granted.len() >= voters.majority() {
@@ -163,13 +162,9 @@ impl Replica {
         let (Role::Prospective(ballot) | Role::Candidate(ballot)) = &mut self.role else { return };
         // Kafka 3.9 has no pre-vote.
         if response.body == Body::VoteGranted || (pre_vote && response.error == ErrorCode::UnsupportedVersion) {
-            ballot.rejected.remove(&voter);
             ballot.granted.insert(voter);
-        } else if response.error.is_ok() {
-            ballot.rejected.insert(voter);
-            if response.leader.id == Some(voter) {
-                self.follow();
-            }
+        } else if response.error.is_ok() && response.leader.id == Some(voter) {
+            self.follow();
         }
         if let Some(recovery) = self.recovery.as_mut().filter(|_| response.body == Body::VoteGranted) {
             recovery.note_log_end(voter, self.log.end());
