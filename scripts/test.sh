@@ -2,6 +2,8 @@
 # Installs what the tests need, builds, and runs all tests. The last line is `N passed, N failed`.
 #   scripts/test.sh                        everything
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
+#   scripts/test.sh lint                   only rustfmt and clippy
+#   scripts/test.sh packages [ARGS...]     only the .deb, the contents of the image, install.sh --home and promtool
 #   BROKER=apache-kafka scripts/test.sh clients    the same scenarios on Apache Kafka, to prove the scenarios
 # A suite that cannot run, and a test that is ignored or skipped, is a failure.
 set -uo pipefail
@@ -10,7 +12,7 @@ exec </dev/null
 export LC_ALL=C.UTF-8 CARGO_TERM_COLOR=never PYTHONDONTWRITEBYTECODE=1 DEBIAN_FRONTEND=noninteractive
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target
 tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$tools" "$logs"
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG=0
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
 only=${1:-all}; [ $# -eq 0 ] || shift
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
@@ -41,6 +43,9 @@ packages() { # Debian packages of the commands that are missing
   has g++ || want+=(g++)
   has curl || want+=(curl ca-certificates)
   has openssl || want+=(openssl)
+  has chromium || want+=(chromium)
+  has dpkg-shlibdeps || want+=(dpkg-dev)
+  [ -x /usr/sbin/debootstrap ] || want+=(debootstrap)
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run
   has python3 || want+=(python3)
@@ -91,11 +96,27 @@ short_campaign() {
   if "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
     --binary "$target/release/corelog" --dir "$tools" >>"$log" 2>&1; then count "short campaign" 1 0; else tail -30 "$log"; count "short campaign" 0 1; fi
 }
-# simulation: 1,000 seeds of whole clusters under faults (tests/simulation/README.md)
-simulation() {
-  local log=$logs/simulation.log; say "simulation"
-  if "$target/release/simulation" >"$log" 2>&1; then tail -1 "$log"; count simulation 1 0; else cat "$log"; count simulation 0 1; fi
+# in_background NAME COMMAND...: a check without deadlines, on the CPU time that the scenarios leave unused
+declare -A background
+in_background() {
+  local name=$1; shift
+  setpriv --pdeathsig TERM chrt --idle 0 "$@" >"$logs/$name.log" 2>&1 & background[$name]=$!
 }
+# collect NAME...: waits for those checks and counts each as one test
+collect() {
+  local name
+  for name; do
+    say "$name"
+    if wait "${background[$name]}"; then count "$name" 1 0; else tail -100 "$logs/$name.log"; count "$name" 0 1; fi
+  done
+}
+lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy; }
+start_lint() {
+  step "lint tools" lint_tools
+  in_background rustfmt cargo fmt --all --check
+  in_background clippy cargo clippy -p corelog -p bench -p simulation --all-targets -- -D warnings
+}
+start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
   local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
@@ -113,9 +134,8 @@ PY
   count "$suite" "${counts% *}" "${counts#* }"
 }
 
-# Built for tests: link-time optimisation takes minutes more.
-export CARGO_PROFILE_RELEASE_LTO=off
-step "packages" packages
+if [ "$only" = lint ]; then start_lint; collect rustfmt clippy; finish; fi
+step "Debian packages" packages
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
@@ -128,10 +148,18 @@ step "librdkafka" cargo build --release -p corelog-clients
 step "franz-go" franz_go
 step "python packages" wait "$python"
 step "Apache Kafka tools" wait "$maven"
+if [ "$only" = packages ]; then start_packaging; collect packaging; scenarios packages packages "$@"; finish; fi
 { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
 step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
 step "debug build" wait "$debug"
-if [ "$only" = all ]; then rust_tests rust "${both[@]}"; simulation; short_campaign; fi
+if [ "$only" = all ]; then
+  rust_tests rust "${both[@]}"
+  short_campaign # measures, so nothing runs beside it
+  in_background simulation "$target/release/simulation" # tests/simulation/README.md
+  start_lint
+  start_packaging
+fi
 step "old clients" wait "$old"
 scenarios clients "$@"
+if [ "$only" = all ]; then collect simulation rustfmt clippy packaging; scenarios packages packages; fi
 finish

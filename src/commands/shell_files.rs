@@ -26,9 +26,7 @@ pub fn write_shell_files(program: Command, share: &Path) -> io::Result<()> {
             (Shell::Zsh, "zsh/site-functions", format!("_{name}")),
             (Shell::Fish, "fish/vendor_completions.d", format!("{name}.fish")),
         ] {
-            let mut text = Vec::new();
-            clap_complete::generate(shell, &mut command.clone(), name, &mut text);
-            write(dir, &file, &text)?;
+            write(dir, &file, completions(shell, command.clone(), name).as_bytes())?;
         }
     }
     program.build();
@@ -41,4 +39,12 @@ pub fn write_shell_files(program: Command, share: &Path) -> io::Result<()> {
         write("man/man1", &name, &text)?;
     }
     Ok(())
+}
+
+fn completions(shell: Shell, mut command: Command, name: &str) -> String {
+    // clap_complete's bash script does not find the subcommands of a program with a hyphen in its name.
+    let plain = if shell == Shell::Bash { name.replace('-', "_") } else { name.to_owned() };
+    let mut text = Vec::new();
+    clap_complete::generate(shell, &mut command, &plain, &mut text);
+    String::from_utf8_lossy(&text).replace(&format!(" {plain}\n"), &format!(" {name}\n"))
 }

@@ -79,3 +79,41 @@ fn the_epochs_of_flushed_segments_outlive_an_epoch_file_that_a_power_cut_emptied
     let recovery = crate::log::Recovery { recovery_point: log.flushed_offset(), ..UNCLEAN };
     assert_eq!(open(dir.path(), &config, recovery).epochs().encode(), "0\n3\n0 0\n1 30\n2 60\n");
 }
+
+#[test]
+fn truncation_and_recovery_leave_hard_linked_segments_unchanged() {
+    for by_recovery in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut log, config) = filled(dir.path());
+        let backup = dir.path().join("backup");
+        std::fs::hard_link(log.file_of(Offset::ZERO), &backup).unwrap();
+        let mut bytes = std::fs::read(&backup).unwrap();
+        if by_recovery {
+            *bytes.last_mut().unwrap() ^= 1;
+            std::fs::write(&backup, &bytes).unwrap();
+            log = open(dir.path(), &config, UNCLEAN);
+        } else {
+            log.truncate_to(Offset(3)).unwrap();
+        }
+        assert_eq!(log.segment_count(), 1);
+        log.append_as_leader(batch(1, 5, 0), AppendOrigin::Client, LeaderEpoch(9), now()).unwrap();
+        write(&mut log);
+        assert_eq!(all(&mut log).last().unwrap().1 + 1, log.end_offset().0);
+        assert_eq!(std::fs::read(&backup).unwrap(), bytes);
+    }
+}
+
+#[test]
+fn a_backup_hold_delays_writes_and_retention() {
+    use crate::log::backup::BackupHold;
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, _) = filled(dir.path());
+    log.hold_for_backup(BackupHold::SegmentsAndWrites);
+    log.append_as_leader(batch(1, 5, 0), AppendOrigin::Client, LeaderEpoch(9), now()).unwrap();
+    assert!(log.take_write().is_none());
+    log.hold_for_backup(BackupHold::Segments);
+    write(&mut log);
+    assert_eq!((log.written_offset(), log.remove_oldest(1)), (Offset(91), vec![]));
+    log.hold_for_backup(BackupHold::None);
+    assert_eq!(log.remove_oldest(1), [Offset::ZERO]);
+}

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Makes what the tests in this directory need: prepare.sh TOOLS BINARY. All but the package is kept for the next run.
+set -euo pipefail
+tools=$1 binary=$2
+root=(); [ "$(id -u)" -eq 0 ] || root=(sudo)
+
+# Unpacked, because installing the package would start a Prometheus server.
+if [ ! -x "$tools/promtool" ]; then (
+  scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT; cd "$scratch"
+  fetch() { apt-get download promtool || apt-get download prometheus; }
+  fetch || { "${root[@]}" apt-get update -q && fetch; }
+  dpkg-deb -x ./*.deb . && mv usr/bin/promtool "$tools/promtool"
+) fi
+
+[ "$(id -u)" -eq 0 ] || exit 0 # the tests in a bare root are left out
+if [ ! -d "$tools/bare-root" ]; then
+  rm -rf "$tools/bare-root.new"
+  # The release of this machine, whose C library the binary needs. The namespace takes debootstrap's mounts with it.
+  unshare --mount debootstrap --variant=minbase "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$tools/bare-root.new"
+  rm -f "$tools"/bare-root.new/var/cache/apt/archives/*.deb
+  mv "$tools/bare-root.new" "$tools/bare-root"
+fi
+"$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --fast --output "$tools/corelog.deb"

@@ -1,0 +1,110 @@
+"""The package, the image's contents and the install without root, each in a minimal Debian without a network."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+
+import pytest
+from harness.paths import CORELOG, ROOT, SCRATCH, TOOLS
+from harness.process import run
+
+pytestmark = pytest.mark.container
+
+ENTER = """
+mount -t overlay overlay -o "lowerdir=$1/bare-root,upperdir=upper,workdir=work" root
+mkdir -p root/checkout && touch root/corelog root/corelog.deb
+mount --bind -o ro "$1/corelog.deb" root/corelog.deb
+mount --bind -o ro "$2" root/checkout
+mount --bind -o ro "$3" root/corelog
+mount -t proc proc root/proc
+mount -t sysfs -o ro sysfs root/sys
+ip link set lo up
+echo 127.0.0.1 localhost >root/etc/hosts
+exec chroot root env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin bash -euxo pipefail -c "$4"
+"""
+
+
+def serve_a_record(start, config):
+    return f"""
+        {start} >&2 &
+        until corelog status -c {config} >&2; do kill -0 $!; sleep 0.05; done
+        echo hello | kafka-console-producer --bootstrap-server localhost:9092 --topic t
+        kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic t --partition 0 --offset 0 --max-messages 1
+        kafka-server-stop.sh
+        wait $!
+    """
+
+
+def as_user(user, script):
+    return f"setpriv --reuid {user} --regid {user} --clear-groups bash -euxo pipefail -c {shlex.quote(script)}"
+
+
+@pytest.fixture
+def shell():
+    """Runs a script in the root and returns its output. Files stay between calls; mounts and processes do not."""
+    directory = SCRATCH / f"bare-root-{os.getpid()}"
+    for layer in "upper", "work", "root":
+        (directory / layer).mkdir(parents=True)
+    unshare = ["unshare", "--mount", "--net", "--pid", "--kill-child", "sh", "-ec", ENTER, "sh", TOOLS, ROOT, CORELOG]
+    yield lambda script: run([*unshare, script], cwd=directory, timeout=150).out
+    shutil.rmtree(directory)
+
+
+def test_the_package_is_at_most_15_mb():
+    assert (TOOLS / "corelog.deb").stat().st_size <= 15_000_000
+
+
+def test_the_package_serves_a_record_and_no_upgrade_or_purge_touches_data(shell):
+    listing = "find /usr /etc/systemd ! -type d | sort"
+    before = shell(listing)
+    shell("dpkg -i /corelog.deb")
+    unit = shell("cat /etc/systemd/system/multi-user.target.wants/corelog.service")
+    start, user = (re.search(f"^{key}=(.*)", unit, re.M)[1] for key in ("ExecStart", "User"))
+    assert shell(as_user(user, serve_a_record(start, "/etc/corelog/server.properties"))) == "hello\n"
+    assert "bootstrap" in shell("zcat /usr/share/man/man1/kafka-topics.sh.1.gz")
+    for line in "corelog topics", "kafka-topics.sh", "kafka-storage format":
+        name = line.split()[0]
+        complete = f"""set +eu; . /usr/share/bash-completion/completions/{name}
+            COMP_WORDS=({line} --conf) COMP_CWORD={len(line.split())}
+            $(complete -p {name} | grep -o ' _[^ ]*') {name} --conf ''; echo $COMPREPLY"""
+        assert shell(complete) == "--config\n", line
+    shell("""corelog scripts | while read -r name kind _; do [ $kind != tool ] || ${name%.sh} --help; done""")
+
+    # An upgrade while the data disk is not mounted.
+    shell("mv /var/lib/corelog /disk; echo '# mine' >>/etc/corelog/server.properties; dpkg -i /corelog.deb")
+    shell("rmdir /var/lib/corelog; mv /disk /var/lib/corelog; grep '# mine' /etc/corelog/server.properties; kafka-topics --help")
+    assert "were kept" in shell("dpkg --purge corelog")
+    shell("grep hello /var/lib/corelog/t-0/*.log")
+    assert shell(listing) == before
+
+
+def test_the_package_leaves_an_installed_kafka_alone(shell):
+    shell("for name in topics run-class; do echo 'echo java' >/usr/bin/kafka-$name; chmod +x /usr/bin/kafka-$name; done")
+    assert "neither formatted nor started: Kafka is installed" in shell("dpkg -i /corelog.deb")
+    assert shell("kafka-topics; ls /var/lib/corelog; ! command -v kafka-server-start.sh") == "java\n"
+    assert shell("kafka-topics.sh --version; /usr/share/corelog/tools/bin/kafka-topics --version").count("corelog") == 2
+    assert shell("dpkg --purge corelog >&2; cd /usr/bin; echo kafka-*") == "kafka-run-class kafka-topics\n"
+
+
+def test_a_user_installs_without_root(shell):
+    shell("useradd --create-home --home-dir '/home/a user' someone")
+    user = lambda script: shell(as_user("someone", f"export HOME='/home/a user'; PATH=~/.local/bin:$PATH; cd\n{script}"))
+    told = user("/checkout/scripts/install.sh --home --binary /corelog")
+    user(re.search(".* storage format --standalone .*", told.split("next,")[1])[0])
+    start = user("sed -n s/^ExecStart=//p .config/systemd/user/corelog.service").strip()
+    assert user(serve_a_record(start, ".config/corelog/server.properties")) == "hello\n"
+    user(".local/share/corelog/scripts/install.sh --home --uninstall; grep hello .local/state/corelog/data/t-0/*.log")
+    assert user("find .config .local/{bin,share} ! -type d") == ".config/corelog/server.properties\n"
+
+
+def test_the_contents_of_the_image_serve_without_root_and_read_a_mounted_file(shell):
+    dockerfile = (ROOT / "scripts/packaging/container/Dockerfile").read_text()
+    start, user = shlex.join(json.loads(re.search("^CMD (.*)", dockerfile, re.M)[1])), re.search(r"USER (\d+)", dockerfile)[1]
+    shell("cd /checkout/scripts/packaging; ./stage.sh /corelog /staged; cp -a /staged/. /usr; container/setup.sh")
+    shell("printf 'node.id=5\\nnum.partitions=9' >/mnt/shared/config/server.properties; /opt/kafka/bin/kafka-topics.sh --help")
+    assert "not formatted" in shell(as_user(user, f"! {start} 2>&1"))
+    shell(as_user(user, f"CORELOG_FORMAT=only {start}"))
+    assert shell(as_user(user, serve_a_record(f"KAFKA_NUM_PARTITIONS=1 {start}", "env:"))) == "hello\n"
+    assert shell("cd /var/lib/kafka/data; grep node.id meta.properties; echo t-*") == "node.id=5\nt-0\n"
