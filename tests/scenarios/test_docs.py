@@ -45,8 +45,13 @@ def commands(page, label):
     return "".join(manual.blocks(page, f"sh {label}"))
 
 
+def assert_none_missing(findings):
+    text = "\n".join(findings)
+    assert not text, f"these do not exist:\n{text}"
+
+
 def test_every_link_and_anchor_resolves():
-    assert [f"{page}: {link}" for page in PAGES for link in manual.links(page) if not manual.resolves(link, page)] == []
+    assert_none_missing(f"{page}: {link}" for page in PAGES for link in manual.links(page) if not manual.resolves(link, page))
 
 
 def test_the_link_check_finds_missing_files_and_headings(tmp_path):
@@ -56,10 +61,11 @@ def test_the_link_check_finds_missing_files_and_headings(tmp_path):
 
 
 def test_pages_named_in_code_and_paths_named_in_pages_exist():
-    named = [(file, name) for file in FILES for name in manual.NAMED_PAGE.findall(file.read_text(errors="replace"))]
-    named += [(page, name) for page in PAGES for name in manual.NAMED_PATH.findall(page.read_text())]
+    texts = ((file, file.read_text(errors="replace")) for file in FILES)
+    named = [(file, name) for file, text in texts if ".md" in text for name in manual.NAMED_PAGE.findall(text)]
+    named += [(page, name) for page in PAGES for name in manual.NAMED_PATH.findall(page.read_text()) if not manual.resolves(name, page)]
     assert any(file.suffix == ".rs" for file, _ in named)
-    assert [f"{file}: {name}" for file, name in named if not manual.resolves(name, ROOT / "README.md")] == []
+    assert_none_missing(f"{file}: {name}" for file, name in named if not manual.resolves(name, ROOT / "README.md"))
 
 
 def test_the_index_lists_every_page():
@@ -78,7 +84,7 @@ def test_the_reference_is_what_the_program_generates(tmp_path):
 def test_metrics_named_in_pages_exist():
     reference = (DOCS / "reference" / "METRICS.md").read_text()
     named = [(page, name) for page in PAGES for name in re.findall(r"`((?:corelog|kafka)_\w+)[`{*]", page.read_text())]
-    assert [f"{page}: {name}" for page, name in named if f"`{name}" not in reference] == []
+    assert_none_missing(f"{page}: {name}" for page, name in named if f"`{name}" not in reference)
 
 
 def test_the_sizing_examples_show_the_real_output(shell):

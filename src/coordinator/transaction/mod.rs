@@ -1,7 +1,7 @@
 //! The transaction coordinator of one partition of `__transaction_state`, as a pure state machine
 //! (`TransactionCoordinator`, `TransactionStateManager`, `TransactionMarkerChannelManager` of Kafka 4.3).
 //!
-//! In: requests, outcomes of appends, producer ids and markers written, time. Out: [`Effects`]. docs/TRANSACTIONS.md
+//! In: requests, outcomes of appends, producer ids and markers written, time. Out: [`Effects`]. docs/COORDINATORS.md
 //! tells the whole story.
 
 mod add;
