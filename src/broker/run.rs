@@ -1,4 +1,4 @@
-//! From a configuration to a serving broker, and back.
+//! Starts a broker from its configuration and waits for it to stop.
 
 use super::bind::{self, Held};
 use super::cores::Cores;

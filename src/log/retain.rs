@@ -1,6 +1,5 @@
-//! Retention: which of the oldest segments may go, by the log start offset, by size and by time
-//! (`UnifiedLog.deleteOldSegments`). The decision is pure; what it needs of files that nobody has looked into since the
-//! start is read beforehand, off the shard.
+//! Selects the segments to delete by log start offset, size and time (`UnifiedLog.deleteOldSegments`). The decision is
+//! pure; any file data it needs is read beforehand, off the shard.
 
 use super::backup::BackupHold;
 use super::core::Log;

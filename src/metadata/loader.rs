@@ -47,7 +47,7 @@ impl Loader {
             }
             (R::AbortTransaction(_), Some(_)) => {}
             (R::EndTransaction(_) | R::AbortTransaction(_), None) => {
-                return Err(ApplyError::Transaction("a metadata transaction ends that never began"));
+                return Err(ApplyError::Transaction("a metadata transaction ends without a begin marker"));
             }
             (record, Some(mut records)) => {
                 records.push(record.clone());

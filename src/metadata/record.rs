@@ -33,7 +33,14 @@ impl std::fmt::Display for MetadataRecordError {
     }
 }
 
-impl std::error::Error for MetadataRecordError {}
+impl std::error::Error for MetadataRecordError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Malformed(error) => Some(error),
+            _ => None,
+        }
+    }
+}
 
 impl From<DecodeError> for MetadataRecordError {
     fn from(error: DecodeError) -> Self {

@@ -30,7 +30,7 @@ impl std::fmt::Display for ApplyError {
             Self::UnknownPartition(id, index) => {
                 write!(f, "change of partition {index} of topic id {id}, which does not exist")
             }
-            Self::TopicExists(name) => write!(f, "second creation of topic {name}"),
+            Self::TopicExists(name) => write!(f, "topic {name} is created twice"),
             Self::UnknownBroker(record, id) => write!(f, "{record} for broker {id}, which never registered"),
             Self::Transaction(what) => f.write_str(what),
         }
@@ -76,7 +76,7 @@ impl MetadataImage {
             R::RemoveAccessControlEntry(r) => Arc::make_mut(&mut self.acls).remove(r.id),
             R::NoOp(_) => {}
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
-                return Err(ApplyError::Transaction("a transaction's record reached the image"));
+                return Err(ApplyError::Transaction("unexpected metadata transaction marker"));
             }
             R::DelegationToken(_)
             | R::UserScramCredential(_)

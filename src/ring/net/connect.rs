@@ -36,7 +36,9 @@ static LOOKUPS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
     let mut addresses = lookup(host, port).await?;
     addresses.sort_by_key(SocketAddr::is_ipv6);
-    let last = addresses.pop().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))?;
+    let last = addresses
+        .pop()
+        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address"))?;
     for address in addresses {
         let silent = async {
             sleep(NEXT_ADDRESS_AFTER).await;

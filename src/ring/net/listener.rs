@@ -52,7 +52,7 @@ pub fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
         return Ok(SocketAddr::new(any, port));
     }
     let addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
-    preferred(&addresses).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
+    preferred(&addresses).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address"))
 }
 
 fn preferred(addresses: &[SocketAddr]) -> Option<SocketAddr> {
@@ -115,12 +115,12 @@ fn refusal(address: SocketAddr, error: &io::Error, first: u16) -> String {
     let (ip, port) = (address.ip(), address.port());
     let what = match error.raw_os_error() {
         Some(libc::EADDRINUSE) => format!(
-            "another process has the port, perhaps another broker (`ss -ltnp sport = :{port}` shows which): stop it, or choose \
-             another port"
+            "another process is using the port, perhaps another broker (`ss -ltnp sport = :{port}` shows which): \
+             stop it, or choose another port"
         ),
         Some(libc::EADDRNOTAVAIL) => format!(
-            "no network interface of this machine has the address {ip} (`ip address` shows those there are): listen on one of \
-             them or on all (an empty host, or 0.0.0.0); what clients connect to stands in advertised.listeners"
+            "no network interface of this machine has the address {ip} (`ip address` lists them): listen on one of \
+             them or on all (an empty host, or 0.0.0.0); set the address for clients in advertised.listeners"
         ),
         Some(libc::EACCES | libc::EPERM) => {
             if port < first {
@@ -318,7 +318,7 @@ mod tests {
     #[test]
     fn each_reason_why_an_address_cannot_be_listened_on_has_its_own_remedy() {
         for (errno, address, remedy) in [
-            (libc::EADDRINUSE, "127.0.0.1:9092", "another process has the port"),
+            (libc::EADDRINUSE, "127.0.0.1:9092", "another process is using the port"),
             (libc::EADDRNOTAVAIL, "192.0.2.1:9092", "no network interface of this machine has the address 192.0.2.1"),
             (libc::EACCES, "127.0.0.1:0", "CAP_NET_BIND_SERVICE"),
             (libc::EACCES, "127.0.0.1:65535", "SELinux"),

@@ -249,5 +249,5 @@ impl Stream {
 
 fn unreadable(file: &File, why: &io::Error) -> io::Error {
     file.distrust();
-    io::Error::other(format!("what was to be sent could not be read: {why}"))
+    io::Error::other(format!("cannot read the records to send: {why}"))
 }

@@ -125,7 +125,7 @@ impl Signals {
         let request = Request::Socket(event.as_fd().as_raw_fd(), SocketCall::Readable);
         let (result, _) = Op::new(&core, request, Keep::Nothing, Owner::nobody()).await;
         if let Err(error) = errno::of(result) {
-            tracing::warn!(%error, "waiting for signals failed");
+            tracing::error!(%error, "waiting for signals failed");
             crate::ring::runtime::sleep(std::time::Duration::from_millis(100)).await;
         }
     }

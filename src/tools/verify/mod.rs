@@ -1,4 +1,4 @@
-//! `corelog verify DIR`: is what lies in a log directory, or in one partition's, whole? Nothing is changed.
+//! `corelog verify DIR`: checks the integrity of a log directory or partition directory. Read-only.
 
 mod indexes;
 mod log_dir;
