@@ -1,7 +1,7 @@
 //! Runs the observer: one request in flight, the local log, its snapshots and retention.
 
 use super::observer::{Action, Observer, ObserverConfig};
-use crate::base::{Instant, Offset};
+use crate::base::Offset;
 use crate::config::meta_properties::META_PROPERTIES;
 use crate::log::deleted::remove_after;
 use crate::metadata::MetadataImage;
@@ -15,8 +15,6 @@ use std::time::Duration;
 
 /// Short, because heartbeats wait for the next leader too.
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
-/// A lasting problem is logged this often.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long deleted segments and snapshots stay under their new names, as in Kafka.
 pub(super) const DELETE_DELAY: Duration = Duration::from_secs(60);
 
@@ -46,7 +44,6 @@ pub struct Driver<H> {
     pause: Option<Duration>,
     caught_up: bool,
     snapshot: Option<runtime::Task<Result<SnapshotFile, StoreError>>>,
-    warned_at: Option<Instant>,
 }
 
 impl<H: QuorumHost> Driver<H> {
@@ -63,7 +60,6 @@ impl<H: QuorumHost> Driver<H> {
             pause: None,
             caught_up: false,
             snapshot: None,
-            warned_at: None,
         };
         let closing = async || {
             host.until_closing().await;
@@ -155,10 +151,7 @@ impl<H: QuorumHost> Driver<H> {
         }
         match log.write(clock::now()).await {
             Err(error) if error.is_disk_full() => {
-                self.warn(&format!(
-                    "{}: {error}; metadata is kept in memory until there is space",
-                    log.dir().display()
-                ));
+                tracing::warn!("{}: {error}; metadata is kept in memory until there is space", log.dir().display());
             }
             written => written?,
         }
@@ -184,7 +177,7 @@ impl<H: QuorumHost> Driver<H> {
         let member = &self.observer.config().member;
         let voters = log.voters(&member.controller_listener);
         let voters: Vec<_> = voters.map(|(id, host, port)| Node { id, host: host.into(), port }).collect();
-        self.warn(&format!("looking for the active controller ({}): {why}", member.controllers_property));
+        tracing::warn!("looking for the active controller ({}): {why}", member.controllers_property);
         self.observer.try_next(voters);
         self.leader = None;
         self.host.leader_changed(Err(why));
@@ -202,14 +195,6 @@ impl<H: QuorumHost> Driver<H> {
             log.dir().with_file_name(META_PROPERTIES).display(),
             config.member.controllers_property
         )
-    }
-
-    fn warn(&mut self, text: &str) {
-        let now = clock::mono();
-        if self.warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
-            self.warned_at = Some(now);
-            tracing::warn!("{text}");
-        }
     }
 }
 

@@ -201,6 +201,13 @@ impl Replica {
         leader.progress(voter.key)
     }
 
+    /// Whether `voter` had the leader's whole log less than a fetch timeout ago.
+    pub(super) fn keeps_up(&self, voter: &Voter) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let caught_up_at = self.progress_of(leader, voter).caught_up_at;
+        caught_up_at.is_some_and(|at| self.timer.now.since(at) < self.config.fetch_timeout)
+    }
+
     pub(super) fn poll_leader(&mut self) {
         if !self.is_leader() {
             return;

@@ -130,14 +130,16 @@ impl Replica {
     }
 
     pub(super) fn poll_voter_change(&mut self) {
-        let (voters, is_committed) = (self.voters().clone(), self.voters_are_committed());
-        let Role::Leader(leader) = &mut self.role else { return };
+        let Role::Leader(leader) = &self.role else { return };
         let Some(change) = &leader.change else { return };
-        let is_recent = |at| self.timer.now.since(at) < self.config.fetch_timeout;
+        let is_committed = self.voters_are_committed();
         let why = match &change.stage {
-            Stage::CatchingUp(voter) if leader.progress(voter.key).caught_up_at.is_some_and(is_recent) => {
-                let voters = voters.with(voter.clone());
-                leader.change = Some(VoterChange { stage: Stage::Committing, ..*change });
+            Stage::CatchingUp(voter) if self.keeps_up(voter) => {
+                let voters = self.voters().with(voter.clone());
+                let committing = VoterChange { stage: Stage::Committing, ..*change };
+                if let Role::Leader(leader) = &mut self.role {
+                    leader.change = Some(committing);
+                }
                 self.append_voters(voters);
                 return self.poll_voter_change();
             }
@@ -157,7 +159,13 @@ impl Replica {
             let message = format!("Cannot remove voter {key} from the set of voters [{}]", list(self.voters()));
             return refuse(ErrorCode::VoterNotFound, message);
         }
-        self.append_voters(self.voters().except(key.id).cloned().collect());
+        let remaining: VoterSet = self.voters().except(key.id).cloned().collect();
+        if remaining.iter().filter(|voter| self.keeps_up(voter)).count() < remaining.majority() {
+            // The change could neither be committed nor taken back.
+            let message = format!("Cannot remove voter {key} now: a majority of the other voters must be caught up");
+            return refuse(ErrorCode::RequestTimedOut, message);
+        }
+        self.append_voters(remaining);
         self.begin_change(id, Stage::Committing, true)
     }
 

@@ -76,8 +76,8 @@ impl Replica {
         let servers = self.config.bootstrap_servers.len();
         let Some(recovery) = self.recovery.as_ref().filter(|_| servers > 0) else { return true };
         if self.log.end().offset == Offset::ZERO {
-            let is_foreign_epoch = self.election.epoch.0 > 0 && self.election.vote != Some(self.key());
-            return self.failed_fetches >= servers && !is_foreign_epoch;
+            let has_stood = self.election.vote.is_some_and(|vote| vote.matches(self.key()));
+            return self.failed_fetches >= servers && (self.election.epoch.0 == 0 || has_stood);
         }
         // Long enough for other voters to elect a leader, which this replica then follows.
         let wait = self.config.fetch_timeout + self.config.election_timeout * 4;
