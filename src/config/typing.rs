@@ -67,7 +67,7 @@ mod tests {
             ("num.partitions = 3 \n", "num.partitions=3 ", ""),
             ("num.partitions=3\nnum.partitions=3\n", "num.partitions=3", ""),
             ("# note\nnum.partitions=3\n\nnum.partitions=4\n", "num.partitions=4", "in line 2 and again in line 4"),
-            ("num.partitions=3\u{a0}\n", "num.partitions=3", "line 1: the value of num.partitions has a blank"),
+            ("num.partitions=3\u{a0}\n", "num.partitions=3", "line 1: the value of num.partitions starts or ends with"),
             ("log.dirs=\u{200b}/data\n", "log.dirs=/data", "log.dirs starts or ends with"),
             ("log.dirs=\"/data\"\n", "log.dirs=\"/data\"", "log.dirs is in quotes"),
             ("log.dirs=\u{201c}/data\u{201d}\n", "log.dirs=\u{201c}/data\u{201d}", "log.dirs is in quotes"),

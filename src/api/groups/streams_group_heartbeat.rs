@@ -116,7 +116,7 @@ mod tests {
                 .unwrap()
                 .contains("internal topics __consumer_offsets")
         );
-        assert!(wrong_topics(&topology(&["in", "a b", ".."])).unwrap().contains("names ..,a b"));
+        assert!(wrong_topics(&topology(&["in", "a b", ".."])).unwrap().contains("names: ..,a b"));
     }
 
     #[test]

@@ -22,10 +22,10 @@ impl<T> Cores<T> {
     /// Waits for all cores. In the order of the cores given.
     pub fn join(self) -> Vec<io::Result<T>> {
         let join = |thread| match thread {
-            CoreThread::Real(thread) => {
-                thread.join().unwrap_or_else(|_| Err(io::Error::other("the core's thread panicked")))
+            CoreThread::Real(thread) => thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked"))),
+            CoreThread::Simulated(result) => {
+                result.try_take().ok_or_else(|| io::Error::other("the thread is still running"))
             }
-            CoreThread::Simulated(result) => result.try_take().ok_or_else(|| io::Error::other("it still runs")),
         };
         self.0.into_iter().map(join).collect()
     }
@@ -95,7 +95,7 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     }
     drop(ready);
     for _ in &threads {
-        readiness.recv().map_err(|_| io::Error::other("a core's thread ended before it was up"))??;
+        readiness.recv().map_err(|_| io::Error::other("shard thread exited during startup"))??;
     }
     Ok(Cores(threads))
 }
@@ -103,7 +103,7 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
 fn without_thread(error: &io::Error, limits: String) -> io::Error {
     io::Error::new(
         error.kind(),
-        format!("no thread can be made for it: {error}. It is bounded by {limits}: raise the limit"),
+        format!("cannot create a thread: {error}. The thread count is limited by {limits}: raise the limit"),
     )
 }
 
