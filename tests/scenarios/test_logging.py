@@ -98,7 +98,7 @@ def test_live_levels_are_kept_and_override_the_environment_and_the_key(make_brok
         return found["root"], found["corelog.log"]
 
     assert levels() == ("WARN", "DEBUG")
-    loggers(broker, "--alter", "--add-config", "root=ERROR")
+    loggers(broker, "--alter", "--add-config", "root=ERROR,corelog.broker.banner=WARN,corelog.shard.replication=INFO")
     broker.kill()
     broker.start(until="INFO ready", corelog_logging_level="corelog.log=TRACE")
     assert levels() == ("ERROR", "TRACE") and "root is ERROR, as set with kafka-configs" in broker.log.read_text()

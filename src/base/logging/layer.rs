@@ -29,6 +29,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
             of_span.values.iter().for_each(|(name, value)| fields.add(name, value.clone()));
         }
         let metadata = event.metadata();
+        lock(&log.levels).used.insert(metadata.target());
         let line = Line { level: *metadata.level(), logger: metadata.target().replace("::", "."), fields };
         if line.level > Level::WARN || lock(&log.levels).is_debug(&line.logger) {
             return log.write(&line);

@@ -1,6 +1,6 @@
 //! Which level each logger has. The names of levels and of the root logger are Kafka's (`LoggingController`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 
@@ -8,10 +8,12 @@ use tracing_subscriber::filter::Targets;
 pub const ROOT: &str = "root";
 /// The `tracing` target of the debug lines that follow a request.
 pub const REQUEST: &str = "corelog::request";
+/// Another name of that logger, for runbooks written for Kafka.
+const KAFKA_REQUEST_LOGGER: &str = "kafka.request.logger";
 /// The levels a logger may have, in the order of Kafka's error message.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
-/// The loggers directly below `corelog`, which DescribeConfigs lists.
+/// The loggers below `corelog` that DescribeConfigs lists from the start. `kafka-configs` alters only listed ones.
 const LOGGERS: &[&str] = &[
     "admin",
     "api",
@@ -31,6 +33,9 @@ const LOGGERS: &[&str] = &[
     "ring",
     "security",
     "shard",
+    "shard.maintenance",
+    "shard.replication",
+    "shard.security",
     "storage",
     "transport",
 ];
@@ -51,9 +56,8 @@ pub fn exists(logger: &str) -> bool {
     logger == ROOT || logger.len() <= NAME_BYTES_MAX && path.next() == Some("corelog") && path.all(is_module)
 }
 
-/// Runbooks written for Kafka name its request logger.
 fn canonical(logger: &str) -> &str {
-    if logger == "kafka.request.logger" { "corelog.request" } else { logger }
+    if logger == KAFKA_REQUEST_LOGGER { "corelog.request" } else { logger }
 }
 
 /// Reads `LEVEL` and `logger=LEVEL` entries, separated by commas or line breaks.
@@ -87,6 +91,8 @@ fn insert(levels: &mut LevelMap, logger: &str, level: &str) -> Result<(), String
 pub(super) struct Levels {
     pub(super) configured: LevelMap,
     pub(super) live: LevelMap,
+    /// The targets that have logged. As in Kafka, they are listed from then on.
+    pub(super) used: BTreeSet<&'static str>,
 }
 
 impl Levels {
@@ -109,9 +115,13 @@ impl Levels {
     }
 
     pub(super) fn shown(&self) -> LevelMap {
-        let listed = LOGGERS.iter().map(|name| format!("corelog.{name}")).chain([ROOT, "corelog"].map(String::from));
-        let all = listed.chain(self.configured.keys().chain(self.live.keys()).cloned());
-        all.map(|logger| (logger.clone(), self.level(&logger))).collect()
+        let listed = LOGGERS
+            .iter()
+            .map(|name| format!("corelog.{name}"))
+            .chain([ROOT, "corelog", KAFKA_REQUEST_LOGGER].map(String::from));
+        let used = self.used.iter().map(|target| target.replace("::", ".")).filter(|logger| exists(logger));
+        let all = listed.chain(used).chain(self.configured.keys().chain(self.live.keys()).cloned());
+        all.map(|logger| (logger.clone(), self.level(canonical(&logger)))).collect()
     }
 
     pub(super) fn is_debug(&self, logger: &str) -> bool {
@@ -146,7 +156,7 @@ mod tests {
     use rand::prelude::*;
 
     fn configured(text: &str) -> Levels {
-        Levels { configured: parse_levels(text).unwrap(), live: LevelMap::new() }
+        Levels { configured: parse_levels(text).unwrap(), ..Levels::default() }
     }
 
     #[test]

@@ -46,7 +46,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Starts the log. `live` are the levels that [`save`] kept; they override the `configured` ones.
 pub fn init(destination: Destination, configured: LevelMap, live: LevelMap) {
-    let levels = Levels { configured, live };
+    let levels = Levels { configured, live, ..Levels::default() };
     let (filtering, filter) = reload::Layer::new(levels.targets());
     if tracing_subscriber::registry().with(filtering).with(layer::Lines).try_init().is_ok() {
         LOG.get_or_init(|| Log {
