@@ -38,7 +38,8 @@ macro_rules! plain {
 }
 
 plain! {
-    ProduceRequest => ProduceResponse upto 12;
+    // Version 12 and EndTxn 5 belong to the transactions of KIP-890, which the producer does not use.
+    ProduceRequest => ProduceResponse upto 11;
     FetchRequest => FetchResponse upto 12;
     ListOffsetsRequest => ListOffsetsResponse;
     MetadataRequest => MetadataResponse;

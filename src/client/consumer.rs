@@ -2,7 +2,7 @@
 
 mod assignor;
 mod either;
-mod fetched;
+pub(super) mod fetched;
 mod heartbeats;
 pub mod member;
 

@@ -6,12 +6,15 @@ use super::options::Endpoint;
 use crate::base::{ErrorCode, TopicPartition};
 use crate::protocol::messages::consumer_group_describe_response as consumer;
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use crate::protocol::messages::leave_group_request::MemberIdentity;
 use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use crate::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::messages::streams_group_describe_response as streams;
 use crate::protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest,
-    ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    StreamsGroupDescribeRequest,
 };
 use crate::protocol::{Decoder, Message};
 use bytes::Bytes;
@@ -190,6 +193,50 @@ impl Cluster {
                 done => done,
             }
         })
+    }
+
+    /// One streams group.
+    ///
+    /// # Errors
+    /// `GroupIdNotFound` also for a group of another type.
+    pub fn describe_streams_group(&mut self, id: &str) -> Result<streams::DescribedGroup, ClientError> {
+        let request = StreamsGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
+        let mut response = self.ask_coordinator(Coordinates::Group, id, &request, |response| {
+            response.groups.iter().try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
+        })?;
+        response.groups.pop().ok_or(ClientError::Broker(ErrorCode::GroupIdNotFound, None))
+    }
+
+    /// The id and address of a group's coordinator.
+    ///
+    /// # Errors
+    /// None was found in time.
+    pub fn group_coordinator(&mut self, id: &str) -> Result<(i32, Endpoint), ClientError> {
+        self.call(|cluster| cluster.coordinator(Coordinates::Group, id)).map(|node| self.endpoint(node))
+    }
+
+    /// Removes members from a consumer group.
+    ///
+    /// # Errors
+    /// The coordinator's, except for members that have already left.
+    pub fn remove_members(&mut self, id: &str, members: &[Member]) -> Result<(), ClientError> {
+        let identity = |member: &Member| MemberIdentity {
+            member_id: member.id.as_str().into(),
+            group_instance_id: member.instance_id.as_deref().map(Into::into),
+            reason: Some("member was removed by an admin".into()),
+        };
+        let request = LeaveGroupRequest {
+            group_id: id.into(),
+            members: members.iter().map(identity).collect(),
+            ..Default::default()
+        };
+        self.ask_coordinator(Coordinates::Group, id, &request, |response| {
+            let codes = response.members.iter().map(|member| member.error_code).chain([response.error_code]);
+            codes
+                .filter(|code| *code != ErrorCode::UnknownMemberId.code())
+                .try_for_each(|code| ClientError::check(code, None))
+        })?;
+        Ok(())
     }
 
     fn endpoint(&self, id: i32) -> (i32, Endpoint) {

@@ -18,6 +18,8 @@ pub mod offsets;
 pub mod options;
 pub mod producer;
 mod sasl;
+pub mod share_consumer;
+mod share_groups;
 #[cfg(test)]
 mod tests;
 pub mod topics;

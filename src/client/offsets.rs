@@ -46,6 +46,19 @@ pub struct Found {
 pub type Offsets = BTreeMap<TopicPartition, Result<Found, ClientError>>;
 
 impl Cluster {
+    /// The offsets of all these partitions at one time, or at [`EARLIEST`] or [`LATEST`].
+    ///
+    /// # Errors
+    /// That of the first partition that failed.
+    pub fn offsets_at(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+        timestamp: i64,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let found = self.list_offsets(&partitions.iter().map(|at| (at.clone(), timestamp)).collect(), false)?;
+        found.into_iter().map(|(at, found)| Ok((at, found?.offset))).collect()
+    }
+
     /// Looks offsets up: each partition at a time in ms since 1970, or at a place such as [`LATEST`].
     ///
     /// # Errors

@@ -3,58 +3,29 @@
 mod batch;
 mod config;
 pub mod partitioner;
+mod records;
+mod transaction;
 
 pub use config::ProducerConfig;
+pub use records::{Failure, NewRecord, Receipt, Written};
 
 use super::cluster::{At, Cluster};
 use super::connection::{Connection, Sent};
 use super::error::ClientError;
 use crate::base::{ErrorCode, Instant, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use crate::ring::clock;
 use crate::ring::plain::{Input, Socket, Woken, wait, wait_for_sockets};
 use batch::{Batch, Queue};
 use partitioner::Sticky;
+use records::outcome;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
+use transaction::Transaction;
 
 /// How long a connection may take to be there (`socket.connection.setup.timeout.ms`).
 const CONNECT: Duration = Duration::from_secs(10);
-
-/// What is to be written.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewRecord {
-    /// Decides the partition.
-    pub key: Option<Vec<u8>>,
-    /// `None` is a tombstone.
-    pub value: Option<Vec<u8>>,
-    /// Names and values.
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-}
-
-/// Records that could not be written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// Where they should have gone.
-    pub at: TopicPartition,
-    /// How many.
-    pub records: usize,
-    /// Why not.
-    pub error: ClientError,
-}
-
-/// What became of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Written {
-    /// How many records.
-    pub records: usize,
-    /// Their bytes, unpacked.
-    pub bytes: usize,
-    /// When the first of them was handed over.
-    pub since: Instant,
-}
 
 /// A topic's partitions: leaders by index.
 type Leaders = Vec<Option<i32>>;
@@ -82,6 +53,9 @@ pub struct Producer {
     cluster: Cluster,
     config: ProducerConfig,
     id: Option<(ProducerId, ProducerEpoch)>,
+    transaction: Option<Transaction>,
+    /// Calls of `send` so far.
+    count: u64,
     sticky: Sticky,
     topics: HashMap<String, Leaders>,
     queues: BTreeMap<TopicPartition, Queue>,
@@ -104,6 +78,8 @@ impl Producer {
             cluster,
             config,
             id: None,
+            transaction: None,
+            count: 0,
             sticky,
             topics: HashMap::new(),
             queues: BTreeMap::new(),
@@ -121,6 +97,9 @@ impl Producer {
     /// # Errors
     /// The topic is not there, or the record is too large.
     pub fn send(&mut self, topic: &str, record: &NewRecord, now: TimestampMs) -> Result<(), ClientError> {
+        let value_bytes = record.value.as_ref().map_or(0, Vec::len);
+        let receipt = Receipt { number: self.count, sent: clock::mono(), value_bytes };
+        self.count += 1;
         let size = batch::size_of(record);
         self.config.check_size(size)?;
         if !self.topics.contains_key(topic) {
@@ -137,15 +116,14 @@ impl Producer {
             None => {
                 let led: Vec<usize> =
                     (0..leaders.len()).filter(|at| leaders.get(*at).is_some_and(Option::is_some)).collect();
-                let all: Vec<usize> = (0..leaders.len()).collect();
-                let available = if led.is_empty() { &all } else { &led };
-                self.sticky.next(topic, size, available).unwrap_or(0)
+                let available = if led.is_empty() { (0..leaders.len()).collect() } else { led };
+                self.sticky.next(topic, size, &available).unwrap_or(0)
             }
         };
         let at = TopicPartition::new(topic, partition as i32);
-        let mono = clock::mono();
-        let limits = (self.config.batch_size, mono.plus(self.config.linger));
-        self.queues.entry(at).or_default().append(record, now, mono, limits);
+        self.add_to_transaction(&at)?;
+        let limits = (self.config.batch_size, receipt.sent.plus(self.config.linger));
+        self.queues.entry(at).or_default().append(record, now, receipt, limits);
         Ok(())
     }
 
@@ -197,6 +175,16 @@ impl Producer {
             }
             ready => ready?,
         }
+        while self.send_ready(now, flush)? && !self.stale {}
+        if self.stale {
+            self.pause_until = now.plus(self.config.retry_backoff);
+        }
+        Ok(())
+    }
+
+    /// Sends one request to each leader that has batches ready and room in flight; false if none was sent.
+    fn send_ready(&mut self, now: Instant, flush: bool) -> Result<bool, ClientError> {
+        let mut has_sent = false;
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (at, queue) in &self.queues {
@@ -219,15 +207,15 @@ impl Producer {
                 continue;
             }
             match self.connect(leader) {
-                Ok(()) => self.send_to(leader, &partitions)?,
+                Ok(()) => {
+                    self.send_to(leader, &partitions)?;
+                    has_sent = true;
+                }
                 Err(error) if error.is_retriable() => self.try_later(&error),
                 Err(error) => return Err(error),
             }
         }
-        if self.stale {
-            self.pause_until = now.plus(self.config.retry_backoff);
-        }
-        Ok(())
+        Ok(has_sent)
     }
 
     /// Nothing is sent for a while.
@@ -272,7 +260,7 @@ impl Producer {
             acks: self.config.acks,
             timeout_ms: i32::try_from(self.config.request_timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: topics.into_iter().map(topic).collect::<Vec<_>>().into(),
-            ..ProduceRequest::default()
+            transactional_id: self.transaction.as_ref().map(Transaction::id),
         };
         let until = clock::mono().plus(self.config.request_timeout);
         let Some(sender) = self.senders.get_mut(&leader) else { return Ok(()) };
@@ -284,7 +272,7 @@ impl Producer {
             Ok(Some(sent)) => sender.in_flight.push_back(InFlight { sent, request, batches, until }),
             Ok(None) => {
                 for (at, batch) in batches {
-                    self.settle(&at, batch, Ok(()));
+                    self.settle(&at, batch, Ok(-1));
                 }
             }
             Err(error) => {
@@ -353,13 +341,14 @@ impl Producer {
     }
 
     /// Notes a batch's fate: written, to be sent again, or failed.
-    fn settle(&mut self, at: &TopicPartition, mut batch: Batch, result: Result<(), ClientError>) {
+    fn settle(&mut self, at: &TopicPartition, mut batch: Batch, result: Result<i64, ClientError>) {
         let queue = self.queues.entry(at.clone()).or_default();
         queue.answered();
         match result {
             // It was written by an earlier try.
-            Ok(()) | Err(ClientError::Broker(ErrorCode::DuplicateSequenceNumber, _)) => {
-                self.written.push(Written { records: batch.count(), bytes: batch.size(), since: batch.since() });
+            Ok(_) | Err(ClientError::Broker(ErrorCode::DuplicateSequenceNumber, _)) => {
+                let (base_offset, records) = (result.unwrap_or(-1), batch.into_receipts());
+                self.written.push(Written { at: at.clone(), base_offset, records, acknowledged: clock::mono() });
             }
             Err(error) => {
                 let unordered =
@@ -372,10 +361,10 @@ impl Producer {
                     queue.put_back(batch);
                     return;
                 }
-                self.failures.push(Failure { at: at.clone(), records: batch.count(), error });
+                self.failures.push(Failure { at: at.clone(), records: batch.into_receipts(), error });
                 // A gap in the sequence: a new epoch begins a new one.
                 if let Some((_, epoch)) = &mut self.id {
-                    if !queue.begins_anew() {
+                    if !queue.begins_anew() && self.transaction.is_none() {
                         epoch.0 = epoch.0.wrapping_add(1).max(0);
                         queue.begin_sequence_anew();
                     }
@@ -392,9 +381,14 @@ impl Producer {
                 let ms = timeout.as_millis();
                 let error =
                     ClientError::Timeout(format!("Expiring {} record(s) for {at}: {ms} ms has passed", batch.count()));
-                self.failures.push(Failure { at: at.clone(), records: batch.count(), error });
+                self.failures.push(Failure { at: at.clone(), records: batch.into_receipts(), error });
             }
         }
+    }
+
+    /// Whether [`Self::written`] or [`Self::failures`] would return something.
+    pub fn has_results(&self) -> bool {
+        !self.written.is_empty() || !self.failures.is_empty()
     }
 
     /// What failed since the last call.
@@ -499,12 +493,4 @@ fn learn(cluster: &mut Cluster, names: &[&str], topics: &mut HashMap<String, Lea
         topics.insert(name.to_owned(), leaders);
     }
     known
-}
-
-fn outcome(result: Option<&PartitionProduceResponse>) -> Result<(), ClientError> {
-    let Some(result) = result else {
-        return Err(ClientError::Malformed("a produce answer without the partition".into()));
-    };
-    let of_record = result.record_errors.iter().find_map(|error| error.batch_index_error_message.as_deref());
-    ClientError::check(result.error_code, result.error_message.as_deref().or(of_record))
 }

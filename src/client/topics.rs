@@ -2,14 +2,21 @@
 
 use super::cluster::{At, Cluster};
 use super::error::ClientError;
-use crate::base::Uuid;
 use crate::base::topic::is_internal;
+use crate::base::{TopicPartition, Uuid};
 use crate::protocol::Str;
+use crate::protocol::messages::create_topics_request::CreatableTopic;
+use crate::protocol::messages::delete_topics_request::DeleteTopicState;
 use crate::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
 use crate::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use crate::protocol::messages::{DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest};
+use crate::protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
+};
 use std::collections::BTreeMap;
+
+/// How long the controller may take to change a topic.
+pub const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +29,13 @@ pub struct Topic {
     pub internal: bool,
     /// By index.
     pub partitions: Vec<Partition>,
+}
+
+impl Topic {
+    /// Its partitions, by name and index.
+    pub fn topic_partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.iter().map(|partition| TopicPartition::new(&*self.name, partition.index))
+    }
 }
 
 /// A partition of a topic.
@@ -80,6 +94,34 @@ fn of_metadata(topic: &MetadataResponseTopic) -> Topic {
 }
 
 impl Cluster {
+    /// Creates a topic.
+    ///
+    /// # Errors
+    /// The controller's reason for refusing it.
+    pub fn create_topic(&mut self, topic: CreatableTopic) -> Result<(), ClientError> {
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+        self.call(|cluster| {
+            let response = cluster.ask(At::Controller, &request)?;
+            response.topics.iter().try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
+        })
+    }
+
+    /// Deletes topics.
+    ///
+    /// # Errors
+    /// That of the first topic that was not deleted.
+    pub fn delete_topics(&mut self, names: &[String]) -> Result<(), ClientError> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let topics = names.iter().map(|name| DeleteTopicState { name: Some(name.into()), ..Default::default() });
+        let request = DeleteTopicsRequest { topics: topics.collect(), timeout_ms: TIMEOUT_MS, ..Default::default() };
+        self.call(|cluster| {
+            let response = cluster.ask(At::Controller, &request)?;
+            response.responses.iter().try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
+        })
+    }
+
     /// All topics, by name.
     ///
     /// # Errors
@@ -199,4 +241,15 @@ pub struct Reassignment {
     pub adding: Vec<i32>,
     /// Those that go.
     pub removing: Vec<i32>,
+}
+
+/// Groups the entries of partitions by topic, as requests list them.
+pub fn by_topic<'a, T>(
+    entries: impl IntoIterator<Item = (&'a TopicPartition, T)>,
+) -> impl Iterator<Item = (Str, Vec<T>)> {
+    let mut topics: BTreeMap<&str, Vec<T>> = BTreeMap::new();
+    for (at, entry) in entries {
+        topics.entry(&at.topic).or_default().push(entry);
+    }
+    topics.into_iter().map(|(name, entries)| (name.into(), entries))
 }

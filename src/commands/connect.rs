@@ -1,6 +1,6 @@
 //! What all tools are told: which brokers, which properties, which form of output.
 
-use super::{Output, ToolError};
+use super::{Output, Streams, ToolError};
 use crate::client::{Cluster, Options};
 use crate::config::properties;
 use crate::ring::fs;
@@ -8,6 +8,9 @@ use crate::security::Principal;
 use clap::{ArgAction, Args, Command};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+/// Client properties by key.
+pub type Properties = BTreeMap<String, String>;
 
 /// The arguments of every tool.
 #[derive(Clone, Debug, Args)]
@@ -73,7 +76,7 @@ impl Connect {
     ///
     /// # Errors
     /// A file that cannot be read.
-    pub fn properties(&self) -> Result<BTreeMap<String, String>, ToolError> {
+    pub fn properties(&self) -> Result<Properties, ToolError> {
         self.command_config.as_deref().map_or(Ok(BTreeMap::new()), load)
     }
 
@@ -89,8 +92,29 @@ impl Connect {
     ///
     /// # Errors
     /// As of [`Self::cluster`].
-    pub fn cluster_with(&self, client_id: &str, properties: &BTreeMap<String, String>) -> Result<Cluster, ToolError> {
+    pub fn cluster_with(&self, client_id: &str, properties: &Properties) -> Result<Cluster, ToolError> {
         Ok(Cluster::new(Options::of(self.servers()?, client_id, properties)?))
+    }
+
+    /// These arguments, with `servers` where `--bootstrap-server` is not given.
+    #[must_use]
+    pub fn or_servers(&self, servers: Option<&str>) -> Self {
+        Self { bootstrap_server: self.bootstrap_server.as_deref().or(servers).map(str::to_owned), ..self.clone() }
+    }
+
+    /// The properties of `--command-config`, or of the deprecated `flag` that gave `file`.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub fn properties_or(
+        &self,
+        flag: &str,
+        file: Option<&Path>,
+        streams: &mut Streams<'_>,
+    ) -> Result<Properties, ToolError> {
+        let Some(file) = file else { return self.properties() };
+        print_deprecation(flag, "--command-config", streams)?;
+        load(file)
     }
 
     fn servers(&self) -> Result<&str, ToolError> {
@@ -108,7 +132,7 @@ impl Connect {
 ///
 /// # Errors
 /// A sentence that names the file.
-pub fn load(path: &Path) -> Result<BTreeMap<String, String>, ToolError> {
+pub fn load(path: &Path) -> Result<Properties, ToolError> {
     let told = |why: String| ToolError::Failed(format!("{}: {why}", path.display()));
     let bytes = fs::read(path).map_err(|e| told(e.to_string()))?;
     properties::parse(&bytes).map_err(told)
@@ -122,10 +146,38 @@ pub fn principals(arguments: &[String]) -> Result<Vec<Principal>, ToolError> {
 }
 
 /// Reads `key=value` arguments; a key alone has the empty value (`CommandLineUtils.parseKeyValueArgs`).
-pub fn key_values(arguments: &[String]) -> BTreeMap<String, String> {
+pub fn key_values(arguments: &[String]) -> Properties {
     let pair = |argument: &String| {
         let (key, value) = argument.split_once('=').unwrap_or((argument, ""));
         (key.to_owned(), value.to_owned())
     };
     arguments.iter().map(pair).collect()
+}
+
+/// Sets a property.
+pub fn set(properties: &mut Properties, key: &str, value: impl std::fmt::Display) {
+    properties.insert(key.to_owned(), value.to_string());
+}
+
+/// Kafka's note on a deprecated flag.
+pub fn print_deprecation(flag: &str, successor: &str, streams: &mut Streams<'_>) -> std::io::Result<()> {
+    writeln!(
+        streams.out,
+        "Option {flag} has been deprecated and will be removed in a future version. Use {successor} instead."
+    )
+}
+
+/// The value of a required flag. clap does not check these, so that `--version` works alone.
+pub fn required<T>(value: Option<T>, flag: &str) -> Result<T, ToolError> {
+    value.ok_or_else(|| ToolError::Usage(format!("Missing required argument \"[{flag}]\"")))
+}
+
+/// A usage error if `is_wrong`.
+pub fn refuse_if(is_wrong: bool, why: &str) -> Result<(), ToolError> {
+    if is_wrong { Err(ToolError::Usage(why.into())) } else { Ok(()) }
+}
+
+/// How many of the flags are given.
+pub fn count_given(flags: &[bool]) -> usize {
+    flags.iter().filter(|given| **given).count()
 }

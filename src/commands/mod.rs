@@ -15,6 +15,7 @@ mod scripts;
 mod settings;
 mod shell_files;
 mod table;
+mod testing;
 mod top;
 
 pub use member_doctor::examine_member;
@@ -89,7 +90,8 @@ impl Tool {
         // Values such as -1 are values; a tool told nothing says what it could be told.
         let command = command.mut_args(|argument| {
             let needs_value = argument.get_action().takes_values()
-                && argument.get_num_args().is_none_or(|values| values.min_values() > 0);
+                && !argument.is_positional()
+                && argument.get_num_args().is_none_or(|values| values == 1.into());
             if needs_value { argument.allow_hyphen_values(true) } else { argument }
         });
         command.arg_required_else_help(!self.script.is_empty())

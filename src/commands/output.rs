@@ -51,6 +51,11 @@ impl<'a> Streams<'a> {
         }
     }
 
+    /// True with `--output json`.
+    pub fn is_json_only(&self) -> bool {
+        self.reserved.is_some()
+    }
+
     /// Calls `run` with the streams for the format that the command line selects.
     pub(super) fn routed<T>(&mut self, mut matches: &ArgMatches, run: impl FnOnce(&mut Streams<'_>) -> T) -> T {
         while let Some((_, inner)) = matches.subcommand() {

@@ -1,6 +1,7 @@
 //! Small helpers of what the tools print.
 
 use super::Streams;
+use crate::base::TopicPartition;
 use crate::protocol::json::Json;
 use std::fmt::Display;
 use std::io;
@@ -60,4 +61,29 @@ pub fn table<const N: usize>(streams: &mut Streams<'_>, columns: [&str; N], rows
         writeln!(streams.out)?;
     }
     Ok(())
+}
+
+/// A JSON string.
+pub fn string(value: impl Display) -> Json {
+    Json::Text(value.to_string())
+}
+
+/// A JSON integer; `null` beyond 64 bits.
+pub fn int(value: impl TryInto<i64>) -> Json {
+    value.try_into().map_or(Json::Null, Json::Int)
+}
+
+/// A JSON array.
+pub fn array<T>(items: impl IntoIterator<Item = T>, item: impl FnMut(T) -> Json) -> Json {
+    Json::Array(items.into_iter().map(item).collect())
+}
+
+/// An object that starts with `topic` and `partition`.
+pub fn of_partition(at: &TopicPartition, more: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+    Json::Object([("topic", string(&at.topic)), ("partition", int(at.partition))].into_iter().chain(more).collect())
+}
+
+/// `[a, b]`, as Java prints a list.
+pub fn bracketed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    format!("[{}]", separated(items, ", "))
 }

@@ -1,6 +1,6 @@
 //! The list of tools.
 
-use super::{Tool, groups, nodes, partitions, records, scripts, settings};
+use super::{Tool, groups, nodes, partitions, records, scripts, settings, testing};
 
 /// All tools, in the order of `corelog --help`.
 pub const TOOLS: &[Tool] = &[
@@ -22,6 +22,19 @@ pub const TOOLS: &[Tool] = &[
     partitions::reassign_partitions::TOOL,
     settings::acls::TOOL,
     settings::delegation_tokens::TOOL,
+    groups::share_groups::TOOL,
+    groups::streams_groups::TOOL,
+    groups::streams_application_reset::TOOL,
+    settings::client_metrics::TOOL,
+    records::console_share_consumer::TOOL,
+    testing::producer_perf_test::TOOL,
+    testing::consumer_perf_test::TOOL,
+    testing::share_consumer_perf_test::TOOL,
+    testing::e2e_latency::TOOL,
+    testing::verifiable_producer::TOOL,
+    testing::verifiable_consumer::TOOL,
+    testing::verifiable_share_consumer::TOOL,
+    testing::replica_verification::TOOL,
     super::top::TOOL,
     scripts::TOOL,
 ];

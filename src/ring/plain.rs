@@ -210,6 +210,19 @@ pub fn pause(how_long: Duration) {
     }
 }
 
+/// Runs each worker on a thread of its own and `main` on this one, then waits for the workers.
+///
+/// # Errors
+/// A thread could not be started; `main` is dropped without running.
+pub fn with_threads<T>(workers: Vec<impl FnOnce() + Send>, main: impl FnOnce() -> T) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        for worker in workers {
+            std::thread::Builder::new().spawn_scoped(scope, worker)?;
+        }
+        Ok(main())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,8 @@ pub struct ConsumedRecord {
     pub timestamp: i64,
     /// True where the time is the broker's.
     pub log_append_time: bool,
+    /// How often a share group has delivered it, this time included.
+    pub delivery_count: Option<i16>,
     /// Its key.
     pub key: Option<Bytes>,
     /// Its value.
@@ -230,6 +232,7 @@ impl Fetched {
             offset,
             timestamp,
             log_append_time: header.is_log_append_time(),
+            delivery_count: None,
             key: part(record.key),
             value: part(record.value),
             headers: headers.collect(),

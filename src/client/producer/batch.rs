@@ -1,6 +1,6 @@
 //! Records on their way: batches of one partition, in order.
 
-use super::NewRecord;
+use super::{NewRecord, Receipt};
 use crate::base::{Instant, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use crate::client::ClientError;
 use crate::record::header::sequence_plus;
@@ -25,7 +25,7 @@ pub fn size_of(record: &NewRecord) -> usize {
 #[derive(Clone, Debug)]
 pub struct Batch {
     plain: Bytes,
-    count: usize,
+    receipts: Vec<Receipt>,
     /// Who wrote it, and its first sequence number, where it has one.
     numbered: Option<(ProducerId, ProducerEpoch, i32)>,
     since: Instant,
@@ -35,7 +35,7 @@ pub struct Batch {
 impl Batch {
     /// How many records it holds.
     pub fn count(&self) -> usize {
-        self.count
+        self.receipts.len()
     }
 
     /// Its bytes unpacked.
@@ -43,9 +43,9 @@ impl Batch {
         self.plain.len()
     }
 
-    /// When its first record was handed over.
-    pub fn since(&self) -> Instant {
-        self.since
+    /// Its records.
+    pub fn into_receipts(self) -> Vec<Receipt> {
+        self.receipts
     }
 
     /// Counts a try; false when there were enough.
@@ -93,6 +93,7 @@ impl Batch {
 #[derive(Debug)]
 struct Open {
     builder: BatchBuilder,
+    receipts: Vec<Receipt>,
     since: Instant,
     /// When it is sent at the latest.
     due: Instant,
@@ -109,23 +110,28 @@ pub struct Queue {
     /// Who writes, since sequence number 0.
     id: Option<(ProducerId, ProducerEpoch)>,
     next_sequence: i32,
+    /// Its batches belong to transactions.
+    pub is_transactional: bool,
 }
 
 impl Queue {
     /// Adds a record to the last batch, or begins one. `limits`: bytes of a batch, and when a new one is due.
-    pub fn append(&mut self, record: &NewRecord, time: TimestampMs, now: Instant, limits: (usize, Instant)) {
+    pub fn append(&mut self, record: &NewRecord, time: TimestampMs, receipt: Receipt, limits: (usize, Instant)) {
         let (batch_size, due) = limits;
         let size = size_of(record);
         if let Some(last) = self.open.back_mut() {
             last.full |= last.builder.size() + size > batch_size;
         }
         if self.open.back().is_none_or(|last| last.full) {
-            self.open.push_back(Open { builder: BatchBuilder::new(Offset(0)), since: now, due, full: false });
+            let builder = BatchBuilder::new(Offset(0));
+            let builder = if self.is_transactional { builder.transactional() } else { builder };
+            self.open.push_back(Open { builder, receipts: Vec::new(), since: receipt.sent, due, full: false });
         }
         let headers: Vec<(&str, Option<&[u8]>)> =
             record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
         if let Some(last) = self.open.back_mut() {
             last.builder.append(time, record.key.as_deref(), record.value.as_deref(), &headers);
+            last.receipts.push(receipt);
             last.full |= last.builder.size() >= batch_size;
         }
     }
@@ -157,7 +163,7 @@ impl Queue {
         let batch = match self.again.pop_front() {
             Some(batch) => batch,
             None => {
-                let Open { builder, since, .. } = self.open.pop_front()?;
+                let Open { builder, receipts, since, .. } = self.open.pop_front()?;
                 let count = builder.count();
                 let builder = match self.id {
                     Some((id, epoch)) => builder.producer(id, epoch, self.next_sequence),
@@ -165,14 +171,14 @@ impl Queue {
                 };
                 let numbered = self.id.map(|(id, epoch)| (id, epoch, self.next_sequence));
                 self.next_sequence = sequence_plus(self.next_sequence, count as i32);
-                Batch { plain: builder.build(), count, numbered, since, tries: 0 }
+                Batch { plain: builder.build(), receipts, numbered, since, tries: 0 }
             }
         };
         self.in_flight += 1;
         match (self.id, batch.numbered) {
             (Some((id, epoch)), Some((as_id, as_epoch, _))) if (id, epoch) != (as_id, as_epoch) => {
                 let sequence = self.next_sequence;
-                self.next_sequence = sequence_plus(sequence, batch.count as i32);
+                self.next_sequence = sequence_plus(sequence, batch.count() as i32);
                 Some(batch.numbered_as(id, epoch, sequence))
             }
             _ => Some(batch),
@@ -216,9 +222,8 @@ impl Queue {
             expired.extend(self.again.pop_front());
         }
         while self.open.front().is_some_and(|open| late(open.since)) {
-            if let Some(Open { builder, since, .. }) = self.open.pop_front() {
-                let count = builder.count();
-                expired.push(Batch { plain: builder.build(), count, numbered: None, since, tries: 0 });
+            if let Some(Open { builder, receipts, since, .. }) = self.open.pop_front() {
+                expired.push(Batch { plain: builder.build(), receipts, numbered: None, since, tries: 0 });
             }
         }
         expired
@@ -248,7 +253,12 @@ mod tests {
         let mut queue = Queue::default();
         let record = NewRecord { value: Some(vec![1; 100]), ..NewRecord::default() };
         for _ in 0..batches * 2 {
-            queue.append(&record, TimestampMs(5), Instant(1), (size_of(&record) * 2 + 61, Instant(100)));
+            queue.append(
+                &record,
+                TimestampMs(5),
+                Receipt { sent: Instant(1), ..Receipt::default() },
+                (size_of(&record) * 2 + 61, Instant(100)),
+            );
         }
         queue
     }

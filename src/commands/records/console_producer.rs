@@ -281,6 +281,7 @@ fn produce(
 /// Says what could not be written. As in Kafka's tool the rest goes on, and the exit code stays 0.
 fn tell(producer: &mut Producer, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     for Failure { at, records, error } in producer.failures() {
+        let records = records.len();
         let why = match &error {
             ClientError::Timeout(_)
             | ClientError::Network(_)

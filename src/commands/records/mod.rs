@@ -2,3 +2,9 @@
 
 pub mod console_consumer;
 pub mod console_producer;
+pub mod console_share_consumer;
+mod consumer_arguments;
+mod deserializer;
+mod formatter;
+pub mod reading;
+pub mod settings;

@@ -4,6 +4,8 @@ mod entities;
 mod quotas;
 mod resources;
 
+pub use resources::item as resource_json;
+
 use crate::client::configs::Change;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::load;

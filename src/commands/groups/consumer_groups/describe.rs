@@ -1,7 +1,7 @@
 //! Telling of groups: offsets, members, state.
 
 use super::rows::{OffsetRow, ends, offset_rows};
-use super::{Arguments, Failure, group_ids};
+use super::{Failure, GroupArguments, Kind};
 use crate::base::TopicPartition;
 use crate::client::Cluster;
 use crate::client::groups::{Group, Member};
@@ -15,9 +15,9 @@ use std::io;
 /// What stands where there is nothing.
 const MISSING: &str = "-";
 
-pub fn describe(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
+pub fn describe(arguments: &GroupArguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
     let mut groups = Vec::new();
-    for id in group_ids(arguments, cluster)? {
+    for id in arguments.group_ids(Kind::Consumer, cluster)? {
         groups.push(cluster.describe_consumer_group(&id)?);
     }
     let mut items = Vec::new();

@@ -4,16 +4,13 @@ use super::listener_url;
 use crate::base::Uuid;
 use crate::client::cluster::At;
 use crate::client::{ClientError, Endpoint};
-use crate::commands::connect::load;
+use crate::commands::connect::{Properties, load};
 use crate::commands::print::separated;
 use crate::commands::{ConnectAnyNode, Streams, ToolError};
 use crate::protocol::messages::add_raft_voter_request::Listener;
 use crate::protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use clap::Args;
-use std::collections::BTreeMap;
 use std::path::Path;
-
-type Properties = BTreeMap<String, String>;
 
 #[derive(Debug, Args)]
 pub struct Add {

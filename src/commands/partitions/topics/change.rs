@@ -3,18 +3,15 @@
 use super::{Arguments, Failure, chosen_that_exist};
 use crate::base::ErrorCode;
 use crate::client::cluster::At;
+use crate::client::topics::TIMEOUT_MS;
 use crate::client::{ClientError, Cluster};
 use crate::commands::Streams;
+use crate::protocol::messages::CreatePartitionsRequest;
 use crate::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use crate::protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use std::collections::BTreeSet;
-
-/// How long the broker may take before it answers, in ms.
-const TIMEOUT_MS: i32 = 30_000;
 
 pub fn create(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
     let name = arguments.topic.as_deref().unwrap_or_default();
@@ -46,12 +43,7 @@ pub fn create(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Stream
             .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
             .collect(),
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let done = cluster.call(|cluster| {
-        let answer = cluster.ask(At::Controller, &request)?;
-        answer.topics.iter().try_for_each(|topic| ClientError::check(topic.error_code, topic.error_message.as_deref()))
-    });
-    match done {
+    match cluster.create_topic(topic) {
         Ok(()) => Ok(writeln!(streams.out, "Created topic {name}.")?),
         Err(ClientError::Broker(ErrorCode::TopicAlreadyExists, _)) if arguments.if_not_exists => Ok(()),
         Err(error) => Err(error.into()),
@@ -87,24 +79,7 @@ pub fn alter(arguments: &Arguments, cluster: &mut Cluster) -> Result<(), Failure
 
 pub fn delete(arguments: &Arguments, cluster: &mut Cluster) -> Result<(), Failure> {
     let topics = chosen_that_exist(arguments, cluster)?;
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let state = |topic: &crate::client::topics::Topic| DeleteTopicState {
-        name: Some(topic.name.as_str().into()),
-        ..DeleteTopicState::default()
-    };
-    let request = DeleteTopicsRequest {
-        topics: topics.iter().map(state).collect(),
-        timeout_ms: TIMEOUT_MS,
-        ..DeleteTopicsRequest::default()
-    };
-    cluster.call(|cluster| {
-        let answer = cluster.ask(At::Controller, &request)?;
-        let mut topics = answer.responses.iter();
-        topics.try_for_each(|topic| ClientError::check(topic.error_code, topic.error_message.as_deref()))
-    })?;
-    Ok(())
+    Ok(cluster.delete_topics(&topics.into_iter().map(|topic| topic.name).collect::<Vec<_>>())?)
 }
 
 /// `key=value` with blanks round the sign.

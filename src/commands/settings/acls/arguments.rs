@@ -2,7 +2,7 @@
 
 use super::pattern_type_name;
 use crate::client::acls::{ANY, Acls, Entry, MATCH, Resource};
-use crate::commands::connect::principals;
+use crate::commands::connect::{principals, refuse_if};
 use crate::commands::print::separated;
 use crate::commands::{ConnectAnyNode, ToolError};
 use crate::security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, supported_operations};
@@ -86,10 +86,6 @@ fn operation(text: &str) -> Result<Operation, &'static str> {
     let name = text.trim().replace('_', "");
     let is_named = |operation: &Operation| operation.name().replace('_', "").eq_ignore_ascii_case(&name);
     Operation::ALL.iter().copied().find(is_named).ok_or("no such operation")
-}
-
-fn refuse_if(condition: bool, why: &str) -> Result<(), ToolError> {
-    if condition { Err(ToolError::Usage(why.into())) } else { Ok(()) }
 }
 
 impl Arguments {

@@ -1,143 +1,112 @@
-//! Setting the offsets of groups without members (`OffsetsUtils`).
+//! Turns `--to-earliest`, `--shift-by` and the like into new offsets (`OffsetsUtils`).
 
+use super::kind::Failure;
 use super::time::datetime;
-use super::{Arguments, Failure, group_ids, partitions_of};
 use crate::base::duration::iso_8601_ms;
-use crate::base::{ErrorCode, TopicPartition, file_text};
+use crate::base::{TopicPartition, file_text};
+use crate::client::Cluster;
 use crate::client::offsets::{EARLIEST, LATEST};
-use crate::client::{ClientError, Cluster};
 use crate::commands::Streams;
-use crate::commands::print::json;
-use crate::protocol::json::Json;
+use crate::commands::connect::count_given;
 use crate::ring::{clock, fs};
+use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-/// The new offset of each partition.
-type Plan = BTreeMap<TopicPartition, i64>;
+/// An offset for each partition.
+pub type Plan = BTreeMap<TopicPartition, i64>;
 
-/// The call under way.
-struct Reset<'a, 'b> {
-    arguments: &'a Arguments,
-    cluster: &'a mut Cluster,
-    streams: &'a mut Streams<'b>,
+#[derive(Clone, Debug, Args)]
+pub struct Target {
+    /// Reset to this offset
+    #[arg(long, value_name = "offset")]
+    pub to_offset: Option<i64>,
+    /// Reset to the offsets in a CSV file
+    #[arg(long, value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// Reset to the first record at or after this time: YYYY-MM-DDThh:mm:ss.sss, UTC unless it ends with +hh:mm
+    #[arg(long, value_name = "datetime")]
+    pub to_datetime: Option<String>,
+    /// Reset to the first record not older than this: PnDTnHnMnS
+    #[arg(long, value_name = "duration")]
+    pub by_duration: Option<String>,
+    /// Reset to the log start offset
+    #[arg(long)]
+    pub to_earliest: bool,
+    /// Reset to the end of the partition
+    #[arg(long)]
+    pub to_latest: bool,
+    /// Keep the current offset, or take the end of the partition where there is none
+    #[arg(long)]
+    pub to_current: bool,
+    /// Move the current offset by this many records; negative moves back
+    #[arg(long, value_name = "n")]
+    pub shift_by: Option<i64>,
 }
 
-pub fn reset(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
-    let ids = group_ids(arguments, cluster)?;
-    let mut reset = Reset { arguments, cluster, streams };
-    let mut plans = BTreeMap::new();
-    for id in ids {
-        let state = match reset.cluster.describe_consumer_group(&id) {
-            Ok(group) => group.state,
-            Err(ClientError::Broker(ErrorCode::GroupIdNotFound, _)) => "Dead".into(),
-            Err(error) => return Err(error.into()),
-        };
-        if !matches!(&*state, "Empty" | "Dead") {
-            writeln!(
-                reset.streams.out,
-                "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is \
-                 {state}."
-            )?;
-            plans.insert(id, Plan::new());
-            continue;
-        }
-        let plan = reset.plan(&id).map_err(without_exception)?;
-        if arguments.execute && !plan.is_empty() {
-            reset.cluster.commit_for_group(&id, &plan).map_err(|error| Failure::Said(error.to_string()))?;
-        }
-        plans.insert(id, plan);
-    }
-    print(arguments, &plans, streams)
-}
-
-/// Here Kafka's tool prints the message alone.
-fn without_exception(failure: Failure) -> Failure {
-    match failure {
-        Failure::Cluster(error) => Failure::Said(error.to_string()),
-        other => other,
+impl Target {
+    /// How many targets are given.
+    pub fn count(&self) -> usize {
+        count_given(&[
+            self.to_offset.is_some(),
+            self.from_file.is_some(),
+            self.to_datetime.is_some(),
+            self.by_duration.is_some(),
+            self.to_earliest,
+            self.to_latest,
+            self.to_current,
+            self.shift_by.is_some(),
+        ])
     }
 }
 
-fn print(arguments: &Arguments, plans: &BTreeMap<String, Plan>, streams: &mut Streams<'_>) -> Result<(), Failure> {
-    if arguments.connect.json() {
-        let row = |(group, plan): (&String, &Plan)| {
-            let row = |(at, offset): (&TopicPartition, &i64)| {
-                Json::Object(vec![
-                    ("group", Json::Text(group.clone())),
-                    ("topic", Json::Text(at.topic.to_string())),
-                    ("partition", Json::Int(at.partition.into())),
-                    ("offset", Json::Int(*offset)),
-                ])
-            };
-            plan.iter().map(row).collect::<Vec<_>>()
-        };
-        return Ok(json(streams, &Json::Array(plans.iter().flat_map(row).collect()))?);
-    }
-    if arguments.export {
-        let alone = arguments.group.len() == 1;
-        for (group, plan) in plans {
-            for (at, offset) in plan {
-                if !alone {
-                    write!(streams.out, "{group},")?;
-                }
-                writeln!(streams.out, "{},{},{offset}", at.topic, at.partition)?;
-            }
-        }
-        return Ok(writeln!(streams.out)?);
-    }
-    let group_width = plans.keys().map(|id| id.chars().count()).max().unwrap_or(0).max(15);
-    let topic_width = plans.values().flat_map(BTreeMap::keys).map(|at| at.topic.len()).max().unwrap_or(0).max(15);
-    if !plans.is_empty() {
-        let (group, topic) = ("GROUP", "TOPIC");
-        write!(streams.out, "\n{group:<group_width$} {topic:<topic_width$} {:<10} NEW-OFFSET", "PARTITION")?;
-    }
-    for (group, plan) in plans {
-        for (at, offset) in plan {
-            write!(streams.out, "\n{group:<group_width$} {:<topic_width$} {:<10} {offset}", at.topic, at.partition)?;
-        }
-    }
-    Ok(writeln!(streams.out)?)
+pub struct Planner<'a, 'b> {
+    pub target: &'a Target,
+    /// The group of CSV lines that name none.
+    pub only_group: Option<&'a str>,
+    /// Kafka's application reset tool words its warnings differently.
+    pub is_application_reset: bool,
+    pub cluster: &'a mut Cluster,
+    pub streams: &'a mut Streams<'b>,
 }
 
-impl Reset<'_, '_> {
+impl Planner<'_, '_> {
     /// Where a group's offsets go.
-    fn plan(&mut self, id: &str) -> Result<Plan, Failure> {
-        let partitions = self.partitions(id)?;
+    pub fn plan(&mut self, id: &str, partitions: BTreeSet<TopicPartition>, current: &Plan) -> Result<Plan, Failure> {
         self.check(&partitions)?;
         let at = |timestamp: i64| partitions.iter().map(|at| (at.clone(), timestamp)).collect::<Plan>();
-        let arguments = self.arguments;
-        if let Some(offset) = arguments.to_offset {
+        let target = self.target;
+        if let Some(offset) = target.to_offset {
             return self.within_the_log(at(offset));
         }
-        if arguments.to_earliest {
+        if target.to_earliest {
             return self.offsets(&at(EARLIEST));
         }
-        if arguments.to_latest {
+        if target.to_latest {
             return self.offsets(&at(LATEST));
         }
-        if let Some(by) = arguments.shift_by {
-            let committed = self.cluster.committed(id)?;
+        if let Some(by) = target.shift_by {
             let mut wanted = Plan::new();
             for at in &partitions {
-                let Some(committed) = committed.get(at) else {
+                let Some(committed) = current.get(at) else {
                     return Err(Failure::Usage(format!(
                         "Cannot shift offset for partition {at} since there is no current committed offset"
                     )));
                 };
-                wanted.insert(at.clone(), committed.offset.saturating_add(by));
+                wanted.insert(at.clone(), committed.saturating_add(by));
             }
             return self.within_the_log(wanted);
         }
-        if let Some(text) = &arguments.to_datetime {
+        if let Some(text) = &target.to_datetime {
             let time = datetime(text).ok_or_else(|| Failure::Said(format!("Unparseable date: \"{text}\"")))?;
             return self.at_time(&at(time));
         }
-        if let Some(text) = &arguments.by_duration {
+        if let Some(text) = &target.by_duration {
             let wrong = || Failure::Said(format!("Text cannot be parsed to a Duration: {text}"));
             let back = iso_8601_ms(text).ok_or_else(wrong)?;
             return self.at_time(&at(clock::now().wall.0.saturating_sub(back)));
         }
-        if arguments.from_file.is_some() {
+        if target.from_file.is_some() {
             let mut plans = self.plans_of_file()?;
             let Some(plan) = plans.remove(id) else {
                 writeln!(self.streams.out, "\nError: No reset plan for group {id} found")?;
@@ -145,11 +114,10 @@ impl Reset<'_, '_> {
             };
             return self.within_the_log(plan);
         }
-        if arguments.to_current {
-            let committed = self.cluster.committed(id)?;
-            let (with, without): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|at| committed.contains_key(at));
+        if target.to_current {
+            let (with, without): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|at| current.contains_key(at));
             let mut plan = self.offsets(&without.into_iter().map(|at| (at, LATEST)).collect())?;
-            plan.extend(with.into_iter().filter_map(|at| Some((at.clone(), committed.get(&at)?.offset))));
+            plan.extend(with.into_iter().filter_map(|at| Some((at.clone(), *current.get(&at)?))));
             return Ok(plan);
         }
         Err(Failure::Usage(
@@ -157,28 +125,6 @@ impl Reset<'_, '_> {
              [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]]"
                 .into(),
         ))
-    }
-
-    /// The partitions whose offsets are to be set.
-    fn partitions(&mut self, id: &str) -> Result<BTreeSet<TopicPartition>, Failure> {
-        if self.arguments.all_topics {
-            return Ok(self.cluster.committed(id)?.into_keys().collect());
-        }
-        if self.arguments.topic.is_empty() && self.arguments.from_file.is_none() {
-            let why = "One of the reset scopes should be defined: --all-topics, --topic.";
-            return Err(Failure::Usage(why.into()));
-        }
-        let mut found = BTreeSet::new();
-        for topic in &self.arguments.topic {
-            if topic.contains(':') {
-                found.extend(partitions_of(topic)?);
-                continue;
-            }
-            for topic in self.cluster.topics_named(&[topic])?.values() {
-                found.extend(topic.partitions.iter().map(|one| TopicPartition::new(&*topic.name, one.index)));
-            }
-        }
-        Ok(found)
     }
 
     /// That all are there and have leaders.
@@ -213,11 +159,12 @@ impl Reset<'_, '_> {
         let mut found = self.offsets(wanted)?;
         let late: Vec<TopicPartition> =
             found.iter().filter(|(_, offset)| **offset < 0).map(|(at, _)| at.clone()).collect();
-        for at in &late {
+        for TopicPartition { topic, partition } in &late {
+            let (start, detail) =
+                if self.is_application_reset { ("", ", without a committed record") } else { ("\nWarn: ", "") };
             writeln!(
                 self.streams.out,
-                "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
-                at.partition, at.topic
+                "{start}Partition {partition} from topic {topic} is empty{detail}. Falling back to latest known offset."
             )?;
         }
         found.extend(self.offsets(&late.into_iter().map(|at| (at, LATEST)).collect())?);
@@ -236,10 +183,13 @@ impl Reset<'_, '_> {
                 wanted if wanted < start => ("lower than earliest", start),
                 _ => continue,
             };
-            writeln!(
-                self.streams.err,
-                "WARN New offset ({offset}) is {which} offset for topic partition {at}. Value will be set to {bound}"
-            )?;
+            let outside = format!("New offset ({offset}) is {which} offset");
+            match self.is_application_reset {
+                true => writeln!(self.streams.out, "{outside}. Value will be set to {bound}")?,
+                false => {
+                    writeln!(self.streams.err, "WARN {outside} for topic partition {at}. Value will be set to {bound}")?
+                }
+            }
             *offset = bound;
         }
         Ok(wanted)
@@ -247,14 +197,11 @@ impl Reset<'_, '_> {
 
     /// `topic,partition,offset` where one group is given, else with the group in front.
     fn plans_of_file(&self) -> Result<BTreeMap<String, Plan>, Failure> {
-        let Some(file) = &self.arguments.from_file else { return Ok(BTreeMap::new()) };
+        let Some(file) = &self.target.from_file else { return Ok(BTreeMap::new()) };
         let bytes = fs::read(file).map_err(|e| Failure::Said(format!("{}: {e}", file.display())))?;
         let text = file_text::decode(&bytes).map_err(|e| Failure::Said(format!("{}: {e}", file.display())))?;
-        let alone = match &self.arguments.group[..] {
-            [group] => Some(group.as_str()),
-            _ => None,
-        };
-        plans(&text, alone).map_err(|line| Failure::Said(format!("{}: no reset plan: {line}", file.display())))
+        plans(&text, self.only_group)
+            .map_err(|line| Failure::Said(format!("{}: no reset plan: {line}", file.display())))
     }
 }
 

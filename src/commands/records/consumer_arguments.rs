@@ -1,30 +1,19 @@
-//! The command line (`ConsoleConsumerOptions`).
+//! The flags that the console consumer and the console share consumer have in common (`ConsoleConsumerOptions`).
 
-use crate::commands::connect::{key_values, load};
+use crate::commands::connect::{key_values, load, refuse_if};
 use crate::commands::{Connect, Streams, ToolError};
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Debug, Args)]
-pub struct Arguments {
+pub struct ConsumerArguments {
     #[command(flatten)]
     pub connect: Connect,
     /// The topic
     #[arg(long)]
     pub topic: Option<String>,
-    /// All topics whose names fit this regular expression
-    #[arg(long, alias = "whitelist", value_name = "REGEX")]
-    pub include: Option<String>,
-    /// The partition; from its end unless --offset says otherwise
-    #[arg(long)]
-    pub partition: Option<i32>,
-    /// Where to begin in the partition: a number, earliest, or latest
-    #[arg(long)]
-    pub offset: Option<String>,
-    /// Begin with the first record where the group has no offset
-    #[arg(long)]
-    pub from_beginning: bool,
     /// The group to be a member of, and to commit offsets for; without one nothing is joined and nothing committed
     #[arg(long)]
     pub group: Option<String>,
@@ -34,16 +23,10 @@ pub struct Arguments {
     /// End when no record has come for so long
     #[arg(long, value_name = "ms")]
     pub timeout_ms: Option<i64>,
-    /// Go on behind a record that cannot be printed
-    #[arg(long)]
-    pub skip_message_on_error: bool,
-    /// read_committed or read_uncommitted
-    #[arg(long, value_name = "LEVEL")]
-    pub isolation_level: Option<String>,
     /// How records are printed: a class of Kafka's, by name
     #[arg(long, value_name = "class")]
     pub formatter: Option<String>,
-    /// print.timestamp, print.key, print.offset, print.partition, print.epoch, print.headers, print.value,
+    /// print.timestamp, print.key, print.offset, print.partition, print.delivery, print.headers, print.value,
     /// key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer,
     /// headers.deserializer
     #[arg(long, value_name = "key=value")]
@@ -72,46 +55,33 @@ pub struct Arguments {
     /// Print when it has ended
     #[arg(long, hide = true)]
     pub enable_systest_events: bool,
-    /// Meant something before Kafka 2
-    #[arg(long, hide = true)]
-    pub new_consumer: bool,
 }
 
-impl Arguments {
-    pub fn check(&self, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-        let usage = |why: &str| Err(ToolError::Usage(why.into()));
-        if self.topic.is_some() == self.include.is_some() {
-            return usage("Exactly one of the following arguments is required: [topic], [include]");
-        }
-        if self.partition.is_some() && self.topic.is_none() {
-            return usage("The topic is required when partition is specified.");
-        }
-        if self.partition.is_some() && self.from_beginning && self.offset.is_some() {
-            return usage("Options from-beginning and offset cannot be specified together.");
-        }
-        if self.partition.is_none() && self.offset.is_some() {
-            return usage("The partition is required when offset is specified.");
-        }
-        let twice = [
-            (
-                !self.consumer_property.is_empty() && !self.command_property.is_empty(),
-                "--consumer-property and --command-property",
-            ),
-            (
-                self.consumer_config.is_some() && self.connect.command_config.is_some(),
-                "--consumer.config and --command-config",
-            ),
-            (!self.property.is_empty() && !self.formatter_property.is_empty(), "--property and --formatter-property"),
-        ];
-        if let Some((_, names)) = twice.iter().find(|(both, _)| *both) {
-            return usage(&format!("Options {names} cannot be specified together."));
-        }
+impl ConsumerArguments {
+    /// `old_config_flag` is the tool's deprecated name of `--command-config`.
+    pub fn check(&self, old_config_flag: &str, streams: &mut Streams<'_>) -> Result<(), ToolError> {
         let deprecated = [
-            (!self.consumer_property.is_empty(), "--consumer-property", "--command-property"),
-            (self.consumer_config.is_some(), "--consumer.config", "--command-config"),
-            (!self.property.is_empty(), "--property", "--formatter-property"),
+            (
+                !self.consumer_property.is_empty(),
+                "--consumer-property",
+                !self.command_property.is_empty(),
+                "--command-property",
+            ),
+            (
+                self.consumer_config.is_some(),
+                old_config_flag,
+                self.connect.command_config.is_some(),
+                "--command-config",
+            ),
+            (!self.property.is_empty(), "--property", !self.formatter_property.is_empty(), "--formatter-property"),
         ];
-        for (given, name, successor) in deprecated {
+        for (given, name, has_successor, successor) in deprecated {
+            refuse_if(
+                given && has_successor,
+                &format!("Options {name} and {successor} cannot be specified together."),
+            )?;
+        }
+        for (given, name, _, successor) in deprecated {
             if given {
                 writeln!(
                     streams.out,
@@ -129,22 +99,6 @@ impl Arguments {
         let in_file = properties.get("group.id").cloned();
         properties.extend(key_values(&self.command_property));
         properties.extend(key_values(&self.consumer_property));
-        if let Some(level) = &self.isolation_level {
-            properties.insert("isolation.level".into(), level.clone());
-        }
-        match properties.get("auto.offset.reset") {
-            Some(reset) if self.from_beginning && reset != "earliest" => {
-                return Err(ToolError::Failed(format!(
-                    "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one \
-                     option"
-                )));
-            }
-            Some(_) => {}
-            None => {
-                let reset = if self.from_beginning { "earliest" } else { "latest" };
-                properties.insert("auto.offset.reset".into(), reset.into());
-            }
-        }
         let given = [in_file, properties.get("group.id").cloned(), self.group.clone()];
         let groups: BTreeSet<String> = given.into_iter().flatten().collect();
         if groups.len() > 1 {
@@ -156,12 +110,36 @@ impl Arguments {
             )));
         }
         if let Some(group) = groups.into_iter().next() {
-            if self.partition.is_some() {
-                return Err(ToolError::Usage("Options group and partition cannot be specified together.".into()));
-            }
             properties.insert("group.id".into(), group);
         }
         Ok(properties)
+    }
+
+    /// Whether `--max-messages` allows another record after `count`.
+    pub fn wants_more(&self, count: u64) -> bool {
+        self.max_messages.is_none_or(|most| most < 0 || count < most.unsigned_abs())
+    }
+
+    /// How long to wait for a record.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis)
+    }
+
+    /// Prints a consumer's last lines and passes its result on.
+    pub fn finish(
+        &self,
+        result: Result<(), ToolError>,
+        count: u64,
+        streams: &mut Streams<'_>,
+    ) -> Result<(), ToolError> {
+        if matches!(&result, Err(ToolError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe) {
+            writeln!(streams.err, "Unable to write to standard out, closing consumer.")?;
+        }
+        writeln!(streams.err, "Processed a total of {count} messages")?;
+        if self.enable_systest_events {
+            writeln!(streams.out, "shutdown_complete")?;
+        }
+        result
     }
 
     /// The formatter's properties.

@@ -3,7 +3,9 @@
 use crate::base::duration::iso_8601_ms;
 use crate::client::consumer::member::MemberConfig;
 use crate::client::consumer::{ConsumerConfig, Member, Reset};
+use crate::client::share_consumer::ShareConfig;
 use crate::commands::ToolError;
+use crate::storage::random_uuid;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -31,7 +33,7 @@ impl Settings<'_> {
         }
     }
 
-    fn number<T: std::str::FromStr>(&self, key: &str, default: T) -> Result<T, ToolError> {
+    pub fn number<T: std::str::FromStr>(&self, key: &str, default: T) -> Result<T, ToolError> {
         match self.properties.get(key) {
             None => Ok(default),
             Some(text) => text.trim().parse().map_err(|_| {
@@ -62,7 +64,7 @@ impl Settings<'_> {
         T: Copy,
     {
         let given = self.properties.get(key).map_or(default, |text| text.trim());
-        let found = known.iter().find(|(name, _)| *name == given).map(|(_, value)| *value);
+        let found = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(given)).map(|(_, value)| *value);
         found.ok_or_else(|| {
             let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
             let names = names.join(", ");
@@ -93,6 +95,32 @@ impl Settings<'_> {
                 self.one_of(key, "latest", &known)
             }
         }
+    }
+
+    pub fn max_poll_records(&self) -> Result<usize, ToolError> {
+        self.number("max.poll.records", 500).map(|count: usize| count.max(1))
+    }
+
+    /// The settings of a new member of a share group.
+    pub fn share(&self, group: &str, topic: &str) -> Result<ShareConfig, ToolError> {
+        self.check()?;
+        if let Some(key) =
+            ["auto.offset.reset", "isolation.level"].iter().find(|key| self.properties.contains_key(**key))
+        {
+            return Err(ToolError::Failed(format!(
+                "{key} cannot be set when using a share group. Set share.{key} with kafka-configs.sh --group {group}."
+            )));
+        }
+        let modes = [("batch_optimized", false), ("record_limit", true)];
+        Ok(ShareConfig {
+            group: group.into(),
+            member_id: random_uuid().to_string().into(),
+            topic: topic.into(),
+            fetch: self.consumer()?,
+            max_records: i32::try_from(self.max_poll_records()?).unwrap_or(i32::MAX),
+            is_record_limit: self.one_of("share.acquire.mode", "batch_optimized", &modes)?,
+            creates_topic: self.flag("allow.auto.create.topics", true)?,
+        })
     }
 
     pub fn member(&self, group: &str) -> Result<Member, ToolError> {

@@ -1,6 +1,6 @@
 //! How records are printed: Kafka's formatters, by the names of their classes.
 
-use super::arguments::Arguments;
+use super::consumer_arguments::ConsumerArguments;
 use super::deserializer::Deserializer;
 use crate::client::consumer::ConsumedRecord;
 use crate::commands::ToolError;
@@ -54,7 +54,7 @@ impl Formatter {
     ///
     /// # Errors
     /// A class that only a JVM can load.
-    pub fn of(arguments: &Arguments) -> Result<Self, ToolError> {
+    pub fn of(arguments: &ConsumerArguments) -> Result<Self, ToolError> {
         if arguments.connect.json() {
             return Ok(Self::Json);
         }
@@ -145,10 +145,11 @@ impl Layout {
         if self.offset {
             columns.push(text(format!("Offset:{}", record.offset)));
         }
-        // Kafka's console consumer hands neither on to its formatter.
         if self.delivery {
-            columns.push(Cow::Borrowed(b"Delivery:NOT_PRESENT"));
+            let count = record.delivery_count.map_or("NOT_PRESENT".to_owned(), |count| count.to_string());
+            columns.push(text(format!("Delivery:{count}")));
         }
+        // Kafka's console consumers do not pass the epoch to their formatter.
         if self.epoch {
             columns.push(Cow::Borrowed(b"Epoch:NOT_PRESENT"));
         }
@@ -238,7 +239,7 @@ fn item(record: &ConsumedRecord) -> Json {
         Json::Object(vec![("key", text(Some(name))), ("value", plain(value.as_ref()))])
     };
     let kind = if record.log_append_time { "LogAppendTime" } else { "CreateTime" };
-    Json::Object(vec![
+    let mut fields = vec![
         ("topic", Json::Text(record.topic.to_string())),
         ("partition", Json::Int(record.partition.into())),
         ("offset", Json::Int(record.offset)),
@@ -247,7 +248,9 @@ fn item(record: &ConsumedRecord) -> Json {
         ("headers", Json::Array(record.headers.iter().map(header).collect())),
         ("key", plain(record.key.as_ref())),
         ("value", plain(record.value.as_ref())),
-    ])
+    ];
+    fields.extend(record.delivery_count.map(|count| ("deliveryCount", Json::Int(count.into()))));
+    Json::Object(fields)
 }
 
 #[cfg(test)]
@@ -261,6 +264,7 @@ mod tests {
             offset: 7,
             timestamp: 99,
             log_append_time: false,
+            delivery_count: None,
             key: None,
             value: Some(Bytes::from_static(b"v")),
             headers: vec![("a".into(), Some(Bytes::from_static(b"1"))), ("b".into(), None)],

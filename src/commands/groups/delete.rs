@@ -1,47 +1,76 @@
 //! Deleting groups, and offsets of groups.
 
-use super::{Arguments, Failure, group_ids, partitions_of};
+use super::arguments::{GroupArguments, partitions_of};
+use super::kind::{Failure, Kind};
+use super::topology;
 use crate::base::{ErrorCode, TopicPartition};
+use crate::client::groups::Listing;
 use crate::client::{ClientError, Cluster};
 use crate::commands::Streams;
+use crate::commands::print::separated;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn groups(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for id in group_ids(arguments, cluster)? {
-        match cluster.delete_group(&id) {
-            Ok(()) => done.push(format!("'{id}'")),
-            Err(error) => failed.push((id, error)),
+/// Returns the groups that were deleted.
+pub fn groups(
+    kind: Kind,
+    arguments: &GroupArguments,
+    cluster: &mut Cluster,
+    streams: &mut Streams<'_>,
+) -> Result<Vec<String>, Failure> {
+    let listed = if kind == Kind::Consumer { Vec::new() } else { kind.list(cluster)? };
+    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
+    for id in arguments.group_ids(kind, cluster)? {
+        match check_deletable(kind, &id, &listed)
+            .and_then(|()| cluster.delete_group(&id).map_err(|it| it.with_exception()))
+        {
+            Ok(()) => deleted.push(id),
+            Err(why) => failed.push((id, why)),
         }
     }
-    let done = done.join(", ");
+    let (name, quoted) = (kind.name(), separated(deleted.iter().map(|id| format!("'{id}'")), ", "));
     if failed.is_empty() {
-        writeln!(streams.out, "Deletion of requested consumer groups ({done}) was successful.")?;
-        return Ok(());
+        writeln!(streams.out, "Deletion of requested {name} groups ({quoted}) was successful.")?;
+        return Ok(deleted);
     }
-    writeln!(streams.out, "\nError: Deletion of some consumer groups failed:")?;
-    for (id, error) in failed {
-        writeln!(streams.out, "* Group '{id}' could not be deleted due to: {}", error.with_exception())?;
+    writeln!(streams.out, "\nError: Deletion of some {name} groups failed:")?;
+    for (id, why) in failed {
+        writeln!(streams.out, "* Group '{id}' could not be deleted due to: {why}")?;
     }
-    if !done.is_empty() {
-        writeln!(streams.out, "\nThese consumer groups were deleted successfully: {done}")?;
+    if !deleted.is_empty() {
+        let end = if kind == Kind::Streams { "." } else { "" };
+        writeln!(streams.out, "\nThese {name} groups were deleted successfully: {quoted}{end}")?;
     }
-    Ok(())
+    Ok(deleted)
 }
 
-pub fn offsets(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
+/// DeleteGroups deletes a group of any type, so the type is checked here.
+fn check_deletable(kind: Kind, id: &str, listed: &[Listing]) -> Result<(), String> {
+    let wrong_type =
+        |why| Err(format!("java.lang.IllegalArgumentException: Group '{id}' {why} {} group.", kind.name()));
+    match (kind, listed.iter().find(|group| group.id == id)) {
+        (Kind::Share, None) => wrong_type("is not a"),
+        (Kind::Streams, None) => wrong_type("does not exist or is not a"),
+        (_, Some(group)) if group.state != "Empty" => {
+            let why = format!("{} group '{id}' is not EMPTY.", group.kind);
+            Err(ClientError::Broker(ErrorCode::NonEmptyGroup, Some(why)).with_exception())
+        }
+        _ => Ok(()),
+    }
+}
+
+pub fn offsets(arguments: &GroupArguments, cluster: &mut Cluster, streams: &mut Streams<'_>) -> Result<(), Failure> {
     let group = arguments.group.first().map(String::as_str).unwrap_or_default();
     let mut results: BTreeMap<TopicPartition, Option<ClientError>> = BTreeMap::new();
-    let mut partitions = BTreeSet::new();
+    // Only `streams-groups --all-input-topics` names no topic.
+    let mut partitions =
+        if arguments.topic.is_empty() { topology::committed_inputs(cluster, group)? } else { BTreeSet::new() };
     for topic in &arguments.topic {
         if topic.contains(':') {
             partitions.extend(partitions_of(topic)?);
             continue;
         }
         match cluster.topics_named(&[topic]) {
-            Ok(topics) => partitions.extend(topics.values().flat_map(|topic| {
-                topic.partitions.iter().map(|partition| TopicPartition::new(&*topic.name, partition.index))
-            })),
+            Ok(topics) => partitions.extend(topics.values().flat_map(|topic| topic.topic_partitions())),
             Err(error) => drop(results.insert(TopicPartition::new(&**topic, -1), Some(error))),
         }
     }

@@ -1,12 +1,12 @@
 //! Where the records come from: one partition, all of some topics, or what a group assigns.
 
-use super::arguments::Arguments;
 use super::settings::Settings;
 use crate::base::topic::is_internal;
-use crate::base::{ErrorCode, Instant, TopicPartition};
-use crate::client::ClientError;
+use crate::base::{ErrorCode, Instant, TimestampMs, TopicPartition};
 use crate::client::consumer::{ConsumedRecord, Consumer, Member};
 use crate::client::offsets::{EARLIEST, LATEST};
+use crate::client::{ClientError, Cluster};
+use crate::commands::connect::Properties;
 use crate::commands::pattern::Pattern;
 use crate::commands::{Streams, ToolError};
 use crate::ring::clock;
@@ -50,41 +50,49 @@ pub struct Reading {
     output: Output,
     /// `max.poll.interval.ms`.
     poll_interval: Duration,
+    /// What the group has changed since the caller last took it.
+    pub rebalance: Rebalance,
     _signals: Signals,
 }
 
+/// The last change of a member's partitions.
+#[derive(Default)]
+pub struct Rebalance {
+    pub revoked: Option<(TimestampMs, BTreeSet<TopicPartition>)>,
+    pub assigned: Option<BTreeSet<TopicPartition>>,
+}
+
 /// What is read.
-enum Wanted {
+pub enum Wanted {
     Partition,
     Topic(String),
     Pattern(Pattern),
 }
 
 impl Reading {
-    /// Finds the first offset of `--partition`; all else is found while reading.
-    pub fn begin(arguments: &Arguments) -> Result<Self, ToolError> {
-        let properties = arguments.properties()?;
-        let settings = Settings { properties: &properties };
+    /// Connects to nothing yet. `patience` is how long to wait for a record.
+    pub fn new(
+        mut cluster: Cluster,
+        properties: &Properties,
+        wanted: Wanted,
+        patience: Option<Duration>,
+    ) -> Result<Self, ToolError> {
+        let settings = Settings { properties };
         settings.check()?;
         let config = settings.consumer()?;
-        let mut cluster = arguments.connect.cluster_with("console-consumer", &properties)?;
-        let wanted = match (&arguments.topic, &arguments.include, arguments.partition) {
-            (Some(_), _, Some(_)) => Wanted::Partition,
-            (Some(topic), ..) => Wanted::Topic(topic.clone()),
-            (None, pattern, _) => Wanted::Pattern(Pattern::whole(pattern.as_deref().unwrap_or_default())?),
-        };
         let member = properties.get("group.id").map(|group| settings.member(group)).transpose()?;
         let commits = settings.flag("enable.auto.commit", true)? && member.is_some();
         let interval = settings.ms("auto.commit.interval.ms", 5_000)?;
         let signals = Signals::install()?;
         cluster.end_with_signals(true);
         let now = clock::mono();
-        let mut reading = Self {
+        Ok(Self {
             consumer: Consumer::new(cluster, config),
             member,
             wanted,
             waits_since: now,
-            patience: arguments.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+            patience,
+            rebalance: Rebalance::default(),
             auto_commit: commits.then_some(interval),
             commit_due: now.plus(interval),
             refresh_due: now,
@@ -98,18 +106,17 @@ impl Reading {
             output: Output::new(),
             poll_interval: settings.ms("max.poll.interval.ms", 300_000)?,
             _signals: signals,
-        };
-        if let (Some(topic), Some(partition)) = (&arguments.topic, arguments.partition) {
-            let at = TopicPartition::new(topic.as_str(), partition);
-            let offset = reading.first_offset(arguments, &at)?;
-            reading.consumer.assign([(at, Some(offset))].into());
-        }
-        Ok(reading)
+        })
     }
 
-    /// Where `--offset` and `--from-beginning` point in a partition.
-    fn first_offset(&mut self, arguments: &Arguments, at: &TopicPartition) -> Result<i64, ToolError> {
-        let given = arguments.offset.as_deref().unwrap_or(if arguments.from_beginning { "earliest" } else { "latest" });
+    /// Reads one partition from `offset`: a number, `earliest` or `latest`.
+    pub fn seek(&mut self, at: TopicPartition, offset: &str) -> Result<(), ToolError> {
+        let offset = self.first_offset(offset, &at)?;
+        self.consumer.assign([(at, Some(offset))].into());
+        Ok(())
+    }
+
+    fn first_offset(&mut self, given: &str, at: &TopicPartition) -> Result<i64, ToolError> {
         let place = match given.to_ascii_lowercase().as_str() {
             "earliest" => EARLIEST,
             "latest" => LATEST,
@@ -144,8 +151,7 @@ impl Reading {
             }
             // Whoever looks at the output sees all there is before there is a pause.
             self.write_out(streams)?;
-            let late = self.late();
-            if late.is_some_and(|late| clock::mono() >= late) {
+            if self.has_timed_out() {
                 writeln!(
                     streams.err,
                     "ERROR Error processing message, terminating consumer process: \
@@ -153,13 +159,57 @@ impl Reading {
                 )?;
                 return Ok(None);
             }
-            let until = self.next_due(late);
-            let reads = self.consumer.assignment().next().is_some();
-            match reads {
-                true => self.consumer.poll(until)?,
-                false => drop(wait(std::iter::empty(), None, until)?),
-            }
+            self.fetch()?;
         }
+    }
+
+    /// Up to `count_max` records, which may be committed from now on. Returns none after waiting or a rebalance.
+    pub fn poll(&mut self, count_max: usize, streams: &mut Streams<'_>) -> Result<Vec<ConsumedRecord>, ToolError> {
+        if stopped() {
+            return Err(ToolError::Interrupted);
+        }
+        self.consumer.cluster.limit(self.late());
+        self.keep_up(streams)?;
+        let records = std::iter::from_fn(|| self.consumer.next().transpose()).take(count_max);
+        let records = records.collect::<Result<Vec<_>, _>>()?;
+        self.consumer.done();
+        if !records.is_empty() {
+            self.waits_since = clock::mono();
+        } else if self.rebalance.assigned.is_none() {
+            self.fetch()?;
+        }
+        Ok(records)
+    }
+
+    /// Waits for records, or until something else is due.
+    fn fetch(&mut self) -> Result<(), ToolError> {
+        let until = self.next_due(self.late());
+        let reads = self.consumer.assignment().next().is_some();
+        match reads {
+            true => self.consumer.poll(until)?,
+            false => drop(wait(std::iter::empty(), None, until)?),
+        }
+        Ok(())
+    }
+
+    /// Whether no record came in time.
+    pub fn has_timed_out(&self) -> bool {
+        self.late().is_some_and(|late| clock::mono() >= late)
+    }
+
+    /// Commits these offsets, also after a signal.
+    pub fn commit_sync(&mut self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), ClientError> {
+        let Some(member) = &mut self.member else { return Ok(()) };
+        self.consumer.cluster.end_with_signals(false);
+        let committed = self.consumer.cluster.call(|cluster| member.commit(cluster, offsets));
+        self.consumer.cluster.end_with_signals(true);
+        committed
+    }
+
+    fn revoke(&mut self) {
+        let owned: BTreeSet<_> = self.consumer.assignment().cloned().collect();
+        self.rebalance.revoked = (!owned.is_empty()).then(|| (clock::now().wall, owned));
+        self.consumer.assign(BTreeMap::new());
     }
 
     fn late(&self) -> Option<Instant> {
@@ -335,8 +385,8 @@ impl Reading {
         if self.auto_commit.is_some() {
             self.commit(streams)?;
         }
+        self.revoke();
         let Some(member) = &mut self.member else { return Ok(Ok(())) };
-        self.consumer.assign(BTreeMap::new());
         match member.join(&mut self.consumer.cluster) {
             Ok(assigned) => self.assigned = Some(assigned),
             Err(error) => return Ok(Err(error)),
@@ -353,7 +403,7 @@ impl Reading {
         };
         let offsets = assigned.iter().map(|at| (at.clone(), committed.get(at).map(|committed| committed.offset)));
         self.consumer.assign(offsets.collect());
-        self.assigned = None;
+        self.rebalance.assigned = self.assigned.take();
         Ok(())
     }
 
@@ -396,5 +446,6 @@ impl Reading {
         }
         // Its session ends by itself when it cannot say goodbye.
         drop(member.leave(cluster));
+        self.revoke();
     }
 }
