@@ -28,6 +28,7 @@ use clap::{ArgMatches, Command};
 use std::io;
 
 pub use connect::{Connect, ConnectAnyNode};
+pub use nodes::storage::storage_json;
 pub use output::{Output, Streams};
 pub use scripts::{Script, command_line, scripts};
 pub use shell_files::write_shell_files;

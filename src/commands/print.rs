@@ -87,3 +87,16 @@ pub fn of_partition(at: &TopicPartition, more: impl IntoIterator<Item = (&'stati
 pub fn bracketed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", separated(items, ", "))
 }
+
+/// `Double.toString`: from ten million on, and below a thousandth, with an exponent.
+pub fn java_double(value: f64) -> String {
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) || !value.is_finite() {
+        return format!("{value:?}");
+    }
+    let text = format!("{value:e}");
+    match text.split_once('e') {
+        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
+        Some((digits, exponent)) => format!("{digits}.0E{exponent}"),
+        None => text,
+    }
+}

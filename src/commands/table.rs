@@ -16,6 +16,7 @@ pub const TOOLS: &[Tool] = &[
     partitions::leader_election::TOOL,
     nodes::cluster::TOOL,
     nodes::metadata_quorum::TOOL,
+    nodes::metadata_shell::TOOL,
     nodes::broker_api_versions::TOOL,
     partitions::transactions::TOOL,
     nodes::features::TOOL,

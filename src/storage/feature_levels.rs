@@ -26,6 +26,14 @@ pub fn levels_of(release: Release) -> impl Iterator<Item = (&'static str, i16)> 
     })
 }
 
+/// The levels of other features that a level requires.
+pub fn requirements(feature: &str, level: i16) -> impl Iterator<Item = (&'static str, i16)> {
+    NEEDS
+        .into_iter()
+        .filter(move |(of, at, ..)| *of == feature && *at == level)
+        .map(|(.., other, level)| (other, level))
+}
+
 /// `feature=level`.
 ///
 /// # Errors
@@ -68,9 +76,9 @@ pub fn dependencies(asked: &str) -> Result<String, String> {
     if !(known.min..=known.max).contains(&level) {
         return Err(format!("No feature:{feature} with feature level {level}"));
     }
-    let needs = NEEDS.iter().filter(|(of, at, ..)| *of == feature && *at == level);
-    let need = |(_, _, other, needed): &(&str, i16, &str, i16)| {
-        let name = Release::by_level(*needed).filter(|_| *other == METADATA_VERSION);
+    let needs = requirements(feature, level);
+    let need = |(other, needed): (&str, i16)| {
+        let name = Release::by_level(needed).filter(|_| other == METADATA_VERSION);
         let name = name.map(|release| format!(" ({})", release.name)).unwrap_or_default();
         format!("    {other}={needed}{name}\n")
     };

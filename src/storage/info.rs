@@ -3,11 +3,22 @@
 use super::all_dirs;
 use super::format::read_meta;
 use crate::config::Config;
+use crate::config::meta_properties::MetaProperties;
 use crate::log::dir::{self, DirState};
 use crate::ring::fs;
 
-/// The report, and whether all is well.
-pub(super) fn info(config: &Config) -> (String, bool) {
+/// The state of a node's log directories.
+pub struct Inspection {
+    /// Those that exist.
+    pub directories: Vec<String>,
+    /// Those with a readable `meta.properties`.
+    pub formatted: Vec<(String, MetaProperties)>,
+    /// One sentence each.
+    pub problems: Vec<String>,
+}
+
+/// Reads the log directories' `meta.properties`. Blocking.
+pub fn inspect(config: &Config) -> Inspection {
     let mut dirs = all_dirs(config);
     dirs.sort();
     let (mut found, mut metas, mut problems) = (Vec::new(), Vec::new(), Vec::new());
@@ -36,8 +47,14 @@ pub(super) fn info(config: &Config) -> (String, bool) {
             problems.push(format!("{shown} belongs to another cluster or node: {meta}"));
         }
     }
-    let mut report = section("Found log director", found, "y:", "ies:");
-    if let Some(meta) = first {
+    Inspection { directories: found, formatted: metas, problems }
+}
+
+/// The report, and whether all is well.
+pub(super) fn info(config: &Config) -> (String, bool) {
+    let Inspection { directories, formatted, problems } = inspect(config);
+    let mut report = section("Found log director", directories, "y:", "ies:");
+    if let Some((_, meta)) = formatted.first() {
         report.push_str(&format!("Found metadata: {meta}\n\n"));
     }
     let well = problems.is_empty();

@@ -18,6 +18,7 @@ pub mod takeover;
 pub use absent::MissingPartitions;
 pub use command::{Outcome, run};
 pub use format::{FormatError, FormatRequest, Quorum, format};
+pub use info::{Inspection, inspect};
 pub use known_dirs::{KNOWN_DIRS, KnownDirs};
 pub use open::{Opened, open};
 pub use role::resolve_role;

@@ -141,7 +141,7 @@ impl Session {
         data: &PartitionData,
         records: &mut Vec<ConsumedRecord>,
     ) -> Result<(), ClientError> {
-        let Some(Records::Bytes(batches)) = &data.records else { return Ok(()) };
+        let Records::Bytes(batches) = &data.records else { return Ok(()) };
         let partition = data.partition_index;
         let at = TopicPartition::new(&*config.topic, partition);
         let mut fetched = Fetched::new(at, batches.clone(), 0, &[], config.fetch.check_crcs)?;

@@ -1,5 +1,6 @@
 //! `corelog features` (`org.apache.kafka.tools.FeatureCommand`).
 
+use super::storage;
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::{json, number};
@@ -140,6 +141,12 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             }
             let how = (disable.unsafe_downgrade, disable.dry_run);
             update(&mut cluster()?, Verb::Disable, &levels, how, streams)
+        }
+        Some(Action::VersionMapping(asked)) if connect.json() => {
+            Ok(json(streams, &storage::version_mapping(asked.release_version.as_deref()).map_err(ToolError::Failed)?)?)
+        }
+        Some(Action::FeatureDependencies(asked)) if connect.json() => {
+            Ok(json(streams, &storage::dependencies(&asked.feature).map_err(ToolError::Failed)?)?)
         }
         Some(Action::VersionMapping(asked)) => {
             let levels = feature_levels::mapping(asked.release_version.as_deref()).map_err(ToolError::Failed)?;

@@ -5,3 +5,5 @@ pub mod cluster;
 pub mod features;
 pub mod log_dirs;
 pub mod metadata_quorum;
+pub mod metadata_shell;
+pub mod storage;

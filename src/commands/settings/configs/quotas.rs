@@ -8,7 +8,7 @@ use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::client::configs::Change;
 use crate::commands::Streams;
-use crate::commands::print::{json, separated, text};
+use crate::commands::print::{java_double, json, separated, text};
 use crate::protocol::json::Json;
 use crate::protocol::messages::alter_client_quotas_request as alter_quotas;
 use crate::protocol::messages::alter_user_scram_credentials_request::{
@@ -296,19 +296,6 @@ fn quota_item(entry: &EntryData) -> Json {
         ("entity", Json::Array(entry.entity.iter().map(entity).collect())),
         ("quotas", Json::Array(entry.values.iter().map(quota).collect())),
     ])
-}
-
-/// `Double.toString`: from ten million on, and below a thousandth, with an exponent.
-fn java_double(value: f64) -> String {
-    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) || !value.is_finite() {
-        return format!("{value:?}");
-    }
-    let text = format!("{value:e}");
-    match text.split_once('e') {
-        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
-        Some((digits, exponent)) => format!("{digits}.0E{exponent}"),
-        None => text,
-    }
 }
 
 #[cfg(test)]

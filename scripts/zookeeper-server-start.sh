@@ -1,0 +1,1 @@
+successor.sh
