@@ -24,9 +24,15 @@ fn main() -> ExitCode {
         Ok(words) => words,
         Err(successor) => return tell(&successor, false),
     };
+    let mut as_json = false;
     let parsed = program().try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),
-        _ => Arguments::from_arg_matches_mut(&mut matches).map(Ok),
+        _ => {
+            if let Some(given) = matches.subcommand_matches("storage") {
+                as_json = commands::Output::from_arg_matches(given)?.is_json();
+            }
+            Arguments::from_arg_matches_mut(&mut matches).map(Ok)
+        }
     });
     let arguments = match parsed {
         Ok(Ok(arguments)) => arguments,
@@ -43,6 +49,12 @@ fn main() -> ExitCode {
         }
     };
     match arguments.command {
+        Some(Command::Storage(command)) if as_json => {
+            match commands::storage_json(&command, &|file| load(Some(file.to_owned()), Vec::new())) {
+                Ok((json, success)) => print(&format!("{json}\n"), ExitCode::from(u8::from(!success))),
+                Err(why) => tell(&why, false),
+            }
+        }
         Some(Command::Storage(command)) => {
             let done = storage::run(&command, &|file| load(Some(file.to_owned()), Vec::new()), clock::now().wall);
             tell(&done.text, done.success)
@@ -74,7 +86,9 @@ fn main() -> ExitCode {
 }
 
 fn program() -> clap::Command {
-    Arguments::command().subcommands(TOOLS.iter().map(commands::Tool::command))
+    Arguments::command()
+        .mut_subcommand("storage", commands::Output::add_to)
+        .subcommands(TOOLS.iter().map(commands::Tool::command))
 }
 
 /// Runs a command on a node of this machine; both outcomes are a sentence.

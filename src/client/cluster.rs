@@ -324,7 +324,7 @@ impl Cluster {
         if self.controller.is_none() {
             self.metadata_or_create(Some(&[]), true)?;
         }
-        let unknown = || ClientError::Network("the cluster has no controller for now".into());
+        let unknown = || ClientError::Network("the cluster currently has no active controller".into());
         self.controller.ok_or_else(unknown)
     }
 
@@ -357,7 +357,7 @@ impl Cluster {
     /// # Errors
     /// `Network` for a broker that is not known (any more).
     pub fn listens_on(&self, id: i32) -> Result<&Endpoint, ClientError> {
-        let unknown = || ClientError::Network(format!("broker {id} is not in the cluster for now"));
+        let unknown = || ClientError::Network(format!("broker {id} is not in the cluster's current metadata"));
         self.brokers.get(&id).ok_or_else(unknown)
     }
 

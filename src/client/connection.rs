@@ -248,7 +248,7 @@ impl Connection {
         header.encode(&mut encoder, header_version)?;
         request.encode(&mut encoder, version)?;
         let mut frame = BytesMut::with_capacity(4 + size);
-        let length = u32::try_from(size).map_err(|_| ClientError::Config("a request above 4 GiB".into()))?;
+        let length = u32::try_from(size).map_err(|_| ClientError::Config("the request is larger than 4 GiB".into()))?;
         frame.extend_from_slice(&length.to_be_bytes());
         for part in encoder.finish() {
             match part {
@@ -366,14 +366,14 @@ impl Connection {
     /// Puts an answer where the one who asked finds it. Brokers answer a connection's requests in order.
     fn assign(&mut self, frame: Bytes) -> Result<(), ClientError> {
         let Some(Unanswered { id, key, version }) = self.unanswered.pop_front() else {
-            return Err(ClientError::Malformed(format!("{} answers what was not asked", self.endpoint)));
+            return Err(ClientError::Malformed(format!("{} sent a response without a request", self.endpoint)));
         };
         let mut decoder = Decoder::new(frame);
         let header_version = ApiKey::from_i16(key).map_or(0, |key| key.response_header_version(version));
         let header = ResponseHeader::decode(&mut decoder, header_version)?;
         if header.correlation_id != id {
             return Err(ClientError::Malformed(format!(
-                "{} answers request {} where {id} is the oldest",
+                "{} sent correlation id {}, expected {id}",
                 self.endpoint, header.correlation_id
             )));
         }

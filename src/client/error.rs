@@ -162,9 +162,9 @@ fn meaning(code: ErrorCode) -> &'static str {
         E::GroupIdNotFound => "The group id does not exist.",
         E::NonEmptyGroup => "The group is not empty.",
         E::GroupSubscribedToTopic => "A member of the group is subscribed to the topic.",
-        E::OffsetOutOfRange => "The offset is outside of what the partition holds.",
+        E::OffsetOutOfRange => "The offset is out of range for the partition.",
         E::NotController => "This broker is not the controller.",
-        E::LeaderNotAvailable => "The partition has no leader for now.",
+        E::LeaderNotAvailable => "The partition currently has no leader.",
         E::NotLeaderOrFollower => "The broker asked is not the partition's leader.",
         E::TopicAuthorizationFailed => "Topic authorization failed.",
         E::GroupAuthorizationFailed => "Group authorization failed.",
@@ -180,10 +180,10 @@ fn meaning(code: ErrorCode) -> &'static str {
              authenticated channels."
         }
         E::InvalidPrincipalType => "Supplied principalType is not supported.",
-        E::MessageTooLarge => "The records take more than the topic's max.message.bytes.",
+        E::MessageTooLarge => "The batch is larger than the topic's max.message.bytes.",
         E::RebalanceInProgress => "The group is rebalancing.",
         E::UnknownMemberId => "The coordinator does not know this member.",
-        E::ElectionNotNeeded => "The wanted leader leads already.",
+        E::ElectionNotNeeded => "No election is needed for this partition.",
         E::PreferredLeaderNotAvailable => "The preferred leader is not available.",
         E::NoReassignmentInProgress => "No reassignment of this partition is in progress.",
         _ => code.name(),
@@ -200,7 +200,7 @@ impl From<EncodeError> for ClientError {
 
 impl From<DecodeError> for ClientError {
     fn from(error: DecodeError) -> Self {
-        Self::Malformed(format!("an answer that cannot be read: {error}"))
+        Self::Malformed(format!("cannot decode the response: {error}"))
     }
 }
 

@@ -50,7 +50,7 @@ impl Endpoint {
             Ok(list) if list.is_empty() => Err(ClientError::Config("no bootstrap server is given".into())),
             Ok(list) => Ok(list),
             Err(entry) => Err(ClientError::Config(format!(
-                "\"{entry}\" is no host:port: give bootstrap servers like host1:9091,host2:9092"
+                "\"{entry}\" is not a host:port: give bootstrap servers like host1:9091,host2:9092"
             ))),
         }
     }

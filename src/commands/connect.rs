@@ -120,7 +120,7 @@ impl Connect {
     fn servers(&self) -> Result<&str, ToolError> {
         if self.zookeeper.is_some() {
             return Err(ToolError::Usage(
-                "--zookeeper is gone since Kafka 3.0: name a broker with --bootstrap-server host:port".into(),
+                "--zookeeper was removed in Kafka 3.0: name a broker with --bootstrap-server host:port".into(),
             ));
         }
         let missing = || ToolError::Usage("--bootstrap-server must be specified".into());

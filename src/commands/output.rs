@@ -1,6 +1,6 @@
 //! `--output json`: the flag, and the routing that keeps everything but JSON off standard output.
 
-use clap::{ArgMatches, Args, ValueEnum};
+use clap::{ArgMatches, Args, Command, ValueEnum};
 use std::io::{self, Write};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -21,6 +21,11 @@ pub struct Output {
 }
 
 impl Output {
+    /// Adds the flags to a command that is declared below this module.
+    pub fn add_to(command: Command) -> Command {
+        command.args(Self::augment_args(Command::new("output")).get_arguments().cloned())
+    }
+
     /// Whether to print JSON.
     pub fn is_json(&self) -> bool {
         self.json || self.output == Some(Format::Json)

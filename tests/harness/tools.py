@@ -16,6 +16,11 @@ from .process import die_with_us
 CLASSES = {name.removeprefix("kafka-"): cls for name, cls in KAFKA_TOOLS.items()} | {
     "acls": "org.apache.kafka.tools.AclCommand",
     "delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
+    "client-metrics": "org.apache.kafka.tools.ClientMetricsCommand",
+    "e2e-latency": "org.apache.kafka.tools.EndToEndLatency",
+    "share-consumer-perf-test": "org.apache.kafka.tools.ShareConsumerPerformance",
+    "streams-application-reset": "org.apache.kafka.tools.StreamsResetter",
+    "verifiable-share-consumer": "org.apache.kafka.tools.VerifiableShareConsumer",
     "metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
 }
 

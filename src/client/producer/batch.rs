@@ -79,7 +79,7 @@ impl Batch {
         if packing.codec == Compression::None {
             return Ok(self.plain.clone());
         }
-        let failed = |why: String| ClientError::Malformed(format!("a batch that cannot be packed: {why}"));
+        let failed = |why: String| ClientError::Malformed(format!("cannot compress a batch: {why}"));
         let view = BatchView::parse(&self.plain).map_err(|e| failed(e.to_string()))?;
         let (header, body) = rebuild(&view, packing, None, self.plain.len()).map_err(|e| failed(format!("{e:?}")))?;
         let mut whole = BytesMut::with_capacity(header.as_bytes().len() + body.len());

@@ -43,7 +43,7 @@ pub struct ProducerConfig {
 
 /// What would change where or how records are written, and cannot be done here.
 const REFUSED: &[(&str, &str)] = &[
-    ("transactional.id", "the lines would be written outside of any transaction"),
+    ("transactional.id", "this tool does not write in transactions"),
     ("partitioner.class", "there is no JVM to load it"),
     ("interceptor.classes", "there is no JVM to load them"),
 ];
@@ -132,7 +132,7 @@ fn packing(properties: &BTreeMap<String, String>) -> Result<Packing, ClientError
 fn number<T: FromStr>(properties: &BTreeMap<String, String>, key: &str, default: T) -> Result<T, ClientError> {
     match properties.get(key) {
         None => Ok(default),
-        Some(text) => text.trim().parse().map_err(|_| wrong(key, text, "not a number that it can have")),
+        Some(text) => text.trim().parse().map_err(|_| wrong(key, text, "not a number in the allowed range")),
     }
 }
 

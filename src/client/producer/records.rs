@@ -53,7 +53,7 @@ pub struct Written {
 /// The base offset of a batch, or why it was refused.
 pub(super) fn outcome(result: Option<&PartitionProduceResponse>) -> Result<i64, ClientError> {
     let Some(result) = result else {
-        return Err(ClientError::Malformed("a produce answer without the partition".into()));
+        return Err(ClientError::Malformed("the Produce response omits a requested partition".into()));
     };
     let of_record = result.record_errors.iter().find_map(|error| error.batch_index_error_message.as_deref());
     ClientError::check(result.error_code, result.error_message.as_deref().or(of_record)).map(|()| result.base_offset)

@@ -30,7 +30,7 @@ struct Arguments {
     /// List the types, or groups of some types: classic,consumer
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_name = "TYPE")]
     r#type: Option<String>,
-    /// Say whether a regular expression can be used in a subscription
+    /// Check whether a regular expression can be used in a subscription
     #[arg(long, value_name = "REGEX")]
     validate_regex: Option<String>,
 }

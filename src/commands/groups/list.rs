@@ -27,7 +27,7 @@ struct Arguments {
     /// Only groups of this protocol
     #[arg(long)]
     protocol: Option<String>,
-    /// Only groups of consumers, also classic and simple ones
+    /// Only consumer groups, including classic and simple ones
     #[arg(long)]
     consumer: bool,
     /// Only share groups

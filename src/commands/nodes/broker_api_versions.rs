@@ -13,7 +13,7 @@ use clap::{Args, FromArgMatches};
 pub const TOOL: Tool = Tool {
     name: "broker-api-versions",
     script: "kafka-broker-api-versions.sh",
-    about: "Tells which versions of each API the brokers serve",
+    about: "Lists the API versions that each broker supports",
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

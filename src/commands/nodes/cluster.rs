@@ -12,7 +12,7 @@ use clap::{Args, Command, FromArgMatches, Subcommand};
 pub const TOOL: Tool = Tool {
     name: "cluster",
     script: "kafka-cluster.sh",
-    about: "Tells a cluster's id and its brokers, and takes brokers out of it",
+    about: "Prints the cluster id, lists endpoints and unregisters brokers",
     arguments: |command| Arguments::augment_args(command).mut_subcommands(with_short_flags),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };
@@ -21,18 +21,18 @@ pub const TOOL: Tool = Tool {
 struct Arguments {
     #[command(subcommand)]
     command: Option<Action>,
-    /// Print the release of Kafka whose tool this is, and our own
+    /// Print the Kafka version that this tool follows, and corelog's version
     #[arg(long)]
     version: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Tells the cluster's id
+    /// Prints the cluster id
     ClusterId(Plain),
-    /// Takes a broker out of the cluster
+    /// Unregisters a broker
     Unregister(Unregister),
-    /// Lists where brokers listen
+    /// Lists the endpoints of brokers or controllers
     ListEndpoints(ListEndpoints),
 }
 
@@ -55,7 +55,7 @@ struct Unregister {
 struct ListEndpoints {
     #[command(flatten)]
     connect: ConnectAnyNode,
-    /// Also brokers that are fenced
+    /// Include fenced brokers
     #[arg(long, conflicts_with = "bootstrap_controller")]
     include_fenced_brokers: bool,
 }

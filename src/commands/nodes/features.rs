@@ -35,15 +35,15 @@ struct Arguments {
 enum Action {
     /// Describes the features and their levels
     Describe(Describe),
-    /// Raises features
+    /// Upgrades feature levels
     Upgrade(Change),
-    /// Lowers features
+    /// Downgrades feature levels
     Downgrade(Change),
-    /// Lowers features to nothing
+    /// Disables features
     Disable(Disable),
-    /// The levels that belong to a release
+    /// Prints the feature levels of a release
     VersionMapping(VersionMappingArguments),
-    /// What levels of features need
+    /// Prints what feature levels depend on
     FeatureDependencies(FeatureDependenciesArguments),
 }
 
@@ -59,16 +59,16 @@ struct Change {
     /// Deprecated: the metadata.version, as 3.9-IV0
     #[arg(long)]
     metadata: Option<String>,
-    /// The release to which all features go
+    /// Set all features to the levels of this release
     #[arg(long)]
     release_version: Option<String>,
     /// A feature and its level: metadata.version=30
     #[arg(long, value_name = "feature=level")]
     feature: Vec<String>,
-    /// Only say whether it can be done
+    /// Validate the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// With downgrade: also where metadata is lost
+    /// With downgrade: proceed even if metadata is lost
     #[arg(long, id = "unsafe")]
     unsafe_downgrade: bool,
 }
@@ -78,10 +78,10 @@ struct Disable {
     /// The feature
     #[arg(long)]
     feature: Vec<String>,
-    /// Only say whether it can be done
+    /// Validate the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// Also where metadata is lost
+    /// Proceed even if metadata is lost
     #[arg(long, id = "unsafe")]
     unsafe_downgrade: bool,
 }

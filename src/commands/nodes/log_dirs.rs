@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub const TOOL: Tool = Tool {
     name: "log-dirs",
     script: "kafka-log-dirs.sh",
-    about: "Tells what lies in the log directories of brokers, as JSON",
+    about: "Lists the partitions in each log directory with their sizes, as JSON",
     arguments: |command| without_broker_list_alias(Arguments::augment_args(command)),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

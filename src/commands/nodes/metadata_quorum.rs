@@ -40,13 +40,13 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Describe {
-    /// A summary
+    /// Print a summary of the quorum
     #[arg(long)]
     status: bool,
-    /// How far each node has come
+    /// Print each node's log end offset and lag
     #[arg(long)]
     replication: bool,
-    /// With --replication: times as so long ago
+    /// With --replication: print times as "N ms ago"
     #[arg(long)]
     human_readable: bool,
 }
@@ -76,7 +76,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         }
         Ok((metadata, answer))
     })?;
-    let none = || ToolError::Failed("the answer holds no quorum".into());
+    let none = || ToolError::Failed("The DescribeQuorum response does not list the quorum's leader.".into());
     let quorum = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or_else(none)?;
     let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id).ok_or_else(none)?;
     match (arguments.connect.json(), describe.status) {

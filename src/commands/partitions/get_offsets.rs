@@ -13,7 +13,7 @@ use std::ops::Range;
 pub const TOOL: Tool = Tool {
     name: "get-offsets",
     script: "kafka-get-offsets.sh",
-    about: "Prints offsets of partitions: their ends, beginnings, or by time",
+    about: "Prints the latest or earliest offsets of partitions, or those at a time",
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

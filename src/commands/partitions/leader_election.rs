@@ -17,7 +17,7 @@ use std::path::PathBuf;
 pub const TOOL: Tool = Tool {
     name: "leader-election",
     script: "kafka-leader-election.sh",
-    about: "Elects leaders of partitions: the preferred ones, or any where there is none in sync",
+    about: "Starts preferred or unclean leader elections",
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };
@@ -26,7 +26,7 @@ pub const TOOL: Tool = Tool {
 struct Arguments {
     #[command(flatten)]
     connect: Connect,
-    /// Deprecated: --command-config
+    /// Deprecated: use --command-config
     #[arg(long = "admin.config", id = "admin_config", value_name = "FILE", hide = true)]
     admin_config: Option<PathBuf>,
     /// preferred or unclean

@@ -31,20 +31,20 @@ pub const TOOL: Tool = Tool {
 struct Arguments {
     #[command(flatten)]
     connect: ConnectAnyNode,
-    /// Tell how far the reassignment of --reassignment-json-file is, and take throttles away when it is done
+    /// Print the status of the reassignment in --reassignment-json-file, and clear throttles once it is complete
     #[arg(long)]
     verify: bool,
     /// Propose a reassignment of --topics-to-move-json-file to the brokers of --broker-list; or the fewest moves for
     /// --remove-broker, --add-broker, --replication-factor and --fix-racks, by default of all topics
     #[arg(long)]
     generate: bool,
-    /// Begin the reassignment of --reassignment-json-file
+    /// Start the reassignment of --reassignment-json-file
     #[arg(long)]
     execute: bool,
-    /// Give up the reassignment of --reassignment-json-file
+    /// Cancel the reassignment of --reassignment-json-file
     #[arg(long)]
     cancel: bool,
-    /// List the reassignments under way
+    /// List the reassignments in progress
     #[arg(long)]
     list: bool,
     /// {"partitions":[{"topic":"foo","partition":1,"replicas":[1,2],"log_dirs":["any","/disk2"]}],"version":1};
@@ -54,7 +54,7 @@ struct Arguments {
     /// {"topics":[{"topic":"foo"}],"version":1}
     #[arg(long, value_name = "FILE")]
     topics_to_move_json_file: Option<PathBuf>,
-    /// Ids of brokers
+    /// With --generate: the ids of the target brokers
     #[arg(long, value_name = "id,...")]
     broker_list: Option<String>,
     /// With --generate: empty these brokers. With --verify: unregister them once they are empty and stopped
@@ -69,7 +69,7 @@ struct Arguments {
     /// With --generate: list the partitions whose replicas share a rack, and spread them
     #[arg(long)]
     fix_racks: bool,
-    /// With --generate: whatever the racks are
+    /// With --generate: ignore racks
     #[arg(long)]
     disable_rack_aware: bool,
     /// With --execute: bytes/s between brokers, -1 for no limit; by default the plan's "throttle", if it has one
@@ -81,7 +81,7 @@ struct Arguments {
     /// How long to wait for moves between log directories to begin, ms
     #[arg(long, value_name = "ms", default_value_t = 10_000)]
     timeout: u64,
-    /// With --execute: beside the reassignments under way
+    /// With --execute: in addition to the reassignments in progress
     #[arg(long)]
     additional: bool,
     /// Leave throttles as they are

@@ -32,13 +32,13 @@ struct Arguments {
     /// Delete topics
     #[arg(long)]
     delete: bool,
-    /// Give topics more partitions
+    /// Increase the partition count of topics
     #[arg(long)]
     alter: bool,
-    /// Tell of topics and their partitions
+    /// Describe topics and their partitions
     #[arg(long)]
     describe: bool,
-    /// The topic; but for --create also a regular expression
+    /// The topic; except with --create, a regular expression
     #[arg(long)]
     topic: Option<String>,
     /// The topic to describe, by its id
@@ -47,7 +47,7 @@ struct Arguments {
     /// A configuration of the topic to create
     #[arg(long, value_name = "name=value")]
     config: Vec<String>,
-    /// ShardStopped since Kafka 4.0: use configs --alter --delete-config
+    /// Removed in Kafka 4.0: use configs --alter --delete-config
     #[arg(long, hide = true)]
     delete_config: Vec<String>,
     /// How many partitions
@@ -62,7 +62,7 @@ struct Arguments {
     /// Describe only partitions with replicas out of sync
     #[arg(long)]
     under_replicated_partitions: bool,
-    /// Describe only partitions whose leader is not there
+    /// Describe only partitions without an available leader
     #[arg(long)]
     unavailable_partitions: bool,
     /// Describe only partitions with less than min.insync.replicas in sync
@@ -71,19 +71,19 @@ struct Arguments {
     /// Describe only partitions with exactly min.insync.replicas in sync
     #[arg(long)]
     at_min_isr_partitions: bool,
-    /// Describe only topics with configurations of their own
+    /// Describe only topics with configuration overrides
     #[arg(long)]
     topics_with_overrides: bool,
-    /// With --alter, --delete, --describe: no topic is no error
+    /// With --alter, --delete, --describe: succeed if the topic does not exist
     #[arg(long)]
     if_exists: bool,
-    /// With --create: a topic that is there is no error
+    /// With --create: succeed if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
     /// Leave internal topics out of a list or description
     #[arg(long)]
     exclude_internal: bool,
-    /// At most so many partitions in one answer
+    /// The maximum number of partitions per response
     #[arg(long, value_name = "#", default_value_t = 2000)]
     partition_size_limit_per_response: i32,
 }
@@ -173,7 +173,7 @@ impl From<std::io::Error> for Failure {
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     arguments.check()?;
     if !arguments.delete_config.is_empty() {
-        writeln!(streams.err, "--delete-config is gone since Kafka 4.0: use configs --alter --delete-config")?;
+        writeln!(streams.err, "--delete-config was removed in Kafka 4.0: use configs --alter --delete-config")?;
     }
     let mut cluster = arguments.connect.cluster("adminclient-1")?;
     let done = match arguments {

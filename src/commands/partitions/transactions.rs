@@ -53,7 +53,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct List {
-    /// Only those that have been running for longer, ms; all when below 0
+    /// Only transactions open for longer than this many ms; negative for all
     #[arg(long, value_name = "ms")]
     duration_filter: Option<i64>,
     /// Only transactional ids that match this regular expression
@@ -77,7 +77,7 @@ struct ForceTerminate {
 
 #[derive(Debug, Args)]
 struct DescribeProducers {
-    /// A broker, to ask this replica; the leader when absent
+    /// The broker whose replica is described; by default the leader
     #[arg(long)]
     broker_id: Option<i32>,
     /// The topic

@@ -21,7 +21,7 @@ pub const TOOL: Tool = Tool {
 struct Arguments {
     #[command(flatten)]
     common: ConsumerArguments,
-    /// All topics whose names fit this regular expression
+    /// All topics whose names match this regular expression
     #[arg(long, alias = "whitelist", value_name = "REGEX")]
     include: Option<String>,
     /// The partition; from its end unless --offset says otherwise
@@ -30,10 +30,10 @@ struct Arguments {
     /// Where to begin in the partition: a number, earliest, or latest
     #[arg(long)]
     offset: Option<String>,
-    /// Begin with the first record where the group has no offset
+    /// Start at the earliest offset where the group has no committed offset
     #[arg(long)]
     from_beginning: bool,
-    /// Go on behind a record that cannot be printed
+    /// Skip a record that cannot be formatted, and continue
     #[arg(long)]
     skip_message_on_error: bool,
     /// read_committed or read_uncommitted

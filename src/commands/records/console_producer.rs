@@ -35,40 +35,40 @@ struct Arguments {
     /// Wait for each record before the next one is read
     #[arg(long)]
     sync: bool,
-    /// none, gzip, snappy, lz4 or zstd; gzip when nothing is said
+    /// none, gzip, snappy, lz4 or zstd; gzip if no value is given
     #[arg(long, num_args = 0..=1, default_missing_value = "gzip", value_name = "CODEC")]
     compression_codec: Option<String>,
-    /// The bytes of a batch
+    /// batch.size: the size of a batch, in bytes
     #[arg(long, value_name = "bytes")]
     batch_size: Option<String>,
-    /// Deprecated: --batch-size
+    /// Deprecated: use --batch-size
     #[arg(long, hide = true)]
     max_partition_memory_bytes: Option<String>,
-    /// How often a batch is sent again (3)
+    /// retries: how often a failed batch is sent again (default: 3)
     #[arg(long, value_name = "#")]
     message_send_max_retries: Option<String>,
-    /// How long to wait before that, in ms (100)
+    /// retry.backoff.ms: the pause before a retry (default: 100)
     #[arg(long, value_name = "ms")]
     retry_backoff_ms: Option<String>,
-    /// How long a record waits for others, in ms (1000)
+    /// linger.ms: how long a batch waits for more records (default: 1000)
     #[arg(long, value_name = "ms")]
     timeout: Option<String>,
-    /// -1 or all, 0, 1 (-1)
+    /// acks: all or -1 (the default), 1 or 0
     #[arg(long, value_name = "acks")]
     request_required_acks: Option<String>,
-    /// How long to wait for an answer, in ms (1500)
+    /// request.timeout.ms: how long to wait for a response (default: 1500)
     #[arg(long, value_name = "ms")]
     request_timeout_ms: Option<String>,
-    /// How soon new partitions are used, in ms (300000)
+    /// metadata.max.age.ms: how often metadata is refreshed (default: 300000)
     #[arg(long, value_name = "ms")]
     metadata_expiry_ms: Option<String>,
-    /// How long to wait for metadata, in ms (60000)
+    /// max.block.ms: how long to wait for metadata (default: 60000)
     #[arg(long, value_name = "ms")]
     max_block_ms: Option<String>,
-    /// The bytes that may wait (33554432)
+    /// buffer.memory: the most to buffer, in bytes (default: 33554432)
     #[arg(long, value_name = "bytes")]
     max_memory_bytes: Option<String>,
-    /// The socket's buffer; the kernel's own is used
+    /// Has no effect: the kernel tunes the send buffer
     #[arg(long, value_name = "bytes", hide = true)]
     socket_buffer_size: Option<String>,
     /// Only org.apache.kafka.tools.LineMessageReader, there is no JVM to load another
@@ -78,7 +78,7 @@ struct Arguments {
     /// headers.key.separator, ignore.error, null.marker
     #[arg(long, value_name = "key=value")]
     reader_property: Vec<String>,
-    /// Deprecated: --reader-property
+    /// Deprecated: use --reader-property
     #[arg(long, value_name = "key=value", hide = true)]
     property: Vec<String>,
     /// A properties file for the reader
@@ -87,10 +87,10 @@ struct Arguments {
     /// A property of the producer
     #[arg(long, value_name = "key=value")]
     command_property: Vec<String>,
-    /// Deprecated: --command-property
+    /// Deprecated: use --command-property
     #[arg(long, value_name = "key=value", hide = true)]
     producer_property: Vec<String>,
-    /// Deprecated: --command-config
+    /// Deprecated: use --command-config
     #[arg(long = "producer.config", id = "producer_config", value_name = "FILE", hide = true)]
     producer_config: Option<PathBuf>,
 }

@@ -14,16 +14,16 @@ pub struct ConsumerArguments {
     /// The topic
     #[arg(long)]
     pub topic: Option<String>,
-    /// The group to be a member of, and to commit offsets for; without one nothing is joined and nothing committed
+    /// The consumer group; without it, no group is joined and no offsets are committed
     #[arg(long)]
     pub group: Option<String>,
-    /// End after so many records
+    /// Exit after this many records
     #[arg(long, value_name = "#")]
     pub max_messages: Option<i64>,
-    /// End when no record has come for so long
+    /// Exit when no record arrives for this long
     #[arg(long, value_name = "ms")]
     pub timeout_ms: Option<i64>,
-    /// How records are printed: a class of Kafka's, by name
+    /// The message formatter: one of Kafka's classes
     #[arg(long, value_name = "class")]
     pub formatter: Option<String>,
     /// print.timestamp, print.key, print.offset, print.partition, print.delivery, print.headers, print.value,
@@ -31,25 +31,25 @@ pub struct ConsumerArguments {
     /// headers.deserializer
     #[arg(long, value_name = "key=value")]
     pub formatter_property: Vec<String>,
-    /// Deprecated: --formatter-property
+    /// Deprecated: use --formatter-property
     #[arg(long, value_name = "key=value", hide = true)]
     pub property: Vec<String>,
     /// A properties file for the formatter
     #[arg(long, value_name = "FILE")]
     pub formatter_config: Option<PathBuf>,
-    /// How keys are read
+    /// The deserializer for keys: one of Kafka's classes
     #[arg(long, value_name = "class")]
     pub key_deserializer: Option<String>,
-    /// How values are read
+    /// The deserializer for values: one of Kafka's classes
     #[arg(long, value_name = "class")]
     pub value_deserializer: Option<String>,
     /// A property of the consumer
     #[arg(long, value_name = "key=value")]
     pub command_property: Vec<String>,
-    /// Deprecated: --command-property
+    /// Deprecated: use --command-property
     #[arg(long, value_name = "key=value", hide = true)]
     pub consumer_property: Vec<String>,
-    /// Deprecated: --command-config
+    /// Deprecated: use --command-config
     #[arg(long = "consumer.config", id = "consumer_config", value_name = "FILE", hide = true)]
     pub consumer_config: Option<PathBuf>,
     /// Print when it has ended

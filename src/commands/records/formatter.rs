@@ -73,7 +73,8 @@ impl Formatter {
             "TransactionLogMessageFormatter" if ours => Self::Coordinator(Decoder::Transactions, &[]),
             "ShareGroupStateMessageFormatter" if ours => Self::Coordinator(Decoder::ShareGroups, &[]),
             _ => {
-                let why = format!("{class} cannot be loaded without a JVM; Kafka's own formatters are there");
+                let why =
+                    format!("{class} cannot be loaded without a JVM; only Kafka's built-in formatters are supported");
                 return Err(ToolError::Usage(why));
             }
         })

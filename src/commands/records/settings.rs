@@ -38,7 +38,7 @@ impl Settings<'_> {
             None => Ok(default),
             Some(text) => text.trim().parse().map_err(|_| {
                 ToolError::Failed(format!(
-                    "Invalid value {text} for configuration {key}: not a number that it can have"
+                    "Invalid value {text} for configuration {key}: not a number in the allowed range"
                 ))
             }),
         }

@@ -44,13 +44,13 @@ struct Arguments {
     /// The default of all clients, users, brokers or ips instead of one by name
     #[arg(long, action = ArgAction::Count)]
     entity_default: u8,
-    /// Values to set; brackets hold commas together: k1=v1,k2=[v1,v2]
+    /// Values to set; put a value with commas in brackets: k1=v1,k2=[v1,v2]
     #[arg(long, value_name = "k=v,...")]
     add_config: Option<String>,
     /// A properties file of values to set
     #[arg(long, value_name = "FILE")]
     add_config_file: Option<PathBuf>,
-    /// Values to take away
+    /// Keys to delete
     #[arg(long, value_name = "k1,k2", value_delimiter = ',')]
     delete_config: Vec<String>,
     /// The topic
@@ -74,7 +74,7 @@ struct Arguments {
     /// The default of all brokers
     #[arg(long)]
     broker_defaults: bool,
-    /// The id of the broker whose loggers are meant
+    /// The id of the broker whose log levels are described or altered
     #[arg(long)]
     broker_logger: Option<String>,
     /// The IP address

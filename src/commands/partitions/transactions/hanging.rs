@@ -17,7 +17,7 @@ pub struct Find {
     /// Only partitions with a replica on this broker
     #[arg(long)]
     broker_id: Option<i32>,
-    /// Transactions that have been silent for longer than so many minutes
+    /// Consider transactions that have been idle for longer than this many minutes
     #[arg(long, default_value_t = 15, value_name = "minutes")]
     max_transaction_timeout: i64,
     /// Only this topic
@@ -36,13 +36,13 @@ pub struct Abort {
     /// The partition
     #[arg(long, required = true)]
     partition: Option<i32>,
-    /// Where the transaction begins, as find-hanging tells it
+    /// The transaction's start offset, as find-hanging prints it
     #[arg(long)]
     start_offset: Option<i64>,
     /// The producer's id, where the brokers are older than 3.0
     #[arg(long)]
     producer_id: Option<i64>,
-    /// Its epoch, with --producer-id
+    /// The producer epoch, with --producer-id
     #[arg(long)]
     producer_epoch: Option<i16>,
     /// The coordinator's epoch, with --producer-id
