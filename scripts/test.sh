@@ -114,7 +114,7 @@ lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup comp
 start_lint() {
   step "lint tools" lint_tools
   in_background rustfmt cargo fmt --all --check
-  in_background clippy cargo clippy -p corelog -p bench -p simulation --all-targets -- -D warnings
+  in_background clippy cargo clippy -p corelog -p bench -p simulation -p quorum-simulation --all-targets -- -D warnings
 }
 start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
@@ -143,7 +143,8 @@ step "Debian packages" packages
 both=(-p corelog -p bench)
 # Beside the release build, since the compiler uses one core for minutes of each.
 ([ "$only" != all ] || cargo build "${both[@]}" --bins --tests) >"$logs/debug-build.log" 2>&1 & debug=$!
-step "release build" cargo build --release "${both[@]}" -p simulation --bin corelog --bin simulation
+step "release build" cargo build --release "${both[@]}" -p simulation -p quorum-simulation \
+  --bin corelog --bin simulation --bin quorum-simulation
 step "librdkafka" cargo build --release -p corelog-clients
 step "franz-go" franz_go
 step "python packages" wait "$python"
@@ -156,10 +157,11 @@ if [ "$only" = all ]; then
   rust_tests rust "${both[@]}"
   short_campaign # measures, so nothing runs beside it
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
+  in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
 step "old clients" wait "$old"
 scenarios clients "$@"
-if [ "$only" = all ]; then collect simulation rustfmt clippy packaging; scenarios packages packages; fi
+if [ "$only" = all ]; then collect simulation quorum rustfmt clippy packaging; scenarios packages packages; fi
 finish
