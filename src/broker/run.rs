@@ -92,12 +92,12 @@ pub fn run(config: Config) -> Result<(), Failure> {
         }
     }
     let running = start(config, session)?;
-    notify::start(&running.handle);
     if !topics.is_empty() {
         initial_topics::create_when_ready(&running.handle, topics);
     }
     let ports = running.held.listeners.iter().map(|listener| listener.address.port()).collect();
     restart::listen(&running.handle, ports, session);
+    notify::start(&running.handle);
     match running.wait()? {
         Stopped::Exit => Ok(()),
         Stopped::Restart(session) => restart::execute(session),

@@ -93,11 +93,17 @@ impl Staging {
         let dir = staging_dir(log_dir, id);
         fs::remove_dir_all(&dir)?;
         fs::create_dir(&dir)?;
+        copy::make_private(&dir)?;
         Ok(Self { log_dir: log_dir.to_owned(), dir, lengths: BTreeMap::new(), checkpoints: BTreeMap::new() })
     }
 
+    /// Copies a small file of the log directory. If root formatted it, this user may not link it.
+    pub fn copy(&self, name: &str) -> io::Result<()> {
+        fs::write_replacing(&self.dir.join(name), &fs::read(&self.log_dir.join(name))?)
+    }
+
     /// Links a file of the log directory, given by its relative path.
-    pub fn link(&self, path: &str) -> io::Result<()> {
+    fn link(&self, path: &str) -> io::Result<()> {
         copy::hard_link(&self.log_dir.join(path), &self.dir.join(path))
     }
 

@@ -2,12 +2,13 @@
 
 import itertools
 import os
+import shutil
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.clients import create_topic, kcat, records, rdk_produce
+from harness.clients import create_topic, kcat, rdk_load, rdk_produce, records
 from harness.loopfs import LoopFs
 from harness.observe import eventually
 from harness.paths import CORELOG, SCRATCH
@@ -184,3 +185,27 @@ def test_the_links_of_a_command_that_died_are_removed(make_broker):
         command.shutdown(socket.SHUT_WR)
         assert command.recv(100).startswith(b"staged ")
     eventually(lambda: not list(broker.data.glob("__corelog_backup*")), "the links are removed")
+
+
+def test_a_cluster_replicates_during_backups_and_is_restored_as_a_whole(make_cluster):
+    cluster = make_cluster("corelog", "corelog", controllers=["corelog"]).start()
+    cluster.create_topic("t", [[1, 2], [2, 1]])
+    on = lambda node, verb, name, *more: [CORELOG, verb, "-c", node.directory / "server.properties", node.directory / name, *more]
+    load = rdk_load(cluster, "t", "--per-second", 1000, linger_ms=0)
+    eventually(lambda: cluster.high_watermark("t"), "records")
+    for node in cluster.brokers:
+        run(on(node, "backup", "busy"))
+        run([CORELOG, "verify", node.directory / "busy"])
+    load.finish()
+    written = read_committed(cluster, "t")
+    for node in reversed(cluster.nodes):
+        run(on(node, "backup", "idle"))
+    cluster.close()
+    for node in cluster.nodes:
+        shutil.rmtree(node.data)
+        assert "--cluster-node" in run(on(node, "restore", "idle"), check=False).err
+        run(on(node, "restore", "idle", "--cluster-node"))
+    cluster.start()
+    for partition in 0, 1:
+        cluster.wait_for_isr("t", partition=partition)
+    eventually(lambda: read_committed(cluster, "t") == written, "all records")

@@ -157,9 +157,9 @@ fn stage(dir: &Path, id: Uuid, logs: &[Captured], has_metadata: bool) -> io::Res
         let is_kraft_file = |name: &str| name == QUORUM_STATE || SnapshotId::parse(name).is_some();
         staging.add_directory(METADATA_PARTITION_DIR, is_kraft_file)?;
     }
-    staging.link(META_PROPERTIES)?;
+    staging.copy(META_PROPERTIES)?;
     for name in [KNOWN_DIRS, "bootstrap.checkpoint"].into_iter().filter(|name| fs::exists(&dir.join(name))) {
-        staging.link(name)?;
+        staging.copy(name)?;
     }
     logs.iter().try_for_each(|(.., log)| staging.add_log(log))?;
     staging.finish()
