@@ -62,7 +62,6 @@ fn advertised_address(
 ) {
     let (area, what) = ("advertised.listeners", advertised.to_string());
     let accepts = |at: &ListenerConfig| Socket::connect(&at.host, at.port, CONNECT_TIMEOUT).map(drop);
-    let is_loopback = |at: &ListenerConfig| net::resolve(&at.host, at.port).map(|address| address.ip().is_loopback());
     let cluster_id = |at: &ListenerConfig| {
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
         connect(config, at, MECHANISM).ok()?.ask(&request, clock::mono().plus(CONNECT_TIMEOUT)).ok()?.cluster_id
@@ -72,7 +71,8 @@ fn advertised_address(
     let can_ask =
         bound.name == config.listeners.inter_broker || !(bound.protocol.uses_sasl() || bound.protocol.uses_tls());
     let check = || {
-        let is_local = is_loopback(advertised).map_err(|error| format!("the name does not resolve: {error}"))?;
+        net::resolve(&advertised.host, advertised.port)
+            .map_err(|error| format!("the name does not resolve: {error}"))?;
         if is_listening {
             accepts(advertised)
                 .map_err(|error| format!("{bound} accepts connections, but this address does not: {error}"))?;
@@ -81,7 +81,8 @@ fn advertised_address(
                 return Err(format!("it leads to a broker of another cluster, {other:?}"));
             }
         }
-        if is_local && !is_loopback(bound).unwrap_or(true) {
+        // By name: many machines resolve their own host name to a loopback address, which others do not.
+        if advertised.is_loopback() && !bound.is_loopback() {
             return Err(format!(
                 "a loopback address: clients on other machines reach {bound}, and are then sent to themselves"
             ));

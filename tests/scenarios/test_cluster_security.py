@@ -103,7 +103,8 @@ def test_forwarded_requests_are_audited(cluster):
 @pytest.mark.corelog
 def test_the_console_shows_partitions_and_groups_of_other_brokers_under_the_users_acls(cluster):
     read, group = 3, 3
-    for topic in "__consumer_offsets", "remote", "remote-hidden":
+    cluster.create_topic("__consumer_offsets", [[2]] * cluster.properties["offsets.topic.num.partitions"])
+    for topic in "remote", "remote-hidden":
         cluster.create_topic(topic, [[2]], retention_ms=-1)
     produce(cluster[2], "remote", [b"a", b"b", b"c"])
     for name in "remote", "remote-hidden":

@@ -61,7 +61,7 @@ def test_the_first_page_is_small_and_cannot_parse_text_as_html(page, console):
 
 
 def test_topics_are_paged_sorted_filtered_and_show_rates(page, console, node):
-    page.open(console.url("topics")).sees("1–50 of 63").activate("Size").sees("odd", within="tbody tr:first-child")
+    page.open(console.url("topics")).sees("1–50 of 63").activate("Size").sees("orders", within="tbody tr:first-child")
     page.press("/").type("bulk-59")
     assert page.texts("tbody a") == ["bulk-59"]
     page.open(page.evaluate("location.href")).sees("bulk-59")
@@ -87,7 +87,7 @@ def test_records_of_every_codec_by_page_offset_and_time(page, console):
 
 def test_markup_binary_and_large_records_stay_text(page, console):
     page.open(console.url("records", name="odd", offset=0, open=1)).sees(f"{MARKUP}: {MARKUP}", "null", "empty", "00 01 02", "a\\u202eb")
-    page.activate("3").sees("The first 4.1 kB of 2.1 MB")
+    page.activate("3").sees("The first 4.1 kB of 2.1 MB").activate("Show more").sees("The first 65.5 kB")
     assert page.texts("main img") == []
     assert console("record", name="odd", partition=0, offset=3) == LARGE
 
@@ -104,6 +104,21 @@ def test_members_and_their_partitions(page, console, node):
         page.open(console.url("group", name="live")).sees("Stable", MARKUP, "orders: 0")
     finally:
         consumer.kill()
+
+
+@pytest.mark.parametrize("kind, key, version", [("consumer", 68, 1), ("share", 76, 1), ("streams", 88, 0)])
+def test_groups_of_the_newer_protocols(page, console, node, kind, key, version):
+    topology = {"Subtopologies": [{"SubtopologyId": "0", "SourceTopics": ["orders"]}]}
+    join = dict(GroupId=kind, MemberId="member-1", RebalanceTimeoutMs=60000, SubscribedTopicNames=["orders"], TopicPartitions=[],
+                Topology=topology, ProcessId="p", ActiveTasks=[], StandbyTasks=[], WarmupTasks=[])
+    assert ask(node, key, version, **join)["ErrorCode"] == 0
+    page.open(console.url("group", name=kind)).sees(f"Type\n{kind}", "member-1")
+
+
+def test_following_a_partition_shows_new_records(page, console, node):
+    page.open(console.url("records", name="bulk-2", follow=1)).sees("is empty")
+    produce(node, "bulk-2", [b"just now"])
+    page.sees("just now")
 
 
 def test_a_topic_is_created_configured_extended_and_deleted(page, console, node):

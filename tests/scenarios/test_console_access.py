@@ -1,7 +1,9 @@
 """Who can use the web console, and what they see. A cluster member's console is in `test_cluster_security.py`."""
 
 import http.client
+import os
 import ssl
+from urllib.request import urlopen
 
 import pytest
 
@@ -11,6 +13,7 @@ from harness.console import Console, commit, create_topics, produce
 from harness.observe import ADMIN, audit_file, audit_lines, eventually, get
 from harness.process import run
 from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow, set_scram_password
+from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
 TOPIC, GROUP, READ, CREATE, DESCRIBE = 2, 3, 3, 5, 8
@@ -19,7 +22,7 @@ ALICE = {"user": "alice", "secret": "alice-secret"}
 
 @pytest.fixture(scope="module")
 def plain(_module_brokers):
-    return _module_brokers(offsets_topic_num_partitions=1, **ADMIN).start(until="ready")
+    return _module_brokers(offsets_topic_num_partitions=1, group_coordinator_append_linger_ms=0, **ADMIN).start(until="ready")
 
 
 @pytest.fixture(scope="module")
@@ -56,17 +59,32 @@ def test_pages_of_records_and_lists_of_groups_are_bounded(plain):
     console = Console(plain)
     create_topics(plain, "large")
     produce(plain, "large", [b"first"], headers=[("h", b"v" * 600)] * 70)
-    produce(plain, "large", [bytes(65 << 20)], codec=4)
+    produce(plain, "large", [os.urandom(400_000) + bytes(64 << 20)], codec=4)
     produce(plain, "large", [b"last"])
     page = console("records", name="large", partition=0, offset=0)
     first, too_large = page["records"]
     assert (len(first["headers"]), first["header_count"], len(first["headers"][0][1]["base64"])) == (64, 70, 684)
     assert "Cannot show" in too_large["error"] and page["next"] == "2"
-    for number in range(1001):
-        commit([plain], f"g{number:04}", large=1)
+    commit([plain], "g1000", large=1)
+    with Connection(plain.address) as connection:
+        for number in range(1000):
+            connection.ask(8, 8, GroupId=f"g{number:04}", Topics=[{"Name": "large", "Partitions": [{"PartitionIndex": 0}]}])
     listed = console("groups")
     assert len(listed["groups"]) == 1000 and "of 1001" in listed["warnings"][0]
     assert [(group["name"], group["lag"]) for group in console("groups", q="G1000")["groups"]] == [("g1000", "2")]
+
+
+def test_four_downloads_are_held_at_a_time(plain):
+    console = Console(plain)
+    create_topics(plain, "download")
+    produce(plain, "download", [os.urandom(200_000) + bytes(32 << 20)], codec=4)
+    produce(plain, "download", [b"small"])
+    unread = [urlopen(f"http://127.0.0.1:{console.port}/console/api/record?name=download&partition=0&offset=0") for _ in range(4)]
+    fifth = lambda: console.status("record", name="download", partition=0, offset=1)
+    assert fifth() == 503
+    for response in unread:
+        response.close()
+    eventually(lambda: fifth() == 200, "a free slot")
 
 
 def test_a_listener_opened_for_prometheus_has_no_console_until_it_is_enabled(make_broker):

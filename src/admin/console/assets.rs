@@ -1,37 +1,36 @@
-//! The files of the page, served as they are written.
+//! The files of the page.
 
 use super::{Content, Error, Result};
 use bytes::Bytes;
+use std::sync::LazyLock;
 
-macro_rules! files {
-    ($($name:literal),*) => { &[$(($name, include_str!(concat!("assets/", $name)))),*] };
-}
-
-const FILES: &[(&str, &str)] = files![
-    "index.html",
-    "style.css",
-    "icon.svg",
-    "app.js",
-    "api.js",
-    "dom.js",
-    "format.js",
-    "table.js",
-    "chart.js",
-    "overview.js",
-    "topics.js",
-    "records.js",
-    "groups.js",
-    "configs.js"
+/// Each after those it imports. They share one scope, so their top-level names must differ.
+const MODULES: &[&str] = &[
+    include_str!("assets/api.js"),
+    include_str!("assets/dom.js"),
+    include_str!("assets/format.js"),
+    include_str!("assets/table.js"),
+    include_str!("assets/chart.js"),
+    include_str!("assets/overview.js"),
+    include_str!("assets/configs.js"),
+    include_str!("assets/topics.js"),
+    include_str!("assets/records.js"),
+    include_str!("assets/groups.js"),
+    include_str!("assets/app.js"),
 ];
 
+/// All modules as one, which saves the browser ten requests and two round trips. An import must fit on one line.
+static SCRIPT: LazyLock<String> = LazyLock::new(|| {
+    MODULES.iter().flat_map(|module| module.split_inclusive('\n')).filter(|line| !line.starts_with("import ")).collect()
+});
+
 pub(super) fn find(path: &str) -> Result<Content> {
-    let path = if path.is_empty() { "index.html" } else { path };
-    let (_, text) = FILES.iter().find(|(name, _)| *name == path).ok_or(Error::not_found("No such page."))?;
-    let content_type = match path.rsplit('.').next() {
-        Some("html") => "text/html; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        _ => "text/javascript; charset=utf-8",
+    let (content_type, text) = match path {
+        "" => ("text/html; charset=utf-8", include_str!("assets/index.html")),
+        "style.css" => ("text/css; charset=utf-8", include_str!("assets/style.css")),
+        "icon.svg" => ("image/svg+xml", include_str!("assets/icon.svg")),
+        "app.js" => ("text/javascript; charset=utf-8", SCRIPT.as_str()),
+        _ => return Err(Error::not_found("No such page.")),
     };
     Ok(Content::Bytes(content_type, Bytes::from_static(text.as_bytes())))
 }

@@ -32,6 +32,7 @@ use std::cell::RefCell;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 const JSON: &str = "application/json";
 /// Smaller responses are not worth compressing.
@@ -55,6 +56,8 @@ pub(super) struct Console {
     /// One read of records at a time bounds their memory.
     reading: Lock,
     computing: Lock,
+    /// Each clone is a download that has not been sent yet.
+    downloads: Arc<()>,
 }
 
 /// The other end of a connection.
@@ -84,6 +87,7 @@ impl Console {
             logging_in: Lock::default(),
             reading: Lock::default(),
             computing: Lock::default(),
+            downloads: Arc::default(),
         });
         if console.is_enabled() {
             let scheme = if admin.access.uses_tls { "https" } else { "http" };

@@ -147,7 +147,7 @@ async function start() {
 
 addEventListener('hashchange', () => {
   route();
-  main.focus({ preventScroll: true });
+  if (session?.user) main.focus({ preventScroll: true });
 });
 addEventListener('refresh', () => current && schedule(current, 200, true));
 addEventListener('storage', (event) => event.key === 'session' && start());

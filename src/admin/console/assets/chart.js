@@ -52,7 +52,7 @@ export function chart(title, format, series) {
     const end = history.time.at(-1) ?? Date.now();
     const point = (ms, index) => ({ ms, x: 100 - ((end - ms) / spanMs) * 100, values: keys.map((key) => history[key][index]) });
     points = history.time.map(point).filter(({ x }) => x >= 0 && x <= 100);
-    ceiling = roundUp(Math.max(1, ...points.flatMap(({ values }) => values)));
+    ceiling = roundUp(1.1 * Math.max(1, ...points.flatMap(({ values }) => values)));
     fill(plot, h('path.grid', { d: 'M0,0h100M0,50h100M0,100h100' }), keys.map((_, at) => paths(at)), cursor);
     fill(axis, [1, 0.5, 0].map((share) => h('span', clock(end - share * spanMs).slice(0, 5))));
     choose(chosen);

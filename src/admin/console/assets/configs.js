@@ -8,6 +8,8 @@ import { Table } from './table.js';
 /** By Kafka's `ConfigSource`. */
 const SOURCES = { 1: 'Topic', 2: 'Broker', 3: 'Cluster', 4: 'Static', 5: 'Default', 8: 'Group' };
 
+const breakAtDots = (key) => key.split(/(?=\.)/).map((part) => [part, h('wbr')]);
+
 function showValue(value, { name, sensitive }) {
   if (sensitive) return h('i.muted', 'hidden');
   if (!value) return h('i.muted', value == null ? 'not set' : 'empty');
@@ -35,7 +37,7 @@ export function configs(type, name, canChange) {
     search: (row) => `${row.name}=${row.value ?? ''}`,
     controls: toggle('Hide defaults', 'changed', draw),
     columns: [
-      ['name', 'Key', 'text', (key, row) => [key, h('small.wide', row.documentation)]],
+      ['name', 'Key', 'text', (key, row) => [breakAtDots(key), h('small.wide', row.documentation)]],
       ['value', 'Value', 'text', showValue],
       ['source', 'Source', 'wide', (source) => (source === 'Default' ? h('span.muted', source) : badge(source, 'series1'))],
       canChange && ['read_only', 'Change', '', (readOnly, row) =>

@@ -24,6 +24,7 @@ function summary(data, user) {
   if (underReplicated || active < brokers.length || node?.health.status === 'degraded') state = badge('Degraded', 'warn');
   if (offline) state = badge('Partitions offline', 'bad');
   if (node?.health.status === 'unavailable') state = badge('Unavailable', 'bad');
+  const unhealthy = (number) => (number && !user.controller ? link(count(number), 'topics', { unhealthy: 1 }) : count(number));
   const about = node && ` · corelog ${node.version} · up ${duration(node.uptime_ms)}`;
   return [
     h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
@@ -33,8 +34,8 @@ function summary(data, user) {
       ['Controller', user.member || user.controller ? node?.health.active_controller ?? '–' : 'This node'],
       ['Topics', count(data.topics)],
       ['Partitions', count(data.partitions)],
-      ['Under-replicated', count(underReplicated), underReplicated && 'warn'],
-      ['Offline partitions', count(offline), offline && 'bad']),
+      ['Under-replicated', unhealthy(underReplicated), underReplicated && 'warn'],
+      ['Offline partitions', unhealthy(offline), offline && 'bad']),
     !node && notice('Charts and disks need the DESCRIBE permission on the cluster.', 'muted'),
   ];
 }

@@ -9,6 +9,7 @@ const FORMATS = { auto: 'Auto', text: 'Text', json: 'JSON', hex: 'Hex' };
 const POSITIONS = { newest: 'Newest', oldest: 'Oldest', offset: 'From offset', time: 'From time' };
 /** More would make the browser slow. The download has everything. */
 const SHOWN_BYTES_MAX = 1 << 20;
+const HEX_BYTES_MAX = 64 << 10;
 const LINE_LENGTH_MAX = 512;
 
 const decode = (part) => Uint8Array.from(atob(part.base64), (character) => character.charCodeAt(0));
@@ -27,8 +28,10 @@ function line(part) {
   return h(text == null ? 'span.series1' : 'span', text == null ? hex(data) : visible(text), data.length < part.size && '…');
 }
 
-function block(data, size) {
-  const [text, { format }, isCut] = [asText(data, size), parameters(), data.length < size];
+function block(loaded, size) {
+  const text = asText(loaded, size);
+  const data = text == null ? loaded.subarray(0, HEX_BYTES_MAX) : loaded;
+  const [{ format }, isCut] = [parameters(), data.length < size];
   const json = text != null && format !== 'text' ? indentJson(text) : null;
   return [
     text == null ? h('pre.hex', { tabindex: 0 }, hexDump(data)) : h('pre', { tabindex: 0 }, visible(json ?? text)),

@@ -18,6 +18,20 @@ const FETCH_BYTES: i32 = 256 << 10;
 /// Compaction can leave long runs of empty batches.
 const FETCHES_MAX: usize = 2 * RECORDS_PER_PAGE;
 
+/// Each stays in memory until its client has taken it.
+const DOWNLOADS_MAX: usize = 4;
+
+struct Download {
+    bytes: Vec<u8>,
+    _slot: Arc<()>,
+}
+
+impl AsRef<[u8]> for Download {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// A partition that the user may read.
 struct Reader<'a> {
     caller: &'a Caller<'a>,
@@ -62,10 +76,14 @@ pub(super) async fn download(caller: &Caller<'_>, head: &Head) -> Result<Content
     let reader = Reader::open(caller, head)?;
     let (offset, wants_key) = (head.required("offset")?, head.optional("key")?.unwrap_or(false));
     let _turn = caller.console.reading.lock().await;
+    if Arc::strong_count(&caller.console.downloads) > DOWNLOADS_MAX {
+        return Err(Error::unavailable("Too many downloads are in progress. Try again in a moment."));
+    }
     let batches = reader.fetch(offset).await?;
     let bytes = caller.console.compute(move || page::field(&batches, offset, wants_key)).await;
     let bytes = bytes.ok_or_else(|| Error::not_found(format!("There is no readable record at offset {offset}.")))?;
-    Ok(Content::Bytes("application/octet-stream", bytes.into()))
+    let download = Download { bytes, _slot: caller.console.downloads.clone() };
+    Ok(Content::Bytes("application/octet-stream", Bytes::from_owner(download)))
 }
 
 impl<'a> Reader<'a> {
