@@ -135,7 +135,7 @@ def test_unreadable_records_stop_their_partition_only_and_nothing_is_overwritten
     assert find(connection, groups[0], 0) == 0, "it is still this node's"
     if IS_CORELOG:
         told = [line for line in broker.log.read_text().splitlines() if "cannot be loaded" in line]
-        loaded = broker.log.read_text().count("groups loaded partition=\"__consumer_offsets-1\"")
+        loaded = broker.log.read_text().count("groups loaded partition=__consumer_offsets-1 ")
         assert loaded == 1, "the others load once"
         assert len(told) == 2, told
         for offset, file in zip((damaged_group, damaged_id), files, strict=True):
