@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     let parsed = program().try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),
         _ => {
-            if let Some(given) = matches.subcommand_matches("storage") {
+            if let Some(("storage" | "dump-log", given)) = matches.subcommand() {
                 as_json = commands::Output::from_arg_matches(given)?.is_json();
             }
             Arguments::from_arg_matches_mut(&mut matches).map(Ok)
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
             let done = storage::run(&command, &|file| load(Some(file.to_owned()), Vec::new()), clock::now().wall);
             tell(&done.text, done.success)
         }
-        Some(Command::DumpLog(arguments)) => dump(&arguments),
+        Some(Command::DumpLog(arguments)) => dump(&arguments, as_json),
         Some(Command::Verify(arguments)) => verify(arguments),
         Some(Command::Takeover(arguments)) => takeover(&arguments),
         Some(Command::Doctor(arguments)) => examine(arguments),
@@ -88,6 +88,7 @@ fn main() -> ExitCode {
 fn program() -> clap::Command {
     Arguments::command()
         .mut_subcommand("storage", commands::Output::add_to)
+        .mut_subcommand("dump-log", commands::Output::add_to)
         .subcommands(TOOLS.iter().map(commands::Tool::command))
 }
 
@@ -124,9 +125,9 @@ fn restart(arguments: RestartArguments) -> ExitCode {
     outcome.map_or_else(|why| tell(&why, false), |done| tell(&done, true))
 }
 
-fn dump(arguments: &DumpArguments) -> ExitCode {
+fn dump(arguments: &DumpArguments, as_json: bool) -> ExitCode {
     let request = match DumpRequest::of(arguments) {
-        Ok(request) => request,
+        Ok(request) => DumpRequest { as_json, ..request },
         Err(why) => return tell(&why, false),
     };
     let mut out = std::io::BufWriter::with_capacity(64 << 10, std::io::stdout().lock());

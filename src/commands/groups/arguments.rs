@@ -71,7 +71,7 @@ pub struct GroupArguments {
 impl GroupArguments {
     /// Refuses flags that do not fit together (`ConsumerGroupCommandOptions.checkArgs`).
     pub fn check(&self, kind: Kind) -> Result<(), ToolError> {
-        let usage = |why: &str| Err(ToolError::Usage(why.into()));
+        let usage = |why: &str| Err(kind.usage_error(why));
         let scoped = !self.group.is_empty() || self.all_groups;
         if self.describe && !scoped {
             return usage("Option [describe] takes one of these options: [group], [all-groups]");

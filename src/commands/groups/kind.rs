@@ -49,6 +49,16 @@ impl Kind {
         }
     }
 
+    /// `streams-groups` has other names for the flags that select topics.
+    pub fn usage_error(self, why: &str) -> ToolError {
+        ToolError::Usage(match self {
+            Self::Streams => {
+                why.replace("[topic]", "[input-topic]").replace("-topics, --topic", "-input-topics, --input-topic")
+            }
+            _ => why.to_owned(),
+        })
+    }
+
     pub fn list(self, cluster: &mut Cluster) -> Result<Vec<Listing>, ClientError> {
         if self == Self::Consumer {
             return cluster.list_consumer_groups();
@@ -111,7 +121,7 @@ impl Kind {
         let why = match done {
             Ok(()) => return Ok(()),
             Err(Failure::Output(error)) => return Err(error.into()),
-            Err(Failure::Usage(why)) => return Err(ToolError::Usage(why)),
+            Err(Failure::Usage(why)) => return Err(self.usage_error(&why)),
             Err(Failure::Said(why)) => why,
             Err(Failure::Cluster(error)) => error.with_exception(),
         };

@@ -61,7 +61,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         );
     }
     if arguments.topic.is_some() != arguments.partition.is_some() {
-        return usage("--topic and --partition belong together");
+        return usage("--topic and --partition must be given together");
     }
     let wanted = wanted(arguments)?;
     let mut connect = arguments.connect.clone();

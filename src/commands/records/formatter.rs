@@ -70,6 +70,7 @@ impl Formatter {
             "NoOpMessageFormatter" if ours => Self::Nothing,
             "OffsetsMessageFormatter" if ours => Self::Coordinator(Decoder::Offsets, &[0, 1]),
             "GroupMetadataMessageFormatter" if ours => Self::Coordinator(Decoder::Offsets, &[2]),
+            "ShareGroupMessageFormatter" if ours => Self::Coordinator(Decoder::Offsets, &[10, 11, 12, 13, 14, 15]),
             "TransactionLogMessageFormatter" if ours => Self::Coordinator(Decoder::Transactions, &[]),
             "ShareGroupStateMessageFormatter" if ours => Self::Coordinator(Decoder::ShareGroups, &[]),
             _ => {

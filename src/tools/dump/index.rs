@@ -1,5 +1,6 @@
 //! Offset and time indexes, compared with their segment.
 
+use super::lines::{Lines, int};
 use super::segment::UNPACKED_BYTES_MAX;
 use super::{DumpError, DumpRequest, Faults, note};
 use crate::base::Offset;
@@ -9,7 +10,6 @@ use crate::record::Records;
 use crate::ring::fs;
 use crate::tools::FileError;
 use crate::tools::segment_file::{Format, RawBatch, SegmentFile};
-use std::io::Write;
 use std::path::Path;
 
 /// The whole entries of an index file, and whether its size is a multiple of theirs. Zeros that were preallocated are
@@ -59,17 +59,17 @@ pub fn dump(
     path: &Path,
     base: Offset,
     request: &DumpRequest,
-    out: &mut dyn Write,
+    out: &mut Lines<'_>,
     faults: &mut Faults,
 ) -> Result<(), DumpError> {
     let mut segment = segment_of(path, base)?;
     let (entries, whole) = read_entries::<OffsetEntry>(path, base)?;
     if entries.is_empty() {
-        return Ok(writeln!(out, "{} is empty.", path.display())?);
+        return Ok(writeln!(out.notes(), "{} is empty.", path.display())?);
     }
     if request.index_sanity_only {
         check_sanity(path, whole, entries.last().map(|entry| entry.offset), base)?;
-        return Ok(writeln!(out, "{} passed sanity check.", path.display())?);
+        return Ok(writeln!(out.notes(), "{} passed sanity check.", path.display())?);
     }
     let mut mismatches = Vec::new();
     for (i, entry) in entries.iter().enumerate() {
@@ -86,7 +86,7 @@ pub fn dump(
             mismatches.push((entry.offset.0, batch.last_offset()));
         }
         if !request.verify_only {
-            writeln!(out, "offset: {} position: {}", entry.offset, entry.position)?;
+            out.entry("offsetIndex", &[int("offset", entry.offset.0), int("position", entry.position)])?;
         }
     }
     // Kafka tells the last first.
@@ -99,7 +99,7 @@ pub fn dump_time(
     path: &Path,
     base: Offset,
     request: &DumpRequest,
-    out: &mut dyn Write,
+    out: &mut Lines<'_>,
     faults: &mut Faults,
 ) -> Result<(), DumpError> {
     let mut segment = segment_of(path, base)?;
@@ -109,7 +109,7 @@ pub fn dump_time(
     if request.index_sanity_only {
         check_sanity(path, whole, entries.last().map(|entry| entry.offset), base)?;
         check_times(path, &entries)?;
-        return Ok(writeln!(out, "{} passed sanity check.", path.display())?);
+        return Ok(writeln!(out.notes(), "{} passed sanity check.", path.display())?);
     }
     // Preallocated entries of the offset index are not to be searched.
     let used = offsets.iter().skip(1).position(|entry| entry.offset == base).map_or(offsets.len(), |at| at + 1);
@@ -123,7 +123,7 @@ pub fn dump_time(
         let position = from.checked_sub(1).and_then(|at| offsets.get(at)).map_or(0, |known| u64::from(known.position));
         compare(path, entry, before, &mut segment, position, faults)?;
         if !request.verify_only {
-            writeln!(out, "timestamp: {} offset: {}", entry.timestamp, entry.offset)?;
+            out.entry("timeIndex", &[int("timestamp", entry.timestamp.0), int("offset", entry.offset.0)])?;
         }
         before = entry.timestamp.0;
     }

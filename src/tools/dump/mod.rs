@@ -2,6 +2,7 @@
 
 mod decoder;
 mod index;
+mod lines;
 mod record;
 mod segment;
 mod state;
@@ -13,6 +14,7 @@ pub use decoder::Decoder;
 use super::FileError;
 use crate::config::tool_arguments::{DumpArguments, STRING_DECODER};
 use crate::log::files::FileKind;
+use lines::Lines;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -38,6 +40,8 @@ pub struct DumpRequest {
     pub message_bytes_max: u64,
     /// What keys and values are.
     pub decoder: Decoder,
+    /// Print a JSON object for each entry.
+    pub as_json: bool,
 }
 
 impl DumpRequest {
@@ -73,6 +77,7 @@ impl DumpRequest {
             bytes_max: arguments.max_bytes.map(u64::from),
             message_bytes_max: arguments.max_message_size.into(),
             decoder: named.unwrap_or(Decoder::Text),
+            as_json: false,
         })
     }
 }
@@ -122,17 +127,21 @@ impl From<FileError> for DumpError {
 /// The first file that cannot be read ends it, as it ends Kafka's tool.
 pub fn dump(request: &DumpRequest, streams: &mut Streams<'_>) -> Result<(), DumpError> {
     let mut faults = Faults::default();
+    let out = &mut Lines { out: &mut *streams.out, err: &mut *streams.err, as_json: request.as_json };
     for path in &request.files {
-        writeln!(streams.out, "Dumping {}", path.display())?;
+        match request.as_json {
+            true => out.entry("file", &[lines::text("path", &path.to_string_lossy())])?,
+            false => writeln!(out.notes(), "Dumping {}", path.display())?,
+        }
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match FileKind::parse(name) {
-            Some((FileKind::Log, base)) => segment::dump(path, Some(base), request, streams.out, &mut faults)?,
-            Some((FileKind::OffsetIndex, base)) => index::dump(path, base, request, streams.out, &mut faults)?,
-            Some((FileKind::TimeIndex, base)) => index::dump_time(path, base, request, streams.out, &mut faults)?,
-            Some((FileKind::Snapshot, _)) => state::dump_producers(path, streams)?,
-            Some((FileKind::TxnIndex, _)) => state::dump_aborted(path, streams.out)?,
-            None if name.ends_with(".checkpoint") => segment::dump(path, None, request, streams.out, &mut faults)?,
-            None => writeln!(streams.err, "Ignoring unknown file {}", path.display())?,
+            Some((FileKind::Log, base)) => segment::dump(path, Some(base), request, out, &mut faults)?,
+            Some((FileKind::OffsetIndex, base)) => index::dump(path, base, request, out, &mut faults)?,
+            Some((FileKind::TimeIndex, base)) => index::dump_time(path, base, request, out, &mut faults)?,
+            Some((FileKind::Snapshot, _)) => state::dump_producers(path, out)?,
+            Some((FileKind::TxnIndex, _)) => state::dump_aborted(path, out)?,
+            None if name.ends_with(".checkpoint") => segment::dump(path, None, request, out, &mut faults)?,
+            None => writeln!(out.err, "Ignoring unknown file {}", path.display())?,
         }
     }
     faults.tell(streams.err)?;

@@ -1,15 +1,16 @@
 //! Segments and metadata snapshots: a line a batch, and below it a line a record.
 
+use super::lines::{Lines, int, text};
 use super::record;
 use super::{DumpError, DumpRequest, Faults, note};
 use crate::base::Offset;
 use crate::metadata::store::{BOOTSTRAP_CHECKPOINT, SnapshotId};
+use crate::protocol::json::Json;
 use crate::record::header::{CRC_FROM, LOG_APPEND_TIME_BIT};
 use crate::record::legacy::LegacyEntry;
 use crate::record::{BatchHeader, BatchView, Compression, Records};
 use crate::tools::segment_file::{Format, RawBatch, SegmentFile};
 use crate::tools::{FileError, FileError as Error};
-use std::io::Write;
 use std::path::Path;
 
 /// What a compressed batch may unpack to.
@@ -20,7 +21,7 @@ pub fn dump(
     path: &Path,
     base: Option<Offset>,
     request: &DumpRequest,
-    out: &mut dyn Write,
+    out: &mut Lines<'_>,
     faults: &mut Faults,
 ) -> Result<(), DumpError> {
     title(path, base, out)?;
@@ -42,27 +43,22 @@ pub fn dump(
     let left = end - position;
     if left > 0 && request.bytes_max.is_none() {
         let name = path.file_name().unwrap_or_default().display();
-        writeln!(out, "Found {left} invalid bytes at the end of {name}")?;
+        writeln!(out.notes(), "Found {left} invalid bytes at the end of {name}")?;
     }
     Ok(())
 }
 
-fn title(path: &Path, base: Option<Offset>, out: &mut dyn Write) -> Result<(), DumpError> {
+fn title(path: &Path, base: Option<Offset>, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     match (base, SnapshotId::parse(name)) {
-        (Some(base), _) => writeln!(out, "Log starting offset: {base}")?,
-        _ if name == BOOTSTRAP_CHECKPOINT => writeln!(out, "KRaft bootstrap snapshot")?,
-        (None, Some(id)) => writeln!(out, "Snapshot end offset: {}, epoch: {}", id.end_offset, id.epoch)?,
+        (Some(base), _) => writeln!(out.notes(), "Log starting offset: {base}")?,
+        _ if name == BOOTSTRAP_CHECKPOINT => writeln!(out.notes(), "KRaft bootstrap snapshot")?,
+        (None, Some(id)) => writeln!(out.notes(), "Snapshot end offset: {}, epoch: {}", id.end_offset, id.epoch)?,
         (None, None) => {
             return Err(Error::new(path, "not a snapshot file name: expected <offset>-<epoch>.checkpoint").into());
         }
     }
     Ok(())
-}
-
-/// `OptionalLong.toString`
-pub(super) fn optional(value: Option<i64>) -> String {
-    value.map_or_else(|| "OptionalLong.empty".into(), |value| format!("OptionalLong[{value}]"))
 }
 
 fn compression_name(attributes: i16) -> &'static str {
@@ -76,7 +72,7 @@ fn compression_name(attributes: i16) -> &'static str {
     }
 }
 
-fn batch_line(path: &Path, batch: &RawBatch<'_>, out: &mut dyn Write) -> Result<(), DumpError> {
+fn batch_line(path: &Path, batch: &RawBatch<'_>, out: &mut Lines<'_>) -> Result<(), DumpError> {
     match batch.format() {
         Format::V2(header, view) => v2_line(batch.position, header, &view, out),
         Format::Legacy(entry) => legacy_line(batch, &entry, out),
@@ -86,39 +82,32 @@ fn batch_line(path: &Path, batch: &RawBatch<'_>, out: &mut dyn Write) -> Result<
     }
 }
 
-fn v2_line(position: u64, h: &BatchHeader, view: &BatchView<'_>, out: &mut dyn Write) -> Result<(), DumpError> {
+fn v2_line(position: u64, h: &BatchHeader, view: &BatchView<'_>, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let horizon = h.has_delete_horizon().then(|| h.base_timestamp().0);
-    write!(
-        out,
-        "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
-         partitionLeaderEpoch: {} isTransactional: {} isControl: {} deleteHorizonMs: {}",
-        h.base_offset(),
-        h.last_offset(),
-        h.count(),
-        h.base_sequence(),
-        h.last_sequence(),
-        h.producer_id(),
-        h.producer_epoch(),
-        h.leader_epoch(),
-        h.is_transactional(),
-        h.is_control(),
-        optional(horizon),
-    )?;
-    writeln!(
-        out,
-        " position: {position} {}: {} size: {} magic: {} compresscodec: {} crc: {} isvalid: {}",
-        record::timestamp_type(h),
-        h.max_timestamp(),
-        view.size(),
-        h.magic(),
-        compression_name(h.attributes()),
-        h.crc(),
-        view.check_crc().is_ok(),
-    )?;
-    Ok(())
+    let fields = [
+        int("baseOffset", h.base_offset().0),
+        int("lastOffset", h.last_offset().0),
+        int("count", h.count()),
+        int("baseSequence", h.base_sequence()),
+        int("lastSequence", h.last_sequence()),
+        int("producerId", h.producer_id().0),
+        int("producerEpoch", h.producer_epoch().0),
+        int("partitionLeaderEpoch", h.leader_epoch().0),
+        ("isTransactional", Json::Bool(h.is_transactional())),
+        ("isControl", Json::Bool(h.is_control())),
+        out.optional("deleteHorizonMs", horizon),
+        int("position", position),
+        int(record::timestamp_type(h), h.max_timestamp().0),
+        int("size", view.size()),
+        int("magic", h.magic()),
+        text("compresscodec", compression_name(h.attributes())),
+        int("crc", h.crc()),
+        ("isvalid", Json::Bool(view.check_crc().is_ok())),
+    ];
+    Ok(out.entry("batch", &fields)?)
 }
 
-fn legacy_line(batch: &RawBatch<'_>, entry: &LegacyEntry, out: &mut dyn Write) -> Result<(), DumpError> {
+fn legacy_line(batch: &RawBatch<'_>, entry: &LegacyEntry, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let attributes = i16::from(batch.bytes.get(17).copied().unwrap_or_default());
     let time = match entry.magic {
         0 => "NoTimestampType",
@@ -128,18 +117,17 @@ fn legacy_line(batch: &RawBatch<'_>, entry: &LegacyEntry, out: &mut dyn Write) -
     // The checksum stands before the magic byte in these formats.
     let crc = batch.bytes.get(12..16).and_then(|b| b.try_into().ok()).map_or(0, u32::from_be_bytes);
     const { assert!(CRC_FROM > 16) };
-    writeln!(
-        out,
-        "offset: {} position: {} {time}: {} size: {} magic: {} compresscodec: {} crc: {crc} isvalid: {}",
-        entry.offset,
-        batch.position,
-        entry.timestamp,
-        batch.bytes.len(),
-        entry.magic,
-        compression_name(attributes),
-        LegacyEntry::parse_checked(batch.bytes).is_ok(),
-    )?;
-    Ok(())
+    let fields = [
+        int("offset", entry.offset.0),
+        int("position", batch.position),
+        int(time, entry.timestamp.0),
+        int("size", batch.bytes.len()),
+        int("magic", entry.magic),
+        text("compresscodec", compression_name(attributes)),
+        int("crc", crc),
+        ("isvalid", Json::Bool(LegacyEntry::parse_checked(batch.bytes).is_ok())),
+    ];
+    Ok(out.entry("batch", &fields)?)
 }
 
 /// A line for each record; `seen` is told each offset.
@@ -147,11 +135,11 @@ fn records(
     path: &Path,
     batch: &RawBatch<'_>,
     request: &DumpRequest,
-    out: &mut dyn Write,
+    out: &mut Lines<'_>,
     seen: &mut dyn FnMut(i64),
 ) -> Result<(), DumpError> {
     let Format::V2(header, view) = batch.format() else {
-        return Ok(writeln!(out, "| records of message formats 0 and 1 are not printed")?);
+        return Ok(writeln!(out.notes(), "| records of message formats 0 and 1 are not printed")?);
     };
     let broken = |why: String| FileError::new(path, format!("batch at offset {}: {why}", header.base_offset()));
     let body = view.unpacked(UNPACKED_BYTES_MAX).map_err(|e| broken(e.to_string()))?;

@@ -1,44 +1,40 @@
 //! Producer snapshots and transaction indexes.
 
-use super::segment::optional;
-use super::{DumpError, Streams};
+use super::DumpError;
+use super::lines::{Lines, int};
 use crate::log::snapshot;
 use crate::ring::fs;
 use crate::tools::FileError;
-use std::io::Write;
 use std::path::Path;
 
 /// Prints a producer snapshot. One that is malformed is told of, and the dump goes on.
-pub fn dump_producers(path: &Path, streams: &mut Streams<'_>) -> Result<(), DumpError> {
+pub fn dump_producers(path: &Path, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let bytes = fs::read(path).map_err(FileError::of(path))?;
     let Some(entries) = snapshot::entries(&bytes) else {
         return Ok(writeln!(
-            streams.err,
+            out.err,
             "Snapshot {} is corrupt: its checksum, version or size is wrong",
             path.display()
         )?);
     };
     for (id, entry) in entries {
-        write!(
-            streams.out,
-            "producerId: {id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} lastTimestamp: {}",
-            entry.epoch,
-            entry.coordinator_epoch,
-            optional(entry.txn_first_offset.map(|offset| offset.0)),
-            entry.last_timestamp,
-        )?;
+        let mut fields = vec![
+            int("producerId", id.0),
+            int("producerEpoch", entry.epoch.0),
+            int("coordinatorEpoch", entry.coordinator_epoch),
+            out.optional("currentTxnFirstOffset", entry.txn_first_offset.map(|offset| offset.0)),
+            int("lastTimestamp", entry.last_timestamp.0),
+        ];
         if let Some(batch) = entry.batches.front() {
-            write!(
-                streams.out,
-                " firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
-                batch.first_sequence(),
-                batch.last_sequence,
-                batch.last_offset,
-                batch.offset_delta,
-                batch.timestamp,
-            )?;
+            fields.extend([
+                int("firstSequence", batch.first_sequence()),
+                int("lastSequence", batch.last_sequence),
+                int("lastOffset", batch.last_offset.0),
+                int("offsetDelta", batch.offset_delta),
+                int("timestamp", batch.timestamp.0),
+            ]);
         }
-        writeln!(streams.out)?;
+        out.entry("producer", &fields)?;
     }
     Ok(())
 }
@@ -47,7 +43,7 @@ pub fn dump_producers(path: &Path, streams: &mut Streams<'_>) -> Result<(), Dump
 const ABORTED_LEN: usize = 34;
 
 /// Prints a transaction index.
-pub fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), DumpError> {
+pub fn dump_aborted(path: &Path, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let bytes = fs::read(path).map_err(FileError::of(path))?;
     let chunks = bytes.chunks_exact(ABORTED_LEN);
     let left = chunks.remainder().len();
@@ -57,14 +53,14 @@ pub fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), DumpError> {
         if version > 0 {
             return Err(FileError::new(path, format!("an aborted transaction of unknown version {version}")).into());
         }
-        writeln!(
-            out,
-            "version: {version} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
-            i64_at(2),
-            i64_at(10),
-            i64_at(18),
-            i64_at(26)
-        )?;
+        let fields = [
+            int("version", version),
+            int("producerId", i64_at(2)),
+            int("firstOffset", i64_at(10)),
+            int("lastOffset", i64_at(18)),
+            int("lastStableOffset", i64_at(26)),
+        ];
+        out.entry("abortedTransaction", &fields)?;
     }
     match left {
         0 => Ok(()),
