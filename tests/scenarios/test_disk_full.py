@@ -134,7 +134,9 @@ def test_writes_are_refused_while_the_disk_is_full_and_go_on_by_themselves(disk,
     assert read_all(broker, "t") == writer.acknowledged
     assert health(broker) == (200, "ok", [])
     told = broker.log.read_text()
-    assert CYCLES <= told.count("is full") == told.count("has space again") <= 3 * CYCLES, "told once each time"
+    recoveries = told.count("has space again")
+    assert CYCLES <= recoveries <= 3 * CYCLES, "logged once each time"
+    assert min(recoveries, 3) <= told.count("log dir is full") <= recoveries, "the log keeps three equal errors a minute"
     broker.restart()
     assert read_all(broker, "t") == writer.acknowledged
     broker.kill()

@@ -129,7 +129,7 @@ fn a_directory_in_use_and_one_of_an_unknown_time_stand_against_it() {
     drop(lock);
     std::fs::write(dir.path().join("data/meta.properties"), "version=9\n").unwrap();
     let done = takeover(dir.path(), &[], &["--check"]).unwrap();
-    assert!(!done.clear && done.lines.iter().any(|line| line.contains("version 9 is not supported")));
+    assert!(!done.clear && done.lines.iter().any(|line| line.contains("unknown version 9")));
 }
 
 /// A ZooKeeper-era directory with these partitions.
@@ -167,7 +167,11 @@ fn a_zookeeper_era_node_is_refused_until_it_is_taken_over() {
     }
     let check = takeover(dir.path(), &zookeeper, &["--check"]).unwrap();
     assert!(
-        check.clear && check.lines.iter().any(|line| line.contains("bootstrap.checkpoint holds")),
+        check.clear
+            && check
+                .lines
+                .iter()
+                .any(|line| line.contains("initialized from") && line.ends_with("bootstrap.checkpoint")),
         "{:?}",
         check.lines
     );
