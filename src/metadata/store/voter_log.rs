@@ -98,7 +98,10 @@ impl VoterLog {
 
     /// The first point from which all records and the epoch before them are known.
     pub fn start(&self) -> SnapshotId {
-        let start = self.store.log.start_offset();
+        // After a restart the log starts with its first segment again, but retention has dropped the epochs there.
+        let log = &self.store.log;
+        let start =
+            log.epochs().entries().first().map_or(log.end_offset(), |entry| entry.start).max(log.start_offset());
         let mut ids = self.snapshots().iter().map(|snapshot| snapshot.id);
         ids.find(|id| start > Offset::ZERO && id.end_offset >= start).unwrap_or(SnapshotId::BOOTSTRAP)
     }

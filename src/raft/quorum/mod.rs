@@ -123,7 +123,7 @@ impl Quorum {
     }
 
     fn try_step(&self, state: &mut State, event: Event) -> Result<(), StoreError> {
-        let (now, was_leader) = (clock::now(), state.replica.is_leader());
+        let (now, mut was_elected) = (clock::now(), false);
         for action in state.replica.step(now.mono, event) {
             match action {
                 Action::Send(id, peer, request) => state.unsent.push((id, peer, request)),
@@ -134,6 +134,7 @@ impl Quorum {
                 }
                 Action::StoreElection(election) => state.disk.election = Some(election),
                 Action::AppendControl(epoch, batch) => {
+                    was_elected |= batch.elected_by.is_some();
                     let records = convert::control_records(batch, self.store.node_id, state.replica.voters());
                     state.stats.appended_records += records.len() as u64;
                     state.log()?.append_control(&records, epoch, now.wall)?;
@@ -144,7 +145,7 @@ impl Quorum {
                 Action::Fail(why) => return Err(StoreError::Damaged(self.dir.clone(), why)),
             }
         }
-        if !was_leader && state.replica.is_leader() && state.log()?.in_transaction() {
+        if was_elected && state.replica.is_leader() && state.log()?.in_transaction() {
             let abort = AbortTransactionRecord { reason: Some("Controller failover".into()) };
             let epoch = state.replica.election().epoch;
             let end = state.log()?.append(vec![abort.into()], epoch, now.wall)?;

@@ -51,7 +51,9 @@ impl Replica {
             return;
         }
         let epoch = self.election.epoch;
-        let replica = if self.may_acknowledge() { self.key() } else { ReplicaKey::ANONYMOUS };
+        // An observer stays anonymous while it recovers, so that it is not made a voter before it can vote.
+        let is_counted = !self.is_recovering() || (self.is_voter() && self.may_acknowledge());
+        let replica = if is_counted { self.key() } else { ReplicaKey::ANONYMOUS };
         let (peer, download) = match &self.role {
             Role::Follower(follower) if !follower.asks_elsewhere => (self.leader_peer(), follower.download.as_ref()),
             Role::Follower(_) => (self.known_peer(self.failed_fetches / 2).or_else(|| self.leader_peer()), None),

@@ -8,6 +8,7 @@ use crate::base::local::join_all;
 use crate::base::{TimestampMs, TopicIdPartition, Uuid};
 use crate::config::meta_properties::META_PROPERTIES;
 use crate::log::backup::{BackupHold, LogState, Staging, staging_dir};
+use crate::metadata::store::disk_marker::DISK_MARKER;
 use crate::metadata::store::{METADATA_PARTITION_DIR, QUORUM_STATE, SnapshotId};
 use crate::ring::copy::DirLock;
 use crate::ring::{fs, runtime};
@@ -154,7 +155,9 @@ impl Shard {
 fn stage(dir: &Path, id: Uuid, logs: &[Captured], has_metadata: bool) -> io::Result<()> {
     let mut staging = Staging::create(dir, id)?;
     if has_metadata {
-        let is_kraft_file = |name: &str| name == QUORUM_STATE || SnapshotId::parse(name).is_some();
+        // By the copy of its disk marker a controller notices that it was restored.
+        let is_kraft_file =
+            |name: &str| [QUORUM_STATE, DISK_MARKER].contains(&name) || SnapshotId::parse(name).is_some();
         staging.add_directory(METADATA_PARTITION_DIR, is_kraft_file)?;
     }
     staging.copy(META_PROPERTIES)?;

@@ -192,16 +192,23 @@ impl World {
 
     /// Restores, empties or replaces a disk, under the conditions that docs/RAFT.md names.
     fn lose_disk(&mut self, node: usize) {
-        let ids = |disk: &Disk| Vec::from_iter(disk.voters(&self.history).iter().map(|voter| voter.key.id));
         let durable = |disk: &Disk| Disk { batches: disk.durable().to_vec(), ..disk.clone() };
         let old = durable(&self.nodes[node].disk);
         let voters = old.voters(&self.history);
         let agrees =
             |disk: &Disk| disk.voters(&self.history) == voters && durable(disk).voters(&self.history) == voters;
-        let is_sound = |other: &Node| !other.disk.needs_recovery && other.disk.flushed > 0 && agrees(&other.disk);
+        let is_sound = |other: &Node| {
+            !other.disk.needs_recovery && self.history.starts_committed(other.disk.durable()) && agrees(&other.disk)
+        };
         if voters.len() < 3 || self.lost_voter(voters).is_some() || !self.nodes.iter().all(is_sound) {
             return;
         }
+        let same_ids = |other: &VoterSet| other.iter().map(|it| it.key.id).eq(voters.iter().map(|it| it.key.id));
+        let no_change_since = |then: &Disk| {
+            let shared = then.durable().iter().zip(&old.batches).take_while(|(a, b)| a == b).count();
+            let mut since = old.batches[shared..].iter().filter_map(|id| self.history.batch(*id).voters.as_ref());
+            same_ids(durable(then).voters(&self.history)) && since.all(same_ids)
+        };
         let Disk { directory, static_voters, initial_voters, .. } = old.clone();
         let empty = Disk { directory, static_voters, initial_voters, ..Disk::default() };
         let new_directory = Uuid((self.now.0 as u128).to_le_bytes());
@@ -210,8 +217,8 @@ impl World {
                 ("disk replaced", Disk { directory: new_directory, ..Disk::default() })
             }
             (0, _) => ("disk replaced", Disk { directory: new_directory, ..empty }),
-            (1, _) if ids(&empty) == ids(&old) => ("disk emptied", empty),
-            (_, Some(backup)) if backup.directory == directory && ids(&backup) == ids(&old) => {
+            (1, _) if no_change_since(&empty) => ("disk emptied", empty),
+            (_, Some(backup)) if backup.directory == directory && no_change_since(&backup) => {
                 ("disk restored", durable(&backup))
             }
             (2, _) => return self.copy_all_disks(),

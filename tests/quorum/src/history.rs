@@ -33,6 +33,10 @@ impl History {
         self.committed.len()
     }
 
+    pub fn starts_committed(&self, log: &[BatchId]) -> bool {
+        self.committed.first().is_some_and(|(first, _)| log.first() == Some(first))
+    }
+
     pub fn leader_count(&self) -> usize {
         self.leaders.len()
     }

@@ -68,3 +68,22 @@ fn images_and_batches_in_memory_are_bounded() {
     log.push(vec![0; UNWRITTEN_BYTES_MAX].into(), end.plus(1));
     assert!(log.is_backlogged());
 }
+
+#[test]
+fn records_whose_epochs_retention_has_dropped_are_not_served_after_a_restart() {
+    let (_dir, mut log) = open();
+    (log.store.config.snapshot_after_bytes, log.store.config.retention_bytes) = (1, 1);
+    for epoch in 2..5 {
+        let end = log.append(vec![NoOpRecord::default().into()], LeaderEpoch(epoch), NOW.wall).unwrap();
+        let mut job = log.begin_write(NOW).unwrap().unwrap();
+        let result = block_on_test(job.run());
+        log.complete_write(job, result).unwrap();
+        block_on_test(log.flush_recovered()).unwrap();
+        log.commit(end);
+        let written = log.due_snapshot(NOW).unwrap().run();
+        log.snapshot_ended(written, NOW).map(Shortening::run).transpose().unwrap();
+    }
+    let config = log.store.config.clone();
+    log.close().unwrap();
+    assert!(VoterLog::open(config, NOW, None).unwrap().start().end_offset > Offset::ZERO);
+}
