@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
-# Runs three corelog brokers and one Apache Kafka controller on this machine, until Ctrl-C.
+# Runs three corelog brokers and a controller on this machine, until Ctrl-C.
 #   scripts/cluster.sh [--dir DIR] [--port PORT] [--override KEY=VALUE]...
 #     --dir DIR             keeps properties, logs and data there for the next run (default: a temporary directory, removed)
 #     --port PORT           the first of seven ports: three brokers, the controller, three for /metrics (default: 9092)
 #     --override KEY=VALUE  a property of all nodes
-# The controller needs Java 17 or newer, and the jars of Apache Kafka 4 in $KAFKA_HOME/libs. Without them Maven fetches
-# them once, into ~/.cache/corelog. KAFKA_JVM_PERFORMANCE_OPTS replaces the controller's JVM options.
 
 # shellcheck disable=SC2317,SC2015 # functions are called by await and by the trap
 set -euo pipefail
@@ -33,25 +31,11 @@ read_arguments() {
   done
 }
 
-find_jars() {
-  command -v java >/dev/null || fail "the controller needs Java 17 or newer, and java is not in PATH"
-  jars=${KAFKA_HOME:-}/libs
-  if [ -n "${KAFKA_HOME:-}" ] && compgen -G "$jars/kafka_2.13-4.*.jar" >/dev/null; then return; fi
-  local pom=$here/../tests/pom.xml
-  jars=${XDG_CACHE_HOME:-$HOME/.cache}/corelog/kafka-$(sed -n 's|.*<kafka.version>\(.*\)<.*|\1|p' "$pom")
-  [ ! -e "$jars/complete" ] || return 0
-  command -v mvn >/dev/null || fail "set KAFKA_HOME to an unpacked Apache Kafka 4, or install Maven (mvn) to have it fetched"
-  echo "Fetching Apache Kafka's jars into $jars"
-  mvn -q -B -f "$pom" dependency:copy-dependencies -DincludeScope=runtime -DexcludeArtifactIds=rocksdbjni \
-    -DoutputDirectory="$jars" >&2 || fail "Maven could not fetch Apache Kafka; set KAFKA_HOME to an unpacked Apache Kafka 4"
-  touch "$jars/complete"
-}
-
-properties() { # NODE; log.dirs is relative because Java reads the file as Latin-1
+properties() { # NODE; log.dirs is relative because properties files are read as Latin-1
   printf '%s\n' "node.id=$1" "log.dirs=data" "controller.quorum.bootstrap.servers=$host:$((port + 3))" \
     controller.listener.names=CONTROLLER default.replication.factor=3 min.insync.replicas=2
   if [ "$1" = 0 ]; then
-    printf '%s\n' process.roles=controller "listeners=CONTROLLER://$host:$((port + 3))"
+    printf '%s\n' process.roles=controller "listeners=CONTROLLER://$host:$((port + 3))" corelog.admin.listener=
   else
     printf '%s\n' process.roles=broker "listeners=PLAINTEXT://$host:$((port + $1 - 1))" "corelog.admin.listener=$host:$((port + 3 + $1))"
   fi
@@ -59,19 +43,15 @@ properties() { # NODE; log.dirs is relative because Java reads the file as Latin
 }
 
 start_node() { # NODE
-  local format=("$corelog" storage format) serve=("$corelog") java
-  if [ "$1" = 0 ]; then
-    read -ra java <<<"java -Xmx512m ${KAFKA_JVM_PERFORMANCE_OPTS:--XX:+UseSerialGC -XX:TieredStopAtLevel=1}"
-    java+=(-Dlog4j2.level=INFO -cp "$jars/*")
-    format=("${java[@]}" kafka.tools.StorageTool format --standalone) serve=("${java[@]}" kafka.Kafka)
-  fi
+  local format=("$corelog" storage format)
+  [ "$1" != 0 ] || format+=(--standalone)
   mkdir -p "$dir/node-$1"
   cd "$dir/node-$1"
   properties "$1" >server.properties
   [ -e data/meta.properties ] || "${format[@]}" --cluster-id="$(<../cluster-id)" -c server.properties >>log 2>&1 ||
     fail "node $1 could not be formatted:"$'\n'"$(tail -n 10 log)"
   # In its own session, so that Ctrl-C does not stop the controller before the brokers; it still ends with this script.
-  setsid setpriv --pdeathsig KILL "${serve[@]}" server.properties >>log 2>&1 </dev/null 9>&- &
+  setsid setpriv --pdeathsig KILL "$corelog" server.properties >>log 2>&1 </dev/null 9>&- &
   pids[$1]=$!
 }
 
@@ -110,8 +90,7 @@ stop() {
 read_arguments "$@"
 for used in $(seq "$port" $((port + 6))); do ! listens "$used" || fail "port $used is in use; choose others with --port"; done
 corelog=$(corelog_bin)
-find_jars
-corelog=$(realpath "$corelog") jars=$(realpath "$jars")
+corelog=$(realpath "$corelog")
 [ -n "$dir" ] || { dir=$(realpath "$(mktemp -d "${TMPDIR:-/var/tmp}/corelog-cluster.XXXXXX")"); temporary=1; }
 mkdir -p "$dir"
 exec 9>"$dir/lock"

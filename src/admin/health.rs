@@ -7,7 +7,7 @@ use crate::base::BrokerId;
 use crate::base::local::join_all;
 use crate::metadata::MetadataImage;
 use crate::ring::runtime;
-use crate::shard::ShardIndex;
+use crate::shard::{ControllerFacts, Shard, ShardIndex};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -73,12 +73,16 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
     let dirs = failed.len() + full.len() + writable;
     let member = Member::of(shard);
-    let is_active = member.is_none_or(|member| member.standing() == Standing::Active);
+    let quorum = controller_facts(shard).await.map(|controller| controller.quorum);
+    let is_in_quorum = quorum.as_ref().is_some_and(|it| it.leader.is_some() && !it.recovering && !it.disk_full);
+    // The broker of a combined node serves during an election.
+    let is_active = member.map_or(is_in_quorum || !shard.is_controller(), |it| it.standing() == Standing::Active);
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
     let identity = &shard.shared.identity;
     let mut report = serde_json::json!({
         "status": status.name(),
         "phase": phase,
+        "role": shard.shared.config.role.name(),
         "node_id": identity.node_id.0,
         "cluster_id": &*identity.cluster_id,
         "cores": shard.shard_count(),
@@ -86,6 +90,10 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "failed_log_dirs": failed,
         "full_log_dirs": full,
     });
+    if let (Some(quorum), Some(report)) = (quorum, report.as_object_mut()) {
+        report.insert("quorum_state".into(), quorum.role.into());
+        report.insert("active_controller".into(), quorum.leader.map(|id| id.0).into());
+    }
     if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
         report.insert("membership".into(), member.standing().name().into());
         report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
@@ -93,6 +101,11 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
             .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&shard.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, format!("{report}\n"))
+}
+
+/// `None` also where the controller does not answer in time.
+pub(super) async fn controller_facts(shard: &Shard) -> Option<ControllerFacts> {
+    within(CORE_TIME, shard.controller_facts()).await?
 }
 
 /// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.

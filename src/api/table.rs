@@ -189,8 +189,20 @@ pub static APIS: &[Api] = &[
 
 /// What only a controller serves, or serves in another way than a broker.
 static CONTROLLER_APIS: &[Api] = &[
+    api!(Fetch, 12..=18, quorum::fetch, between_nodes),
+    api!(Vote, 0..=2, quorum::vote, between_nodes),
+    api!(BeginQuorumEpoch, 0..=1, quorum::begin_quorum_epoch, between_nodes),
+    api!(EndQuorumEpoch, 0..=1, quorum::end_quorum_epoch, between_nodes),
+    api!(DescribeQuorum, 0..=2, quorum::describe_quorum),
+    api!(FetchSnapshot, 0..=1, quorum::fetch_snapshot, between_nodes),
+    api!(DescribeCluster, 0..=2, quorum::describe_cluster),
+    api!(AddRaftVoter, 0..=1, quorum::add_raft_voter),
+    api!(RemoveRaftVoter, 0..=0, quorum::remove_raft_voter),
+    api!(UpdateRaftVoter, 0..=0, quorum::update_raft_voter, between_nodes),
     api!(Envelope, 0..=0, quorum::envelope, between_nodes),
     api!(AlterPartition, 2..=3, controller::alter_partition, between_nodes),
+    api!(BrokerRegistration, 0..=4, controller::broker_registration, between_nodes),
+    api!(BrokerHeartbeat, 0..=2, controller::broker_heartbeat, between_nodes),
     api!(AllocateProducerIds, 0..=0, controller::allocate_producer_ids, between_nodes),
     api!(ControllerRegistration, 0..=0, controller::controller_registration, between_nodes),
     api!(AssignReplicasToDirs, 0..=0, controller::assign_replicas_to_dirs, between_nodes),

@@ -1,6 +1,7 @@
 //! The log lines that describe the node at startup.
 
 use super::cores::Cores;
+use crate::config::Role;
 use crate::config::meta_properties::META_PROPERTIES;
 use crate::doctor;
 use crate::network::BoundListener;
@@ -21,8 +22,15 @@ pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores
         shared.identity.node_id,
         shared.identity.cluster_id
     );
-    for listener in listeners {
-        tracing::info!("listening on {}://{}", listener.name, listener.address);
+    self::listeners(listeners);
+    let config = &shared.config;
+    if config.role == Role::Controller {
+        return tracing::info!("controller with its metadata log in {}", config.metadata_log_dir.display());
+    }
+    if config.is_standalone_by_default() && !config.listeners.controller.is_empty() {
+        tracing::info!(
+            "standalone: the controller listener stays closed. To let other nodes join, set corelog.standalone=false"
+        );
     }
     tracing::info!("cores: {:?}", cores.numbers());
     let quotas = Quotas::get();
@@ -75,5 +83,12 @@ pub fn print_backend() {
             tracing::warn!(backend, "using epoll and threads for I/O, which takes more CPU, because {reason}")
         }
         None => tracing::info!(backend, "using {backend} for I/O"),
+    }
+}
+
+/// A line for each.
+pub fn listeners(listeners: &[BoundListener]) {
+    for listener in listeners {
+        tracing::info!("listening on {}://{}", listener.name, listener.address);
     }
 }

@@ -8,6 +8,7 @@
 mod backup;
 mod banner;
 mod bind;
+mod controller;
 mod cores;
 mod initial_topics;
 pub mod logging;
@@ -15,6 +16,7 @@ mod member;
 mod notify;
 pub mod restart;
 mod run;
+mod services;
 mod standalone;
 mod startup;
 mod stop;

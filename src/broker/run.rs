@@ -1,34 +1,29 @@
 //! Starts a broker from its configuration and waits for it to stop.
 
-use super::bind::{self, Held};
+use super::bind::Held;
 use super::cores::Cores;
+use super::services::{NodeResources, Server};
 use super::startup::Startup;
-use super::{Failure, initial_topics, member, notify, restart, standalone};
+use super::{Failure, controller, initial_topics, member, notify, restart, standalone};
 use crate::audit::{self, AuditLog};
-use crate::base::{BrokerId, Uuid};
-use crate::config::{Config, LiveSettings};
+use crate::base::Uuid;
+use crate::config::{Config, Role};
 use crate::container::{self, Formatted};
 use crate::log::dir::LogDir;
-use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
 use crate::metadata::store::Peeked;
-use crate::ring::mailbox::{Receiver, Sender};
+use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
-use crate::security::jaas::JavaOptions;
-use crate::security::outbound::Outbound;
-use crate::security::sasl::SaslConfig;
-use crate::security::tls::TlsListeners;
-use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
-use crate::shard::{
-    CONTROLLER, Ending, Identity, Job, LogLimits, MoveLimits, Shard, ShardIndex, SharedServices, Slots,
-    open_files_budget, quota_registry,
-};
-use crate::storage::{self, Opened};
+use crate::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, open_files_budget};
+use crate::storage;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+
+/// A controller's requests are small.
+const CONTROLLER_RECEIVE_BUFFERS: u16 = 128;
 
 /// A member's registration, handed to the next process by a restart in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,10 +52,13 @@ pub struct Handle {
     pub ready: Arc<AtomicBool>,
 }
 
+type Threads = runtime::Cores<Result<Stopped, Failure>>;
+
 /// A node whose cores run.
 pub struct Running {
-    cores: runtime::Cores<Result<Stopped, Failure>>,
-    held: Held,
+    /// The broker's, then the controller's.
+    threads: Vec<Threads>,
+    held: Vec<Held>,
     /// Reaches it.
     pub handle: Handle,
 }
@@ -68,7 +66,7 @@ pub struct Running {
 impl Running {
     /// Blocks until all cores have ended.
     pub fn wait(self) -> Result<Stopped, Failure> {
-        let endings = self.cores.join();
+        let endings: Vec<_> = self.threads.into_iter().flat_map(Threads::join).collect();
         drop(self.held);
         if let Some(audit) = &self.handle.shared.audit {
             audit.flush();
@@ -95,7 +93,7 @@ pub fn run(config: Config) -> Result<(), Failure> {
     if !topics.is_empty() {
         initial_topics::create_when_ready(&running.handle, topics);
     }
-    let ports = running.held.listeners.iter().map(|listener| listener.address.port()).collect();
+    let ports = running.held.iter().flat_map(|held| &held.listeners).map(|listener| listener.address.port()).collect();
     restart::listen(&running.handle, ports, session);
     notify::start(&running.handle);
     match running.wait()? {
@@ -113,84 +111,101 @@ pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failur
     // Where it is refused the default action stays.
     let _ = signals.ignore_what_java_survives();
     super::banner::print_backend();
-    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let mut opened = storage::open(&config, clock::now().wall).map_err(Failure)?;
+    let mut opened = storage::open(&config, clock::now().wall).inspect_err(|_| warn(&config)).map_err(Failure)?;
     opened.formatted.iter().for_each(|line| tracing::info!("{line}"));
-    let live = storage::takeover::settings_at_start(&config, opened.metadata.as_ref());
-    let prepared = prepare(&config, &live);
-    let (security, held, cores) =
+    let prepared = prepare(config, opened.metadata.as_ref());
+    let Prepared { server, combined_controller, cores, audit } =
         prepared.inspect_err(|_| opened.dirs.iter().for_each(LogDir::restore_clean_shutdown))?;
-    let (peeked, known_dirs) = (opened.metadata.take(), std::mem::take(&mut opened.known));
-    let mut shared = shared(config, security, opened, &held, open_files_budget(nofile))?;
-    super::banner::print(&shared, &held.listeners, &cores);
-    let image = peeked.as_ref().map(Peeked::image).filter(|_| shared.config.is_member());
-    let previous_epoch = storage::member::previous_broker_epoch(shared.identity.node_id, image, &shared.log_dirs);
-    let session = session.filter(|session| session.broker_epoch == previous_epoch);
-    if let Some(session) = session {
-        tracing::info!("restarted in place: continuing broker epoch {previous_epoch}");
-        shared.identity.incarnation_id = session.incarnation_id;
+    let mut startup =
+        Startup { peeked: opened.metadata.take(), known_dirs: std::mem::take(&mut opened.known), ..Startup::default() };
+    let role = server.config.role;
+    let mut node = NodeResources::new(&server.config, opened, audit, open_files_budget(nofile))?;
+    let image = startup.peeked.as_ref().map(Peeked::image).filter(|_| role.is_member());
+    startup.previous_epoch = storage::member::previous_broker_epoch(node.identity.node_id, image, &node.log_dirs);
+    if let Some(session) = session.filter(|session| session.broker_epoch == startup.previous_epoch) {
+        tracing::info!("restarted in place: continuing broker epoch {}", session.broker_epoch);
+        (node.identity.incarnation_id, startup.resumes_session) = (session.incarnation_id, true);
     }
-    let (listeners, resumes_session) = (held.listeners.clone().into(), session.is_some());
-    let startup = Startup { peeked, known_dirs, listeners, previous_epoch, resumes_session, ready: Arc::default() };
-    start_cores(Arc::new(shared), held, &cores, (signals, startup))
+    let (to_controller, mailbox) = mailbox::channel();
+    node.controller = role.has_controller().then(|| to_controller.clone());
+    let (shared, held) = server.into_services(node.clone());
+    startup.listeners = held.listeners.clone().into();
+    super::banner::print(&shared, &held.listeners, &cores);
+    if role == Role::Controller {
+        let handle = Handle { shared: shared.clone(), first_core: to_controller, ready: startup.ready.clone() };
+        let thread = start_controller(shared, mailbox, move |shard| first_core(shard, signals, startup))?;
+        return Ok(Running { threads: vec![thread], held: vec![held], handle });
+    }
+    let Some(controller) = combined_controller else { return start_cores(shared, held, &cores, (signals, startup)) };
+    let (services, of_controller) = controller.into_services(node);
+    super::banner::listeners(&of_controller.listeners);
+    let own = Startup {
+        peeked: startup.peeked.take(),
+        listeners: of_controller.listeners.clone().into(),
+        ..Startup::default()
+    };
+    let (to_broker, events) = mailbox::channel();
+    startup.quorum_events = Some(events);
+    let mut running = start_cores(shared, held, &cores, (signals, startup))?;
+    running.held.push(of_controller);
+    running.threads.push(start_controller(services, mailbox, move |shard| async move {
+        stopped(controller::run(&shard, own, Some(to_broker)).await, None)
+    })?);
+    Ok(running)
 }
 
-/// What the cores share of security.
-struct Security {
-    tls: TlsListeners,
-    outbound: Outbound,
-    sasl: SaslConfig,
+fn warn(config: &Config) {
+    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+}
+
+struct Prepared {
+    server: Server,
+    combined_controller: Option<Server>,
+    cores: Cores,
     audit: Option<Arc<AuditLog>>,
 }
 
 /// What may still refuse the start once the log directories are locked.
-fn prepare(config: &Config, live: &LiveSettings) -> Result<(Security, Held, Cores), Failure> {
-    let tls = TlsListeners::new(config, live);
-    let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
-    sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let outbound = Outbound::load(config, live).map_err(Failure)?;
-    let held = bind::bind(&config.listeners.broker)?;
-    let cores = Cores::choose(&config.cores, process::cores::available(), Quotas::get().cpus)?;
-    Ok((Security { tls, outbound, sasl, audit: audit::open(config).map_err(Failure)? }, held, cores))
+fn prepare(config: Config, metadata: Option<&Peeked>) -> Result<Prepared, Failure> {
+    let config = storage::resolve_role(config, metadata).map_err(Failure)?;
+    warn(&config);
+    let live = storage::takeover::settings_at_start(&config, metadata);
+    let server = Server::bind(config, &live)?;
+    let of_controller = server.config.of_combined_controller().map_err(Failure)?;
+    Ok(Prepared {
+        combined_controller: of_controller.map(|config| Server::bind(config, &live)).transpose()?,
+        cores: Cores::choose(&server.config.cores, process::cores::available(), Quotas::get().cpus)?,
+        audit: audit::open(&server.config).map_err(Failure)?,
+        server,
+    })
 }
 
-fn shared(
-    config: Config,
-    Security { tls, outbound, sasl, audit }: Security,
-    opened: Opened,
-    held: &Held,
-    open_files_max: usize,
-) -> Result<SharedServices, Failure> {
-    let mut incarnation = [0; 16];
-    process::random_bytes(&mut incarnation);
-    let identity = Identity {
-        node_id: BrokerId(config.node.node_id),
-        cluster_id: opened.cluster_id.into(),
-        incarnation_id: Uuid::from_random(incarnation).unwrap_or(Uuid(incarnation)),
-        directory_ids: opened.dirs.iter().filter_map(|dir| dir.meta().directory_id).collect(),
+/// The controller's thread is not pinned, so that a busy broker core does not delay votes and heartbeats.
+fn start_controller<F>(
+    shared: Arc<SharedServices>,
+    mailbox: Receiver<Job>,
+    run: impl FnOnce(Rc<Shard>) -> F + Send + 'static,
+) -> Result<Threads, Failure>
+where
+    F: Future<Output = Result<Stopped, Failure>> + 'static,
+{
+    let seat = std::sync::Mutex::new(Some((shared, mailbox, run)));
+    let make = move |_| {
+        let seat = seat.lock().ok().and_then(|mut seat| seat.take());
+        async move {
+            let Some((shared, mailbox, run)) = seat else { return Ok(Stopped::Exit) };
+            let shard =
+                Shard::new(CONTROLLER, shared.clone(), Vec::from_iter(shared.controller.clone()), Arc::default());
+            runtime::spawn(shard.clone().serve_mailbox(mailbox)).detach();
+            run(shard).await
+        }
     };
-    let connection_limits = ConnectionLimits::new(Bounds::of(config.connection_limits.clone()));
-    let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
-    let log_dirs = LogDirs::new(opened.dirs, opened.offline)
-        .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
-    Ok(SharedServices {
-        endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
-        identity,
-        log_dirs: Arc::new(log_dirs),
-        open_files_max,
-        sasl,
-        tls,
-        outbound,
-        connection_limits,
-        fetch_sessions: slots(config.network.fetch_session_cache_slots),
-        share_sessions: slots(config.share.sessions_max),
-        log_limits: LogLimits::new(),
-        moves: MoveLimits::default(),
-        quotas: quota_registry(&config),
-        audit,
-        metadata_dir: opened.metadata_dir,
-        config: Arc::new(config),
-    })
+    let ring = runtime::RingConfig {
+        receive_buffers: CONTROLLER_RECEIVE_BUFFERS,
+        ..runtime::RingConfig::for_memory(limits::memory_bytes(), 1)
+    };
+    runtime::run_unpinned("controller", ring, make)
+        .map_err(|e| Failure(format!("cannot start the controller thread: {e}")))
 }
 
 /// One core's part of the start, handed to its thread.
@@ -205,8 +220,7 @@ fn start_cores(
     cores: &Cores,
     first: (Signals, Startup),
 ) -> Result<Running, Failure> {
-    let (senders, receivers): (Vec<_>, Vec<_>) =
-        cores.numbers().iter().map(|_| crate::ring::mailbox::channel()).unzip();
+    let (senders, receivers): (Vec<_>, Vec<_>) = cores.numbers().iter().map(|_| mailbox::channel()).unzip();
     let ring = runtime::RingConfig {
         pack_light_load: shared.config.pack_light_load,
         ..runtime::RingConfig::for_memory(limits::memory_bytes(), cores.numbers().len())
@@ -239,7 +253,7 @@ fn start_cores(
     };
     let cores = runtime::run_cores(cores.numbers(), ring, make)
         .map_err(|e| Failure(format!("cannot start a shard thread: {e}")))?;
-    Ok(Running { cores, held, handle })
+    Ok(Running { threads: vec![cores], held: vec![held], handle })
 }
 
 /// The first core leads: metadata, the others' partitions, listening, the wait, the stop.
@@ -252,13 +266,18 @@ async fn first_core(shard: Rc<Shard>, signals: Signals, startup: Startup) -> Res
     });
     let (ending, epoch) = match shard.shared.config.member.clone() {
         Some(config) => member::run(&shard, config, startup).await,
+        None if shard.is_controller() => (controller::run(&shard, startup, None).await, None),
         None => (standalone::run(&shard, startup).await, None),
     };
     signal.cancel().await;
     let incarnation_id = shard.shared.identity.incarnation_id;
+    stopped(ending, epoch.map(|broker_epoch| Session { incarnation_id, broker_epoch }))
+}
+
+fn stopped(ending: Ending, session: Option<Session>) -> Result<Stopped, Failure> {
     match ending {
         Ending::Asked => Ok(Stopped::Exit),
-        Ending::Restart => Ok(Stopped::Restart(epoch.map(|broker_epoch| Session { incarnation_id, broker_epoch }))),
+        Ending::Restart => Ok(Stopped::Restart(session)),
         Ending::Failed(why) => Err(Failure(why)),
     }
 }

@@ -1,11 +1,13 @@
-//! The steps of a start that a standalone node and a member share.
+//! The steps of a start that the roles share.
 
 use super::Failure;
+use super::controller::QuorumEvent;
 use crate::admin::Admin;
 use crate::log::dir::LogDir;
 use crate::metadata::MetadataImage;
 use crate::metadata::store::Peeked;
 use crate::network::{self, BoundListener};
+use crate::ring::mailbox::Receiver;
 use crate::ring::{clock, runtime};
 use crate::shard::{Shard, ShardIndex};
 use crate::storage::KnownDirs;
@@ -19,7 +21,10 @@ use std::time::Duration;
 const CLOSE_RECOVERED_WITHIN: Duration = Duration::from_millis(500);
 
 /// What was found out before the cores started.
+#[derive(Default)]
 pub struct Startup {
+    /// For the broker of a combined node, from its controller.
+    pub quorum_events: Option<Receiver<QuorumEvent>>,
     pub peeked: Option<Peeked>,
     pub known_dirs: KnownDirs,
     pub listeners: Arc<[BoundListener]>,
@@ -78,8 +83,8 @@ async fn close_recovered(shard: &Rc<Shard>) {
 }
 
 impl Startup {
-    /// Accepts connections on every core, and starts the background work on logs.
-    pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
+    /// Accepts connections on every core.
+    pub async fn accept(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
         for (core, ways) in network::Ways::among(shard.shard_count()).into_iter().enumerate() {
             let listeners = self.listeners.clone();
             let serving = shard.call(ShardIndex(core), move |shard| async move {
@@ -92,6 +97,12 @@ impl Startup {
                 Err(_) => return Err(Failure("shard thread exited during startup".into())),
             }
         }
+        Ok(())
+    }
+
+    /// Accepts connections, and starts the background work on logs.
+    pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
+        self.accept(shard).await?;
         runtime::spawn_background(shard.clone().hold_reserves()).detach();
         for core in (0..shard.shard_count()).map(ShardIndex) {
             shard.post(core, |shard| shard.resume_moves());

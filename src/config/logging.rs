@@ -40,7 +40,8 @@ impl LoggingConfig {
         let levels = parse_levels(level)
             .map_err(|reason| format!("Invalid value {level} for configuration corelog.logging.level: {reason}"))?;
         let format = if settings.text("corelog.logging.format") == Some("json") { Format::Json } else { Format::Text };
-        let (bytes_max, files_max) = (settings.number("corelog.logging.file.bytes"), settings.number("corelog.logging.file.count"));
+        let (bytes_max, files_max) =
+            (settings.number("corelog.logging.file.bytes"), settings.number("corelog.logging.file.count"));
         let file = settings.text("corelog.logging.file").filter(|path| !path.is_empty());
         let output = match (settings.text("corelog.logging.output").unwrap_or_default(), file) {
             ("stdout", _) => LogOutput::Stdout,

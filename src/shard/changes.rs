@@ -37,6 +37,12 @@ pub struct Circumstances {
     pub random: fn() -> [u8; 16],
 }
 
+impl Circumstances {
+    pub(super) fn new(now: Now, next_offset: Offset) -> Self {
+        Self { now, next_offset, random }
+    }
+}
+
 impl Shard {
     /// Makes this core the writer.
     pub fn take_metadata_log(&self, log: MetadataLog) {
@@ -71,10 +77,13 @@ impl Shard {
     where
         F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R>,
     {
+        if self.is_controller() {
+            return self.control(|_, image, at| decide(image, at)).await;
+        }
         let _turn = self.writer.turn.lock().await;
         let log = self.writer.log.borrow_mut().take();
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
-        let circumstances = Circumstances { now: self.now(), next_offset: log.next_offset(), random };
+        let circumstances = Circumstances::new(self.now(), log.next_offset());
         let decision = decide(&self.image(), &circumstances);
         if decision.records.is_empty() {
             *self.writer.log.borrow_mut() = Some(log);

@@ -7,6 +7,7 @@ mod auto_create;
 mod calls;
 mod changes;
 pub mod cluster;
+mod control;
 mod coordination;
 mod failure;
 pub mod fetch_session;
@@ -30,6 +31,7 @@ mod waits;
 pub use calls::{CallFuture, Job, ShardStopped};
 pub use changes::{CONTROLLER, Circumstances};
 pub use cluster::ControllerChannel;
+pub use control::ControllerFacts;
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
@@ -37,7 +39,7 @@ pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
 pub use requester::Requester;
 pub use security::quotas::quota_registry;
-pub use services::{Endpoint, Identity, LogLimits, SharedServices};
+pub use services::{Endpoint, Identity, SharedServices};
 pub use share::ShareFacts;
 pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, ShardStats};
@@ -77,6 +79,7 @@ pub struct Shard {
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
     cluster: cluster::Cluster,
+    control: control::Control,
     authentication: security::authentication::Authentication,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
@@ -128,6 +131,7 @@ impl Shard {
             peers,
             calls: calls::Calls::default(),
             cluster: cluster::Cluster::default(),
+            control: control::Control::default(),
             authentication: security::authentication::Authentication::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),

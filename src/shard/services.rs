@@ -1,20 +1,20 @@
 //! What the cores share (read-only) and what single cores hold.
 
+use super::Job;
 use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
 use crate::audit::AuditLog;
-use crate::base::{BrokerId, Instant, Uuid};
+use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
 use crate::quota::QuotaRegistry;
+use crate::ring::mailbox::Sender;
 use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
 use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
 /// Who this node is. One value, also on a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct Identity {
     pub incarnation_id: Uuid,
     /// One per log dir, in the order of `log.dirs`.
     pub directory_ids: Vec<Uuid>,
+    /// That of the directory with the metadata log.
+    pub metadata_directory_id: Uuid,
 }
 
 /// An endpoint clients are told.
@@ -40,52 +42,6 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// Log lines that a client or a disk can cause, at most a few a second of each kind.
-pub struct LogLimits {
-    seen: Mutex<HashMap<&'static str, Seen>>,
-}
-
-struct Seen {
-    window_began: Instant,
-    lines: u32,
-    suppressed: u64,
-}
-
-/// Lines of one kind per [`WINDOW`].
-const LINES_PER_WINDOW: u32 = 5;
-const WINDOW: Duration = Duration::from_secs(10);
-
-impl LogLimits {
-    /// Nothing said yet.
-    pub fn new() -> Self {
-        Self { seen: Mutex::default() }
-    }
-
-    /// Warns, unless this kind was said too often lately; says then later how much was left out.
-    pub fn warn(&self, kind: &'static str, text: &str, now: Instant) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = seen.entry(kind).or_insert(Seen { window_began: now, lines: 0, suppressed: 0 });
-        if now.since(entry.window_began) >= WINDOW {
-            if entry.suppressed > 0 {
-                tracing::warn!("{} more lines like the next were left out", entry.suppressed);
-            }
-            *entry = Seen { window_began: now, lines: 0, suppressed: 0 };
-        }
-        if entry.lines < LINES_PER_WINDOW {
-            entry.lines += 1;
-            tracing::warn!("{text}");
-        } else {
-            entry.suppressed += 1;
-        }
-    }
-}
-
-impl Default for LogLimits {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 /// What all cores share.
 pub struct SharedServices {
     /// The configuration, as it was at start.
@@ -97,7 +53,9 @@ pub struct SharedServices {
     /// The log dirs.
     pub log_dirs: Arc<crate::log::dirs::LogDirs>,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
-    pub metadata_dir: Option<crate::log::dir::LogDir>,
+    pub metadata_dir: Option<Arc<crate::log::dir::LogDir>>,
+    /// The mailbox of this node's controller, if it has one.
+    pub controller: Option<Sender<Job>>,
     /// So many files of logs may be open in the process; beyond, idle ones are closed.
     pub open_files_max: usize,
     /// The certificates of the listeners that use TLS.
@@ -118,8 +76,6 @@ pub struct SharedServices {
     pub sasl: SaslConfig,
     /// Moves between log dirs.
     pub moves: MoveLimits,
-    /// Bounded complaints.
-    pub log_limits: LogLimits,
 }
 
 impl SharedServices {

@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Lets in as many connections as the settings say now.
-    async fn limit_connections(&self) {
+    pub(super) async fn limit_connections(&self) {
         let (config, limits) = (&self.shared.config, &self.shared.connection_limits);
         let wanted = self.live().connection_limits(&config.listeners).unwrap_or_else(|why| {
             tracing::warn!(error = %why, "ignoring invalid dynamic connection limits");

@@ -9,7 +9,6 @@ import pytest
 
 from harness import clients, paths
 from harness.cluster import CLUSTER_ID, CORELOG, wait_for
-from harness.jvm import java
 from harness.observe import get, metric
 from harness.process import Running, free_port, run
 from harness.tools import KafkaTools, ours
@@ -20,7 +19,7 @@ MANAGER = "kafka_server_replicamanager_"
 
 @pytest.fixture(scope="module")
 def shared_cluster(module_clusters):
-    return module_clusters(*[CORELOG] * 4, racks="abca")
+    return module_clusters(*[CORELOG] * 4, racks="abca", controllers=[CORELOG])
 
 
 @pytest.fixture
@@ -253,9 +252,7 @@ def test_health_fails_while_a_member_is_cut_off_shutting_down_or_joining(cluster
 
 @pytest.mark.corelog
 def test_the_script_starts_a_cluster_and_stops_it_cleanly(tmp_path):
-    (tmp_path / "libs").symlink_to(paths.KAFKA_JARS)
-    options = " ".join(word for word in java("kafka.Kafka") if word.startswith("-XX"))
-    env = {**os.environ, "KAFKA_HOME": str(tmp_path), "CORELOG_BIN": str(paths.CORELOG), "KAFKA_JVM_PERFORMANCE_OPTS": options}
+    env = {**os.environ, "CORELOG_BIN": str(paths.CORELOG)}
     command = [paths.ROOT / "scripts" / "cluster.sh", "--dir", tmp_path / "my cluster", "--port", free_port(count=7)]
     script = Running(command, "cluster.sh", env=env)
     try:

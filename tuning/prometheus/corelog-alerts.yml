@@ -112,6 +112,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} brokers are fenced: start them, or reassign their replicas and unregister them"}
+      - alert: NoQuorumLeader
+        expr: kafka_server_raft_metrics_current_leader < 0 and kafka_server_raft_metrics_current_epoch >= 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Controller {{ $labels.instance }} has no leader: a majority of the voters must be running and reachable"}
+      - alert: VoterNotReady
+        expr: corelog_quorum_disk_full + corelog_quorum_recovering > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Controller {{ $labels.instance }} has a full disk, or has not caught up since its disk was replaced"}
       - alert: MetadataStale
         expr: kafka_server_broker_metadata_metrics_last_applied_record_lag_ms > 60000
         for: 1m

@@ -7,16 +7,13 @@ use crate::admin::text::{Kind, Text};
 /// Name, help and value.
 type MemberGauge = (&'static str, &'static str, fn(&Member) -> Option<f64>);
 
-const MEMBER_GAUGES: [MemberGauge; 7] = [
+const MEMBER_GAUGES: [MemberGauge; 6] = [
     ("corelog_member_fenced", "1 if the controller has fenced this broker, else 0.", |m| Some(m.facts.fenced.into())),
     ("corelog_member_cut_off", "1 if no heartbeat succeeded within broker.session.timeout.ms.", |m| {
         Some((m.standing() == Standing::CutOff).into())
     }),
     ("corelog_member_heartbeat_age_seconds", "Time since the last heartbeat response, in seconds.", |m| {
         m.heartbeat_age().map(|age| age.as_secs_f64())
-    }),
-    ("kafka_server_raft_metrics_current_leader", "Node id of the active controller; -1 if unknown.", |m| {
-        Some(m.facts.active_controller.map_or(-1, |id| id.0).into())
     }),
     (
         "kafka_server_broker_metadata_metrics_last_applied_record_offset",
@@ -54,6 +51,14 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     ] {
         out.gauge(&format!("kafka_controller_kafkacontroller_{name}"), help, value);
     }
+    let of_controller = snapshot.controller.as_ref().map(|controller| controller.quorum.leader);
+    let leader = of_controller.or(snapshot.member.map(|member| member.facts.active_controller));
+    let mut family = out.family(
+        "kafka_server_raft_metrics_current_leader",
+        Kind::Gauge,
+        "Node id of the active controller; -1 if unknown.",
+    );
+    leader.iter().for_each(|leader| family.sample(&[], leader.map_or(-1, |id| id.0)));
     for (name, help, value) in MEMBER_GAUGES {
         let mut family = out.family(name, Kind::Gauge, help);
         if let Some(value) = snapshot.member.as_ref().and_then(value) {

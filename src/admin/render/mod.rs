@@ -8,6 +8,7 @@ mod cores;
 mod groups;
 mod machine;
 mod membership;
+mod quorum;
 mod quotas;
 mod replication;
 mod requests;
@@ -24,10 +25,12 @@ use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use crate::audit::AuditCounts;
 use crate::base::{BrokerId, TimestampMs};
+use crate::config::Role;
 use crate::log::dirs::LogDirs;
 use crate::metadata::MetadataImage;
 use crate::quota::QuotaUsage;
 use crate::ring::{clock, fs, runtime, stats};
+use crate::shard::ControllerFacts;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -54,6 +57,8 @@ pub(super) struct Snapshot {
     uptime_ms: i64,
     phase: Phase,
     member: Option<Member>,
+    role: Role,
+    controller: Option<ControllerFacts>,
     core_count: usize,
     /// The cores that answered.
     cores: Vec<CoreFacts>,
@@ -72,6 +77,7 @@ pub(super) struct Snapshot {
 pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let shard = &admin.shard;
     let cores = super::groups::with_remote_ends(shard, survey::ask_all(shard).await).await;
+    let controller = super::health::controller_facts(shard).await;
     let shared = shard.shared.clone();
     let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
     let uptime_ms = shard.now().ms_since(admin.started);
@@ -87,6 +93,8 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             uptime_ms,
             phase,
             member,
+            role: shared.config.role,
+            controller,
             core_count,
             cores,
             image,
@@ -141,6 +149,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     requests::write(&snapshot.cores, &mut out);
     topics::write(snapshot, &mut out);
     membership::write(snapshot, &mut out);
+    quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);
     groups::write(&snapshot.cores, &mut out);
     coordinators::write(&snapshot.cores, &mut out);
     share::write(snapshot, &mut out);
@@ -186,7 +195,7 @@ fn broker(snapshot: &Snapshot, out: &mut Text) {
     out.gauge("kafka_brokers", "Registered brokers in the cluster.", snapshot.image.brokers().count());
     out.gauge(
         "kafka_controller_kafkacontroller_activecontrollercount",
-        "1 on a standalone node, which is its own controller; 0 on a member.",
-        u8::from(running && snapshot.member.is_none()),
+        "1 on the active controller and on a standalone node; otherwise 0.",
+        u8::from(snapshot.controller.as_ref().map_or(running && snapshot.role == Role::Standalone, |it| it.is_active)),
     );
 }

@@ -111,6 +111,8 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         uptime_ms: 10_000,
         phase: Phase::Serving,
         member: None,
+        role: crate::config::Role::Standalone,
+        controller: None,
         core_count: cores.len(),
         cores,
         image: Arc::default(),

@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::controller::update_features;
+use crate::controller::{Decision, Refusal, update_features};
 use crate::protocol::messages::update_features_request::UpdateFeaturesRequest;
 use crate::protocol::messages::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
@@ -12,10 +12,9 @@ const RESULTS_UNTIL: i16 = 1;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Result<UpdateFeaturesResponse, Close> {
-    let (version, node) = (ctx.api_version, ctx.local_node());
+    let version = ctx.api_version;
     let named: Vec<_> = request.feature_updates.iter().map(|update| update.feature.clone()).collect();
-    let updated = ctx.shard.change_metadata(move |image, _| update_features(image, &request, version, node, None));
-    let Err(refusal) = updated.await.unwrap_or_else(|error| Err(error.into())) else {
+    let Err(refusal) = update(ctx, request).await else {
         let result = |feature| UpdatableFeatureResult {
             feature,
             error_code: ErrorCode::None.code(),
@@ -31,4 +30,22 @@ pub async fn handle(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Res
         error_message: Some(text.into()),
         ..Default::default()
     })
+}
+
+async fn update(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Result<(), Refusal> {
+    let (version, node, view) = (ctx.api_version, ctx.local_node(), ctx.quorum_view());
+    let Some(quorum) = ctx.shard.quorum() else {
+        let updated = ctx.shard.change_metadata(move |image, _| update_features(image, &request, version, node, None));
+        return updated.await?.map(drop);
+    };
+    let updated = ctx.shard.control(move |_, image, _| {
+        let decision = update_features(image, &request, version, node, view.as_ref());
+        if let Ok(Some(level)) = decision.response
+            && let Err(reason) = quorum.upgrade_kraft_version(level, request.validate_only)
+        {
+            return Decision::unchanged(Err(Refusal { code: ErrorCode::InvalidUpdateVersion, message: Some(reason) }));
+        }
+        decision
+    });
+    updated.await?.map(drop)
 }

@@ -4,8 +4,11 @@ use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::base::logging;
-use crate::controller::{AlterContext, Alteration, KeyChange, Refusal, SET, alter_configs, apply_log_levels};
-use crate::metadata::ResourceType;
+use crate::controller::{
+    AlterContext, Alteration, KeyChange, QuorumRequest, Refusal, SET, alter_configs, alter_configs_in_quorum,
+    apply_log_levels,
+};
+use crate::metadata::{MetadataImage, ResourceType};
 use crate::protocol::Str;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use crate::protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
@@ -88,15 +91,10 @@ async fn apply(
     let outcomes = if ctx.shard.is_member() {
         forwarded::alter(ctx, &alterations, validate_only).await?
     } else {
-        let (shared, decided) = (ctx.shard.shared.clone(), alterations.clone());
-        let altered = ctx.shard.change_metadata(move |image, _| {
-            let context = AlterContext { config: &shared.config, node: shared.identity.node_id };
-            alter_configs(image, &decided, validate_only, context)
-        });
-        altered.await.unwrap_or_else(|error| vec![Err(error.into()); alterations.len()])
+        decide(ctx, alterations.clone(), validate_only).await
     };
     for (alteration, outcome) in alterations.iter().zip(&outcomes) {
-        if outcome.is_ok() && !validate_only {
+        if outcome.is_ok() && !validate_only && is_for_this_node(ctx, alteration) {
             if ResourceType::of(alteration.resource_type) == Some(ResourceType::BrokerLogger) {
                 apply_log_levels(alteration);
                 save_log_levels(ctx).await;
@@ -112,7 +110,37 @@ async fn apply(
     Ok(outcomes)
 }
 
+async fn decide(
+    ctx: &RequestContext,
+    alterations: Arc<Vec<Alteration>>,
+    validate_only: bool,
+) -> Vec<Result<(), Refusal>> {
+    let (shared, count) = (ctx.shard.shared.clone(), alterations.len());
+    let (quorum, is_forwarded) = (ctx.quorum_view(), ctx.connection.forwarded.is_some());
+    // Log levels are not stored, so a controller need not be active to change its own.
+    let is_local = alterations.iter().all(|alteration| alteration.resource_type == ResourceType::BrokerLogger.id());
+    let decide = move |image: &MetadataImage| {
+        let context = AlterContext { config: &shared.config, node: shared.identity.node_id };
+        let Some(quorum) = quorum else { return alter_configs(image, &alterations, validate_only, context) };
+        let request = QuorumRequest { is_forwarded, voters: &quorum.voters };
+        alter_configs_in_quorum(image, &alterations, validate_only, context, request)
+    };
+    if is_local {
+        return decide(&ctx.shard.image()).response;
+    }
+    let altered = ctx.shard.change_metadata(move |image, _| decide(image));
+    altered.await.unwrap_or_else(|error| vec![Err(error.into()); count])
+}
+
+/// A controller also stores the configurations of other nodes, and those that a broker has checked and forwarded.
+fn is_for_this_node(ctx: &RequestContext, alteration: &Alteration) -> bool {
+    ctx.connection.forwarded.is_none() && alteration.resource_name.parse() == Ok(ctx.shard.shared.identity.node_id.0)
+}
+
 async fn check_security(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
+    if !is_for_this_node(ctx, alteration) {
+        return Ok(());
+    }
     tls_changes::check(&ctx.shard, alteration).await?;
     sasl_changes::check(&ctx.shard, alteration).await
 }

@@ -10,7 +10,7 @@ pub async fn handle(
 ) -> Result<BrokerRegistrationResponse, Close> {
     let (id, quorum) = (request.broker_id, ctx.quorum_view().unwrap_or_default());
     let registered =
-        ctx.shard.control(move |controller, image, now| controller.register_broker(image, &request, &quorum, now));
+        ctx.shard.control(move |controller, image, at| controller.register_broker(image, &request, &quorum, at.now));
     Ok(match registered.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
         Err(refusal) => {

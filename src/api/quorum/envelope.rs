@@ -22,6 +22,9 @@ async fn serve(ctx: &RequestContext, request: EnvelopeRequest) -> Result<Bytes, 
     if !table::find(key).is_some_and(|api| api.forwardable) {
         return Err(ErrorCode::InvalidRequest);
     }
+    if !ctx.shard.is_active_controller() {
+        return Err(ErrorCode::NotController);
+    }
     let (broker, peer) = (&ctx.connection, (origin.address, 0).into());
     let client = Rc::new(ConnectionInfo {
         forwarded: Some(Forwarded { by_delegation_token: origin.by_delegation_token, ..Forwarded::default() }),

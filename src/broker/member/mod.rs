@@ -99,8 +99,12 @@ impl Member {
     /// Returns early when the broker has to end meanwhile.
     async fn start(self: &Rc<Self>, mut startup: Startup, tasks: &mut Tasks) -> Result<(), Failure> {
         let shard = &self.shard;
+        tasks.observer =
+            startup.quorum_events.take().map(|events| runtime::spawn(self.clone().follow_own_controller(events)));
         let admin = startup::begin(shard).await?;
-        tasks.observer = Some(self.observe(startup.peeked.take()).await?);
+        if tasks.observer.is_none() {
+            tasks.observer = Some(self.observe(startup.peeked.take()).await?);
+        }
         tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
         let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
         self.facts().state = BrokerState::Recovery;
@@ -142,11 +146,10 @@ impl Member {
     async fn observe(self: &Rc<Self>, peeked: Option<Peeked>) -> Result<Task<()>, Failure> {
         let shared = &self.shard.shared;
         let (store, now) = (StoreConfig::of(&shared.config), clock::now());
-        let dir = shared.metadata_dir.iter().chain(shared.log_dirs.dirs()).find(|dir| dir.path() == store.dir);
         let config = ObserverConfig {
             node_id: shared.identity.node_id,
             cluster_id: shared.identity.cluster_id.clone(),
-            directory_id: dir.and_then(|dir| dir.meta().directory_id).unwrap_or_default(),
+            directory_id: shared.identity.metadata_directory_id,
             member: self.config.clone(),
         };
         let log = runtime::blocking(move || ObservedLog::open(store, now, peeked)).await;

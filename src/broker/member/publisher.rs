@@ -1,12 +1,15 @@
 //! Hands committed metadata to the cores. A task of its own, so that slow opening of logs never hides a controller fail-over.
 
 use super::{Member, registration};
+use crate::broker::controller::QuorumEvent;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::peer::{Connection, Node};
 use crate::raft::QuorumHost;
+use crate::ring::mailbox::Receiver;
 use crate::shard::Ending;
 use crate::shard::cluster::membership::BrokerState;
 use crate::storage::{self, takeover};
+use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -65,6 +68,28 @@ pub async fn run(member: Rc<Member>) {
 }
 
 impl Member {
+    /// In a combined node: takes the metadata from this node's controller, and stops that when the broker closes.
+    pub(super) async fn follow_own_controller(self: Rc<Self>, mut events: Receiver<QuorumEvent>) {
+        let stop_controller = async {
+            self.until_closing().await;
+            if let Some(controller) = &self.shard.shared.controller {
+                let _ = controller.send(Box::new(|shard| shard.end(Ending::Asked)));
+            }
+            std::future::pending().await
+        };
+        let follow = async {
+            loop {
+                match events.recv().await {
+                    Some(QuorumEvent::Leader(leader)) => self.leader_changed(leader.as_ref().map_err(String::as_str)),
+                    Some(QuorumEvent::Committed(image)) => self.committed(&image),
+                    Some(QuorumEvent::Stopped(Err(why))) => return self.shard.end(Ending::Failed(why)),
+                    Some(QuorumEvent::Stopped(Ok(()))) | None => return,
+                }
+            }
+        };
+        or(follow, stop_controller).await;
+    }
+
     /// Returns when all cores have applied `image`. One that adds only NoOp records does not reach them.
     pub(super) async fn publish(&self, image: Arc<MetadataImage>) {
         let before = self.shard.image();

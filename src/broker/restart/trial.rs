@@ -2,7 +2,8 @@
 
 use crate::broker::bind;
 use crate::broker::cores::Cores;
-use crate::config::Config;
+use crate::config::{Config, Role};
+use crate::metadata::store;
 use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{cores, exec};
 use crate::ring::{fs, probe};
@@ -21,6 +22,7 @@ fn fixed_settings(config: &Config) -> Value {
     json!({
         "node.id": config.node.node_id,
         "process.roles": config.is_member(),
+        "the controller in process.roles": config.role.has_controller(),
         "log.dirs": dirs,
         "metadata.log.dir": fs::absolute(&config.metadata_log_dir).display().to_string(),
         "the controllers' protocol in listener.security.protocol.map":
@@ -49,6 +51,8 @@ pub fn run(config: &Config, ports: &[u16]) -> Result<(), String> {
 /// In the child: whether `config` would start in the place of the broker that `running` describes.
 pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     let running: Value = serde_json::from_str(running).map_err(|error| format!("--trial: {error}"))?;
+    let metadata = store::peek(&config.metadata_log_dir).map_err(|error| error.to_string())?;
+    let config = &storage::resolve_role(config.clone(), metadata.as_ref())?;
     let had = |list: &str, value: Value| running[list].as_array().is_some_and(|list| list.contains(&value));
     for (key, value) in fixed_settings(config).as_object().into_iter().flatten() {
         if running["fixed"].get(key).is_some_and(|old| old != value) {
@@ -56,6 +60,7 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
         }
     }
     if let Some(member) = &config.member
+        && config.role == Role::Broker
         && !controllers(config).into_iter().any(|address| had("controllers", address.into()))
     {
         return Err(format!(
@@ -68,6 +73,7 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     Cores::choose(&config.cores, cores::available(), Quotas::get().cpus).map_err(|failure| failure.0)?;
     // Where the running broker holds the port, only the host can be tried.
     let mut listeners = config.listeners.broker.clone();
+    listeners.extend(config.of_combined_controller()?.into_iter().flat_map(|it| it.listeners.controller));
     listeners.iter_mut().filter(|listener| had("ports", listener.port.into())).for_each(|listener| listener.port = 0);
     bind::bind(&listeners).map_err(|failure| failure.0)?;
     storage::takeover::check_restart(config)?;

@@ -61,8 +61,8 @@ impl std::fmt::Display for StoreError {
             }
             Self::ForeignVoters(voters) => write!(
                 f,
-                "the controller quorum's voters are {voters:?}: corelog cannot join a cluster as a controller. A \
-                 standalone node is its only voter; a broker of that cluster has process.roles=broker"
+                "the controller quorum's voters are {voters:?}, but a standalone node must be the only voter: \
+                 remove corelog.standalone=true"
             ),
             Self::MetadataVersion(version) => write!(
                 f,

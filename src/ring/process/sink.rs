@@ -63,7 +63,9 @@ impl Sink {
     pub(super) fn write(&mut self, lines: &[Vec<u8>], progress: impl Fn()) -> io::Result<()> {
         match &mut self.0 {
             Kind::Stream(fd, _) => write_stream(*fd, &lines.concat(), progress),
-            Kind::Journal(socket, path) => lines.iter().try_for_each(|line| socket.send_to(line, &path).map(|_| progress())),
+            Kind::Journal(socket, path) => {
+                lines.iter().try_for_each(|line| socket.send_to(line, &path).map(|_| progress()))
+            }
             Kind::File(files, open) => append(files, open, &lines.concat()),
         }
     }

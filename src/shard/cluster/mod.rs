@@ -76,7 +76,7 @@ impl Shard {
         if node != self.active_controller() {
             self.update_all_cores(move |cluster| cluster.controller.set(node.clone()));
         }
-        if !self.cluster.follows_controller_versions.replace(true) {
+        if self.is_member() && !self.cluster.follows_controller_versions.replace(true) {
             self.post(self.index, |shard| {
                 let shard = shard.clone();
                 let follow = shard.clone().follow_controller_versions();

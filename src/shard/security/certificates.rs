@@ -22,7 +22,8 @@ impl Shard {
         let unused =
             ["ssl.keystore.location", "ssl.keystore.key"].into_iter().find(|key| config.settings.is_given(key));
         if let Some(key) = unused.filter(|_| {
-            self.shared.outbound.controllers.tls().is_none()
+            !self.is_controller()
+                && self.shared.outbound.controllers.tls().is_none()
                 && !config.listeners.broker.iter().any(|one| one.protocol.uses_tls())
         }) {
             tracing::warn!("{key} is set, but no listener is SSL or SASL_SSL: clients connect without encryption");
@@ -42,7 +43,7 @@ impl Shard {
         self.shared.tls.configure(TlsListeners::settings(&self.shared.config.listeners, live));
         self.shared.outbound.configure(&self.shared.config, live);
         // A member learns of the change from the metadata log, possibly after the request was answered.
-        if self.is_member() && self.uses_tls() {
+        if (self.is_member() || self.is_controller()) && self.uses_tls() {
             let shard = self.clone();
             runtime::spawn(async move { shard.reload_certificates().await }).detach();
         }

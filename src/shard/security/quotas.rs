@@ -26,7 +26,10 @@ impl Shard {
         if self.index != CONTROLLER || self.image().has_quotas_of(next) {
             return;
         }
-        let (rules, now) = (QuotaRules::new(next.client_quotas()), clock::mono());
+        // Quotas for all clients must not slow down votes and heartbeats.
+        let quotas =
+            next.client_quotas().filter(|(_, key, _)| !self.is_controller() || *key == "controller_mutation_rate");
+        let (rules, now) = (QuotaRules::new(quotas), clock::mono());
         for quota in &rules.ignored {
             tracing::warn!(
                 "quota {quota} is not enforced: its value must be positive, and an ip entity must be an IP address"

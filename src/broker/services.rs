@@ -1,0 +1,100 @@
+//! Builds what shards share. A combined node has two servers, its broker and its controller, each with its own listeners.
+
+use super::Failure;
+use super::bind::{self, Held};
+use crate::audit::AuditLog;
+use crate::base::{BrokerId, Uuid};
+use crate::config::{Config, LiveSettings};
+use crate::log::dir::LogDir;
+use crate::log::dirs::LogDirs;
+use crate::ring::mailbox::Sender;
+use crate::ring::process;
+use crate::security::jaas::JavaOptions;
+use crate::security::outbound::Outbound;
+use crate::security::sasl::SaslConfig;
+use crate::security::tls::TlsListeners;
+use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
+use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_registry};
+use crate::storage::Opened;
+use std::sync::Arc;
+
+/// What the servers of a node have in common.
+#[derive(Clone)]
+pub struct NodeResources {
+    pub identity: Identity,
+    pub log_dirs: Arc<LogDirs>,
+    pub controller: Option<Sender<Job>>,
+    metadata_dir: Option<Arc<LogDir>>,
+    audit: Option<Arc<AuditLog>>,
+    open_files_max: usize,
+}
+
+impl NodeResources {
+    pub fn new(
+        config: &Config,
+        opened: Opened,
+        audit: Option<Arc<AuditLog>>,
+        open_files_max: usize,
+    ) -> Result<Self, Failure> {
+        let mut incarnation = [0; 16];
+        process::random_bytes(&mut incarnation);
+        let of_metadata =
+            opened.metadata_dir.iter().chain(&opened.dirs).find(|dir| dir.path() == config.metadata_log_dir);
+        let identity = Identity {
+            node_id: BrokerId(config.node.node_id),
+            cluster_id: opened.cluster_id.into(),
+            incarnation_id: Uuid::from_random(incarnation).unwrap_or(Uuid(incarnation)),
+            directory_ids: opened.dirs.iter().filter_map(|dir| dir.meta().directory_id).collect(),
+            metadata_directory_id: of_metadata.and_then(|dir| dir.meta().directory_id).unwrap_or_default(),
+        };
+        let log_dirs = LogDirs::new(opened.dirs, opened.offline)
+            .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
+        let metadata_dir = opened.metadata_dir.map(Arc::new);
+        Ok(Self { identity, log_dirs: Arc::new(log_dirs), controller: None, metadata_dir, audit, open_files_max })
+    }
+}
+
+/// A broker or a controller whose listeners are bound.
+pub struct Server {
+    pub config: Config,
+    held: Held,
+    tls: TlsListeners,
+    outbound: Outbound,
+    sasl: SaslConfig,
+}
+
+impl Server {
+    /// Blocking.
+    pub fn bind(config: Config, live: &LiveSettings) -> Result<Self, Failure> {
+        let tls = TlsListeners::new(&config, live);
+        let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
+        sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let outbound = Outbound::load(&config, live).map_err(Failure)?;
+        Ok(Self { held: bind::bind(&config.listeners.broker)?, config, tls, outbound, sasl })
+    }
+
+    pub fn into_services(self, node: NodeResources) -> (Arc<SharedServices>, Held) {
+        let Self { config, held, tls, outbound, sasl } = self;
+        let NodeResources { identity, log_dirs, controller, metadata_dir, audit, open_files_max } = node;
+        let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
+        let services = SharedServices {
+            endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
+            identity,
+            log_dirs,
+            open_files_max,
+            sasl,
+            tls,
+            outbound,
+            connection_limits: ConnectionLimits::new(Bounds::of(config.connection_limits.clone())),
+            fetch_sessions: slots(config.network.fetch_session_cache_slots),
+            share_sessions: slots(config.share.sessions_max),
+            moves: MoveLimits::default(),
+            quotas: quota_registry(&config),
+            audit,
+            metadata_dir,
+            controller,
+            config: Arc::new(config),
+        };
+        (Arc::new(services), held)
+    }
+}

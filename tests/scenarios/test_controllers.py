@@ -1,0 +1,187 @@
+"""Clusters of corelog alone (docs/CONTROLLERS.md): from nothing, grown out of a standalone node, with lost disks, secured."""
+
+import json
+import shutil
+
+import pytest
+
+from harness import paths
+from harness.certificates import authority
+from harness.cluster import CORELOG, wait_for
+from harness.observe import get, metric
+from harness.process import free_port, run
+from harness.sasl import AUTHORIZER, PLAIN_USERS, Session, jaas
+from harness.tools import ours
+
+pytestmark = pytest.mark.corelog
+
+ACTIVE = "kafka_controller_kafkacontroller_activecontrollercount"
+FETCH, VOTE, BEGIN_EPOCH, END_EPOCH, ALTER_PARTITION, ENVELOPE, FETCH_SNAPSHOT = 1, 52, 53, 54, 56, 58, 59
+REGISTER, HEARTBEAT, PRODUCER_IDS, REGISTER_CONTROLLER, ASSIGN_DIRS, ADD_VOTER, REMOVE_VOTER, UPDATE_VOTER = 62, 63, 67, 70, 73, 80, 81, 82
+CLUSTER_DENIED, INVALID_REQUEST, BAD_PRINCIPAL = 31, 42, 97
+
+
+def tool(name, *argv):
+    said = ours(name, *argv)
+    assert said.code == 0, said
+    return said.out
+
+
+def find_by_bootstrap_servers(cluster):
+    servers = ",".join(node.controller_address for node in cluster.controllers)
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": servers}
+
+
+def add_voter(cluster, node):
+    command = ("--bootstrap-server", cluster.address, "--command-config", node.file, "add-controller")
+    wait_for(lambda: ours("metadata-quorum", *command).code == 0, f"node {node.id} is added")
+
+
+def refusal(node):
+    said = run(node.command(), check=False)
+    assert said.code == 1
+    return said.err
+
+
+def health(node):
+    return json.loads(get(node, "/health")[1])
+
+
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=0)
+    nodes = [node.combine() for node in cluster.brokers]
+    voters = ",".join(f"{node.id}@{node.controller_address}:{tool('storage', 'random-uuid').strip()}" for node in nodes)
+    for node in nodes:
+        node.format_flags = ("--initial-controllers", voters)
+    find_by_bootstrap_servers(cluster)
+    return cluster
+
+
+def test_three_combined_nodes_survive_the_loss_of_the_active_one(cluster):
+    active = cluster.start().active_controller()
+    others = [node.id for node in cluster.brokers if node is not active]
+    cluster.create_topic("kept", [[active.id, *others]], min_insync_replicas=2)
+    assert cluster.produce("kept", [b"before"]) == 0
+    active.kill()
+    cluster.wait_for_leader("kept", other_than=active.id)
+    assert cluster.high_watermark("kept") == 1 and cluster.produce("kept", [b"after"]) == 0
+    cluster.start().wait_for_equal_replicas("kept")
+    wait_for(lambda: sorted(metric(node, ACTIVE) for node in cluster.nodes) == [0, 0, 1], "one node reports itself active")
+
+
+def test_the_active_node_restarts_in_place_and_keeps_its_broker_epoch(cluster):
+    cluster.start().wait_for_voters([1, 2, 3])
+    assert "kept broker epoch" in run([paths.CORELOG, "restart", cluster.active_controller().file]).out
+    cluster.create_topic("restarted", [[1, 2, 3]])
+
+
+def test_a_voter_with_a_new_disk_observes_until_it_replaces_its_old_self(cluster):
+    node = cluster.start()[3]
+    cluster.create_topic("copied", [[1, 2, 3]])
+    assert cluster.produce("copied", [b"x"]) == 0
+    old = (node.data / "meta.properties").read_text().split("directory.id=")[1].split()[0]
+    node.stop()
+    shutil.rmtree(node.data)
+    assert "--no-initial-controllers" in run([paths.CORELOG, node.file], check=False).err
+    node.format("--no-initial-controllers")
+    node.start()
+    assert health(node)["quorum_state"] == "observer"
+    servers = ("--bootstrap-controller", cluster[1].controller_address)
+    tool("metadata-quorum", *servers, "remove-controller", "--controller-id", 3, "--controller-directory-id", old)
+    add_voter(cluster, node)
+    cluster.wait_for_voters([1, 2, 3])
+    assert old not in tool("metadata-quorum", *servers, "describe", "--status").split("CurrentObservers")[0]
+    cluster.wait_for_equal_replicas("copied")
+
+
+def test_an_envelope_carries_only_forwardable_requests_of_a_readable_client(cluster):
+    active = cluster.start().active_controller()
+    request = dict(RequestData=b"\0\x13\0\7", RequestPrincipal=b"\0\0\5User\2a\0\0", ClientHostAddress=b"\x7f\0\0\1")
+    for change, error in [
+        ({}, INVALID_REQUEST),
+        ({"RequestData": b"\0\x3a\0\0" + bytes(7) + b"\1\0\1\0"}, INVALID_REQUEST),
+        ({"ClientHostAddress": b"\1"}, INVALID_REQUEST),
+        ({"RequestPrincipal": b"\0\0\5Us"}, BAD_PRINCIPAL),
+        ({"RequestPrincipal": None}, BAD_PRINCIPAL),
+    ]:
+        assert cluster.ask_controller(active, ENVELOPE, 0, **request | change)["ErrorCode"] == error, change
+
+
+@pytest.mark.parametrize("has_static_voter", [True, False])
+def test_a_standalone_node_grows_into_a_cluster(make_cluster, has_static_voter):
+    cluster = make_cluster(CORELOG, controllers=0)
+    first = cluster[1].combine()
+    listeners = first.properties["listeners"]
+    if not has_static_voter:  # as formatted by a start without properties
+        first.configure(controller_quorum_voters=None, listeners=f"PLAINTEXT://{first.address}").format("--standalone")
+    cluster.start().create_topic("old", [[1]])
+    assert cluster.produce("old", [b"from the beginning"]) == 0
+    with pytest.raises(ConnectionRefusedError):
+        cluster.ask_controller(first, VOTE, 0)
+    first.stop()
+    others = [cluster.add_broker().combine() for _ in range(2)]
+    if has_static_voter:
+        assert "could overwrite its metadata" in refusal(first)
+        first.configure(controller_quorum_voters=f"1@{first.controller_address}")
+    find_by_bootstrap_servers(cluster)
+    first.start(listeners=listeners)
+    if has_static_voter:
+        upgrade = ("--bootstrap-server", first.address, "upgrade", "--feature", "kraft.version=1")
+        wait_for(lambda: ours("features", *upgrade).code == 0, "kraft.version is 1")
+    for node in others:
+        node.format("--no-initial-controllers")
+        add_voter(cluster, node.start())
+    cluster.reassign("old", [1, 2, 3])
+    first.stop()
+    cluster.create_topic("new", [[2, 3]])
+    assert cluster.high_watermark("old") == 1
+    # Its log knows the cluster, whatever the properties say.
+    first.start(controller_quorum_bootstrap_servers=None, controller_quorum_voters=None)
+    cluster.wait_for_voters([1, 2, 3])
+
+
+def test_an_emptied_voter_and_one_that_is_behind_do_not_drop_committed_metadata(make_cluster):
+    cluster = make_cluster(CORELOG, controllers=[CORELOG] * 3, controller_quorum_election_timeout_ms=300).start()
+    complete, emptied, behind = cluster.controllers
+    cluster.wait_for_voters([100, 101, 102])
+    behind.stop()
+    cluster.create_topic("committed", [[1]])
+    complete.kill()
+    emptied.kill()
+    shutil.rmtree(emptied.data)
+    emptied.start()
+    behind.start()
+    refused = lambda: metric(emptied, "kafka_network_requestmetrics_requests_total", request="Vote") or 0
+    wait_for(lambda: refused() >= 4, "the voter that is behind asks for votes in vain")
+    assert health(behind)["status"] == "unavailable"
+    complete.start()
+    cluster.wait_for_voters([100, 101, 102])
+    assert cluster.ask(20, 5, TopicNames=["committed"], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+    wait_for(lambda: health(emptied)["status"] == "ok", "the emptied voter is healthy")
+
+
+def test_a_secured_quorum_forms_and_serves_only_nodes(make_cluster, tmp_path):
+    ca = authority(tmp_path)
+    certificate = ca.issue("node", extensions=["subjectAltName=IP:127.0.0.1"])
+    cluster = make_cluster(
+        CORELOG, controllers=[CORELOG] * 3, **AUTHORIZER, **certificate.key_store(), **ca.trust_store(),
+        super_users="User:kafka;User:ANONYMOUS", controller_listener_names="CONTROLLER,TOOLS",
+        listener_security_protocol_map="CONTROLLER:SASL_SSL,TOOLS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT",
+        sasl_enabled_mechanisms="SCRAM-SHA-512", sasl_mechanism_controller_protocol="SCRAM-SHA-512",
+        format_flags=("--add-scram", "SCRAM-SHA-512=[name=kafka,password=secret]"),
+    )
+    cluster.properties |= {
+        "listener.name.controller.scram-sha-512.sasl.jaas.config": jaas("SCRAM-SHA-512", {"username": "kafka", "password": "secret"}),
+        "listener.name.tools.sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.tools.plain.sasl.jaas.config": jaas("PLAIN", PLAIN_USERS),
+    }
+    for node in cluster.controllers:
+        node.controller_port = free_port()
+        node.configure(listeners=f"TOOLS://{node.address},CONTROLLER://{node.controller_address}")
+    cluster.start().create_topic("secured", [[1]])
+    between_nodes = dict.fromkeys([VOTE, BEGIN_EPOCH, END_EPOCH, ENVELOPE, FETCH_SNAPSHOT, REGISTER, HEARTBEAT, PRODUCER_IDS,
+                                   REGISTER_CONTROLLER, ASSIGN_DIRS, ADD_VOTER, REMOVE_VOTER, UPDATE_VOTER], 0)
+    with Session(cluster[100].address).plain("alice") as alice:
+        for key, version in (between_nodes | {FETCH: 17, ALTER_PARTITION: 3}).items():
+            assert alice.ask(key, version)["ErrorCode"] == CLUSTER_DENIED, key
