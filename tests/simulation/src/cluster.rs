@@ -1,23 +1,20 @@
-//! The brokers' machines and configurations, and the checks that look at their disks.
+//! The nodes of a seed and their configuration, and the checks that look at their disks.
 
-use crate::controller::{CLUSTER_ID, Quorum, SESSION_TIMEOUT};
 use crate::coverage::count;
 use crate::history::History;
+use crate::metadata::Metadata;
+use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch, LOG_DIRS};
 use crate::workload::{TOPIC, partition_name};
-use corelog::base::BrokerId;
-use corelog::config::Config;
-use corelog::ring::clock;
-use corelog::ring::sim::{self, Machine};
-use corelog::shard::Ending;
-use corelog::{broker, storage};
-use std::cell::{Cell, RefCell};
-use std::net::Ipv4Addr;
+use corelog::base::local::Event;
+use corelog::base::{BrokerId, ErrorCode};
+use corelog::metadata::store::{METADATA_PARTITION_DIR, Voter};
+use corelog::protocol::ApiKey;
+use corelog::ring::sim;
+use corelog::storage;
+use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
-
-pub const PORT: u16 = 9092;
 
 /// Timeouts are short, so that much happens in a few virtual seconds. Each seed picks one of the values.
 const SETTINGS: &[(&str, &[&str])] = &[
@@ -33,10 +30,15 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("log.flush.offset.checkpoint.interval.ms", &["2000", "60000"]),
 ];
 const STANDALONE_SETTINGS: &[(&str, &[&str])] = &[("log.flush.interval.messages", &["1"])];
-const MEMBER_SETTINGS: &[(&str, &[&str])] = &[
-    ("process.roles", &["broker"]),
+const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
     ("controller.listener.names", &["CONTROLLER"]),
     ("broker.heartbeat.interval.ms", &["400"]),
+    ("broker.session.timeout.ms", &["1500"]),
+    ("leader.imbalance.check.interval.seconds", &["2", "300", "300"]),
+    ("controller.quorum.election.timeout.ms", &["200", "500"]),
+    ("controller.quorum.election.backoff.max.ms", &["300"]),
+    ("controller.quorum.fetch.timeout.ms", &["700", "1200"]),
+    ("controller.quorum.retry.backoff.ms", &["50"]),
     ("controller.quorum.request.timeout.ms", &["1000"]),
     ("request.timeout.ms", &["1000", "5000"]),
     ("replica.socket.timeout.ms", &["1000", "5000"]),
@@ -46,99 +48,116 @@ const MEMBER_SETTINGS: &[(&str, &[&str])] = &[
     ("replica.high.watermark.checkpoint.interval.ms", &["700", "5000"]),
     ("num.replica.fetchers", &["1", "1", "2"]),
     ("max.incremental.fetch.session.cache.slots", &["1", "1000", "1000"]),
-    ("metadata.log.max.record.bytes.between.snapshots", &["3000", "20971520"]),
+    ("metadata.log.max.record.bytes.between.snapshots", &["500", "3000", "20971520"]),
+    ("metadata.max.retention.bytes", &["1", "104857600"]),
+    ("metadata.max.idle.interval.ms", &["500", "2000", "2000"]),
 ];
 
 pub struct Cluster {
-    pub brokers: Vec<Broker>,
-    /// `None` for a standalone node.
-    pub quorum: Option<Rc<Quorum>>,
+    /// By id, from 1. The brokers come first.
+    pub nodes: Vec<Node>,
     pub history: RefCell<History>,
     /// The faults are over: clients finish.
     pub healed: Cell<bool>,
+    /// More metadata was committed.
+    pub changed: Event,
+    metadata: RefCell<Metadata>,
 }
 
-pub struct Broker {
-    pub id: BrokerId,
-    pub machine: Machine,
-    config: Config,
-    process: Rc<Process>,
+fn choose_settings(more: &[(&'static str, &[&str])]) -> Vec<(&'static str, String)> {
+    let mut settings = Vec::from_iter(SETTINGS.iter().chain(more).map(|(key, values)| (*key, pick(values).to_owned())));
+    settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(one_in(4))].join(",")));
+    tracing::info!("settings: {settings:?}");
+    settings
 }
 
-#[derive(Default)]
-struct Process {
-    handle: RefCell<Option<broker::Handle>>,
-    /// What a restart in place hands to the next process.
-    session: Cell<Option<broker::Session>>,
-    /// It exited because the delayed registration of an earlier process took its node id.
-    replaced: Cell<bool>,
+/// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
+fn choose_nodes(brokers: u8) -> Vec<Node> {
+    let first = pick(&[1, brokers + 1]);
+    let (controllers, is_static) = (first..first + pick(&[1, 3, 3]), one_in(2));
+    tracing::info!(brokers, ?controllers, is_static);
+    let mut settings = choose_settings(CLUSTER_SETTINGS);
+    let prefix = |id| if is_static { format!("{id}@") } else { String::new() };
+    let addresses = controllers.clone().map(|id| format!("{}{}:{CONTROLLER_PORT}", prefix(id), address(id)));
+    let key = if is_static { "controller.quorum.voters" } else { "controller.quorum.bootstrap.servers" };
+    settings.extend([(key, Vec::from_iter(addresses).join(",")), ("min.insync.replicas", MIN_ISR.to_string())]);
+    let voters = controllers.clone().map(|id| Voter {
+        id: id.into(),
+        directory_id: storage::random_uuid(),
+        endpoints: vec![("CONTROLLER".into(), address(id).to_string(), CONTROLLER_PORT)],
+    });
+    let voters = if is_static { storage::Quorum::NotInLog } else { storage::Quorum::Controllers(voters.collect()) };
+    let node = |id| {
+        let (is_broker, is_controller) = (id <= brokers, controllers.contains(&id));
+        let roles = is_broker.then_some("broker").into_iter().chain(is_controller.then_some("controller"));
+        let mut settings = settings.clone();
+        settings.push(("process.roles", Vec::from_iter(roles).join(",")));
+        Node::new(id, is_broker, is_controller.then(|| voters.clone()), settings)
+    };
+    (1..controllers.end.max(brokers + 1)).map(node).inspect(Node::format).collect()
 }
 
 impl Cluster {
-    /// Formats and starts the brokers. A single one is a standalone node.
-    pub fn start(broker_count: u8) -> Rc<Self> {
-        let quorum = (broker_count > 1).then(Quorum::start);
-        let choices = SETTINGS.iter().chain(if quorum.is_some() { MEMBER_SETTINGS } else { STANDALONE_SETTINGS });
-        let mut settings: Vec<_> = choices.map(|(key, values)| (*key, pick(values).to_owned())).collect();
-        settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(one_in(4))].join(",")));
-        if let Some(quorum) = &quorum {
-            settings.push(("controller.quorum.bootstrap.servers", quorum.bootstrap_servers()));
-            settings.push(("broker.session.timeout.ms", SESSION_TIMEOUT.as_millis().to_string()));
-        }
-        tracing::info!("{broker_count} brokers with {settings:?}");
-        let brokers = (1..=broker_count).map(|id| Broker::new(id, settings.clone())).collect();
-        let cluster = Self { brokers, quorum, history: RefCell::default(), healed: Cell::new(false) };
-        cluster.brokers.iter().for_each(|broker| cluster.start_broker(broker));
-        Rc::new(cluster)
+    /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
+    pub fn start(brokers: u8) -> Rc<Self> {
+        let nodes = match brokers {
+            1 => vec![Node::new(1, true, None, choose_settings(STANDALONE_SETTINGS))],
+            _ => choose_nodes(brokers),
+        };
+        nodes.iter().for_each(Node::start);
+        let (history, healed, changed, metadata) = Default::default();
+        Rc::new(Self { nodes, history, healed, changed, metadata })
     }
 
-    pub fn start_broker(&self, Broker { id, machine, config, process }: &Broker) {
-        let (id, machine, config, process) = (*id, *machine, config.clone(), process.clone());
-        let session = process.session.take().filter(|_| machine.has_power());
-        process.handle.take();
-        process.replaced.set(false);
-        if let Some(quorum) = self.quorum.as_ref().filter(|_| !machine.has_power()) {
-            quorum.controller.borrow_mut().note_power_cut(id);
+    pub fn is_standalone(&self) -> bool {
+        self.nodes.len() == 1
+    }
+
+    /// What is committed at this moment. Empty for a standalone node.
+    pub fn metadata(&self) -> RefMut<'_, Metadata> {
+        let mut metadata = self.metadata.borrow_mut();
+        let before = metadata.end_offset();
+        metadata.catch_up(&self.nodes);
+        if metadata.end_offset() > before {
+            self.changed.notify();
         }
-        machine.start(async move {
-            let running = broker::start(config, session);
-            process.handle.replace(running.as_ref().ok().map(|running| running.handle.clone()));
-            sim::cores_ended().await;
-            match running.and_then(broker::Running::wait) {
-                Ok(broker::Stopped::Exit) => {}
-                Ok(broker::Stopped::Restart(session)) => process.session.set(session),
-                Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
-                Err(failure) => assert!(!machine.is_running(), "broker {id} failed: {failure}"),
-            }
-        });
+        metadata
+    }
+
+    pub fn start_again(&self, node: &Node) {
+        // The last chance to look into the old process.
+        drop(self.metadata());
+        check_responses(node);
+        node.start();
     }
 
     /// Does what a service manager would.
     pub fn restart_replaced_brokers(&self) {
-        for broker in self.brokers.iter().filter(|broker| broker.process.replaced.get()) {
+        for broker in self.nodes.iter().filter(|broker| broker.was_replaced()) {
             count("exits after a delayed registration");
-            self.start_broker(broker);
+            self.start_again(broker);
         }
     }
 
-    pub fn broker(&self, id: BrokerId) -> &Broker {
-        &self.brokers[id.0 as usize - 1]
+    pub fn node(&self, id: BrokerId) -> &Node {
+        &self.nodes[id.0 as usize - 1]
     }
 
-    pub fn any_broker(&self) -> &Broker {
-        &self.brokers[sim::random(self.brokers.len() as u64) as usize]
+    pub fn brokers(&self) -> &[Node] {
+        &self.nodes[..self.nodes.partition_point(|node| node.is_broker)]
+    }
+
+    pub fn any_broker(&self) -> &Node {
+        &self.nodes[sim::random(self.brokers().len() as u64) as usize]
     }
 
     /// False after an unclean election, with which Kafka's protocol may lose committed records.
     pub fn is_durable(&self, topic: &str, partition: usize) -> bool {
-        self.quorum.as_ref().is_none_or(|quorum| quorum.controller.borrow().is_durable(topic, partition as i32))
+        self.metadata().is_durable(topic, partition)
     }
 
     pub fn has_newer_leader(&self, partition: usize, leader_epoch: i32) -> bool {
-        let Some(controller) = self.quorum.as_ref().map(|quorum| quorum.controller.borrow()) else { return false };
-        controller
-            .partition_id(TOPIC, partition as i32)
-            .is_some_and(|id| controller.partition(id).leader_epoch.0 > leader_epoch)
+        self.metadata().partition(TOPIC, partition).is_some_and(|state| state.leader_epoch.0 > leader_epoch)
     }
 
     /// A client has learned that `batch` is committed.
@@ -153,16 +172,17 @@ impl Cluster {
     /// Every replica that the controller could elect has the last committed batch. This finds a possible loss without
     /// waiting for the faults that would make it a real one.
     pub fn check_leader_candidates(&self, partition: usize) {
-        let Some(quorum) = self.quorum.as_ref().filter(|_| self.is_durable(TOPIC, partition)) else { return };
+        let (metadata, name) = (self.metadata(), partition_name(partition));
+        let Some(state) = metadata.partition(TOPIC, partition).filter(|_| metadata.is_durable(TOPIC, partition)) else {
+            return;
+        };
         let history = &self.history.borrow().partitions[partition];
         let Some(batch) = history.last().filter(|batch| batch.offset >= history.deleted_before) else { return };
-        let (controller, name) = (quorum.controller.borrow(), partition_name(partition));
-        let state = controller.partition(controller.partition_id(TOPIC, partition as i32).expect("the topic"));
         for &id in state.isr.iter().chain(&state.elr) {
-            let machine = self.broker(id).machine;
-            let excused = !machine.has_power() || controller.has_undetected_power_cut(id);
+            let (node, registered) = (self.node(id), metadata.image().broker(id).expect("a registered broker"));
+            let excused = node.has_had_power_cut_since(registered.incarnation_id);
             assert!(
-                excused || replica_log::contains(machine, &name, batch),
+                excused || replica_log::contains(node.machine, &name, batch),
                 "{name}: broker {id} could be elected, and lacks the committed {batch:?}"
             );
         }
@@ -170,26 +190,31 @@ impl Cluster {
 
     /// Whether all brokers are in service, all replicas in sync and equal, and removed replicas gone.
     pub fn converged(&self) -> Result<(), String> {
-        let Some(quorum) = &self.quorum else { return Ok(()) };
-        let controller = quorum.controller.borrow();
-        if let Some(broker) = self.brokers.iter().find(|broker| !controller.is_active(broker.id)) {
+        if self.is_standalone() {
+            return Ok(());
+        }
+        let metadata = self.metadata();
+        if let Some(broker) = self.brokers().iter().find(|broker| !metadata.is_active(broker.id)) {
             return Err(format!("broker {} is fenced", broker.id));
         }
-        for id in controller.partition_ids() {
-            let (name, state) = (controller.name_of(id), controller.partition(id));
+        if let Some(node) = self.nodes.iter().find(|node| !metadata.is_replicated_on(node)) {
+            return Err(format!("the metadata log of node {} differs", node.id));
+        }
+        for (id, state) in metadata.image().partitions() {
+            let name = metadata.name_of(id);
             if state.isr.len() < state.replicas.len() || state.is_reassigning() {
                 return Err(format!("{name} is under-replicated: {state:?}"));
             }
-            let is_ours = controller.partition_id(TOPIC, id.partition) == Some(id);
+            let is_ours = name == partition_name(id.partition as usize);
             let start =
                 if is_ours { self.history.borrow().partitions[id.partition as usize].deleted_before } else { 0 };
             let log_of = |broker: BrokerId| {
-                let mut log = replica_log::read(self.broker(broker).machine, &name);
+                let mut log = replica_log::read(self.node(broker).machine, &name);
                 log.retain(|(batch, _)| batch.offset >= start);
                 log
             };
             let leader_log = log_of(state.leader);
-            for broker in self.brokers.iter().map(|broker| broker.id).filter(|broker| *broker != state.leader) {
+            for broker in self.brokers().iter().map(|broker| broker.id).filter(|broker| *broker != state.leader) {
                 let expected = if state.replicas.contains(&broker) { &leader_log[..] } else { &[] };
                 let log = log_of(broker);
                 if let Some(at) = (0..=log.len()).find(|at| log.get(*at) != expected.get(*at)) {
@@ -199,33 +224,31 @@ impl Cluster {
         }
         Ok(())
     }
+
+    /// The last checks and counts of a seed.
+    pub fn finish(&self) {
+        for node in &self.nodes {
+            check_responses(node);
+            // The log is too small to roll, so only a fetched snapshot makes it begin later.
+            if replica_log::read(node.machine, METADATA_PARTITION_DIR).first().is_some_and(|(it, _)| it.offset > 0) {
+                count("metadata snapshots fetched");
+            }
+        }
+    }
 }
 
-impl Broker {
-    fn new(id: u8, mut settings: Vec<(&str, String)>) -> Self {
-        let machine = Machine::new(Ipv4Addr::new(127, 0, 1, id));
-        settings.push(("node.id", id.to_string()));
-        settings.push(("listeners", format!("PLAINTEXT://{}:{PORT}", machine.address())));
-        let overrides: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
-        let config = Config::from_overrides(&overrides).expect("a valid configuration");
-        // A standalone node formats its directories itself.
-        if config.is_member() {
-            let request = storage::FormatRequest {
-                config: &config,
-                cluster_id: CLUSTER_ID.into(),
-                quorum: storage::Quorum::NotInLog,
-                release: "4.3-IV0",
-                bootstrap: Vec::new(),
-                ignore_formatted: false,
-            };
-            machine.with_disk(|| storage::format(&request, clock::now().wall)).expect("an empty disk");
+/// Correct nodes give a controller no reason for certain errors.
+fn check_responses(node: &Node) {
+    use ErrorCode::*;
+    for (api, code, _) in node.controller_shard().map(|shard| shard.stats.apis.errors()).unwrap_or_default() {
+        match (api, ErrorCode::from_wire(code)) {
+            (_, error @ (InvalidRequest | InvalidRegistration | UnknownServerError | UnsupportedVersion)) => {
+                panic!("controller {} answered {api:?} with {error}", node.id);
+            }
+            (ApiKey::AlterPartition, FencedLeaderEpoch | InvalidUpdateVersion | IneligibleReplica) => {
+                count("ISR changes refused")
+            }
+            _ => {}
         }
-        Self { id: BrokerId(id.into()), machine, config, process: Rc::default() }
-    }
-
-    /// What `corelog restart` asks for. False if the broker does not serve yet.
-    pub fn request_restart_in_place(&self) -> bool {
-        let handle = self.process.handle.take().filter(|handle| handle.ready.load(Ordering::Relaxed));
-        handle.is_some_and(|handle| handle.first_core.send(Box::new(|shard| shard.end(Ending::Restart))).is_ok())
     }
 }

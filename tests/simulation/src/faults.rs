@@ -1,14 +1,17 @@
 //! What goes wrong, and what operators do meanwhile.
 
-use crate::cluster::{Broker, Cluster};
-use crate::controller::{Controller, Election};
+use crate::cluster::Cluster;
 use crate::coverage::count;
+use crate::node::Node;
 use crate::random::{millis, one_in, pause, pick};
+use crate::workload::operator::{self, Election};
 use corelog::base::BrokerId;
+use corelog::peer::before;
+use corelog::ring::clock;
 use corelog::ring::process::Signal;
 use corelog::ring::runtime::{self, sleep};
-use corelog::ring::sim::{self, Crash, Hiccups, Machine};
-use std::cell::RefCell;
+use corelog::ring::sim::{self, Crash, Hiccups};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,14 +25,16 @@ enum Fault {
     StallDisk,
     StallConnections,
     ResetConnections,
-    /// One direction between two brokers.
+    /// One direction between two nodes.
     CutLink,
     CutFromBrokers,
     CutFromControllers,
-    /// Only clients reach the broker, which may go on believing that it leads.
+    /// Only clients reach the node, which may go on believing that it leads.
     Isolate,
+    /// One of [`FAILOVERS`] hits the active controller.
     ControllerFailover,
-    MetadataSnapshot,
+    /// One of three controllers without a broker comes back with an empty disk, once in a seed.
+    EmptyControllerDisk,
     Elect(Election),
     Reassign,
     /// Leaders change in quick succession while the broker cannot replicate, so that leader epochs interleave.
@@ -50,35 +55,49 @@ const FAULTS: &[Fault] = &[
     Fault::CutFromControllers,
     Fault::Isolate,
     Fault::ControllerFailover,
-    Fault::MetadataSnapshot,
+    Fault::EmptyControllerDisk,
     Fault::Elect(Election::Preferred),
     Fault::Reassign,
     Fault::LeaderChurn,
 ];
 
+/// A leader that is cut from the other controllers still hands brokers records, which are never committed.
+const FAILOVERS: &[Fault] = &[
+    Fault::Crash(Crash::Kill),
+    Fault::Crash(Crash::PowerCut),
+    Fault::Restart,
+    Fault::Freeze,
+    Fault::StallDisk,
+    Fault::CutFromControllers,
+];
+
 struct Injector {
     cluster: Rc<Cluster>,
-    /// Brokers that a fault is going to start again.
+    /// Nodes that a fault is going to start again.
     restarting: RefCell<BTreeSet<BrokerId>>,
+    has_emptied_disk: Cell<bool>,
 }
 
-/// Injects overlapping faults for `duration`, and returns when the last has ended and all brokers are started.
+/// Injects overlapping faults for `duration`, and returns when the last has ended and all nodes are started.
 pub async fn inject(cluster: &Rc<Cluster>, duration: Duration) {
     // A seed with few kinds of faults reaches deeper into their combinations than one with all.
     let mut kinds: Vec<_> = (0..pick(&[3, 6, 20])).map(|_| pick(FAULTS)).collect();
     kinds.extend(one_in(10).then_some(Fault::Elect(Election::Unclean)));
     let interval_ms_max = pick(&[500, 1000, 1800]);
     sim::set_hiccups(Hiccups { one_in: pick(&[0, 200, 30, 10]), longest: millis(10..800) });
-    let injector = Rc::new(Injector { cluster: cluster.clone(), restarting: RefCell::default() });
+    let injector = Rc::new(Injector {
+        cluster: cluster.clone(),
+        restarting: RefCell::default(),
+        has_emptied_disk: Cell::new(false),
+    });
     let (end, mut faults) = (sim::elapsed() + duration, Vec::new());
     while sim::elapsed() < end {
-        match &cluster.quorum {
+        if one_in(4) {
             // Brokers are most vulnerable while a change of the metadata reaches them.
-            Some(quorum) if one_in(4) => {
-                quorum.changed.listen().await;
-                pause(0..20).await;
-            }
-            _ => pause(0..interval_ms_max).await,
+            before(clock::mono().plus_ms(500), cluster.changed.listen()).await;
+            pause(0..20).await;
+        } else {
+            pause(0..interval_ms_max).await;
         }
         faults.push(runtime::spawn(injector.clone().apply(pick(&kinds))));
     }
@@ -89,48 +108,62 @@ pub async fn inject(cluster: &Rc<Cluster>, duration: Duration) {
 }
 
 impl Injector {
-    async fn apply(self: Rc<Self>, fault: Fault) {
+    /// The node to hit, and with what. `None` where this cluster cannot have the fault.
+    fn aim(&self, fault: Fault) -> Option<(&Node, Fault)> {
         let cluster = &self.cluster;
-        let (broker, duration) = (cluster.any_broker(), millis(0..pick(&[500, 3000, 4000])));
-        let machine = broker.machine;
-        let brokers = cluster.brokers.iter().map(|broker| broker.machine).filter(|other| *other != machine);
-        let controllers = cluster.quorum.iter().flat_map(|quorum| quorum.machines);
-        let cut = |other: Machine| {
-            machine.cut_link_to(other, duration);
-            other.cut_link_to(machine, duration);
+        let isolated: Vec<_> = cluster.nodes.iter().filter(|node| !node.is_broker).collect();
+        match fault {
+            Fault::ControllerFailover => Some((cluster.node(cluster.metadata().active_controller()?), pick(FAILOVERS))),
+            Fault::EmptyControllerDisk if isolated.len() < 3 || self.has_emptied_disk.replace(true) => {
+                self.aim(Fault::ControllerFailover)
+            }
+            Fault::EmptyControllerDisk => Some((pick(&isolated), fault)),
+            _ if !isolated.is_empty() && one_in(4) => Some((pick(&isolated), fault)),
+            _ => Some((cluster.any_broker(), fault)),
+        }
+    }
+
+    async fn apply(self: Rc<Self>, fault: Fault) {
+        let Some((node, fault)) = self.aim(fault) else { return };
+        let (cluster, machine, duration) = (&self.cluster, node.machine, millis(0..pick(&[500, 3000, 4000])));
+        let others = || cluster.nodes.iter().filter(|other| other.id != node.id);
+        let cut = |other: &Node| {
+            machine.cut_link_to(other.machine, duration);
+            other.machine.cut_link_to(machine, duration);
         };
-        tracing::info!("FAULT {fault:?}, broker {}, {duration:?}", broker.id);
-        match (fault, &cluster.quorum) {
-            (Fault::Crash(_) | Fault::Restart, _) => return self.restart(broker, fault, duration / 2).await,
-            (Fault::RestartInPlace, _) => return self.restart(broker, fault, duration / 10).await,
-            (Fault::Freeze, _) => machine.freeze(duration),
-            (Fault::StallDisk, _) => machine.stall_disk(duration),
-            (Fault::StallConnections, _) => machine.stall_connections(duration),
-            (Fault::ResetConnections, _) => return machine.reset_connections(),
-            (_, None) => return,
-            (Fault::CutLink, _) => machine.cut_link_to(pick(&brokers.collect::<Vec<_>>()), duration),
-            (Fault::CutFromBrokers, _) => brokers.for_each(cut),
-            (Fault::CutFromControllers, _) => controllers.for_each(cut),
-            (Fault::Isolate, _) => brokers.chain(controllers).for_each(cut),
-            (Fault::ControllerFailover, Some(quorum)) => return quorum.fail_over(duration / 2).await,
-            (Fault::MetadataSnapshot, Some(quorum)) => return quorum.operate(Controller::take_snapshot),
-            (Fault::Elect(election), Some(quorum)) => return quorum.operate(|active| active.elect_all(election)),
-            (Fault::LeaderChurn, Some(quorum)) => {
-                brokers.for_each(cut);
+        tracing::info!("FAULT {fault:?}, node {}, {duration:?}", node.id);
+        match fault {
+            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk => {
+                return self.restart(node, fault, duration / 2).await;
+            }
+            Fault::RestartInPlace => return self.restart(node, fault, duration / 10).await,
+            Fault::Freeze => machine.freeze(duration),
+            Fault::StallDisk => machine.stall_disk(duration),
+            Fault::StallConnections => machine.stall_connections(duration),
+            Fault::ResetConnections => return machine.reset_connections(),
+            _ if cluster.is_standalone() => return,
+            Fault::CutLink => machine.cut_link_to(pick(&Vec::from_iter(others())).machine, duration),
+            Fault::CutFromBrokers => others().filter(|other| other.is_broker).for_each(cut),
+            Fault::CutFromControllers => others().filter(|other| other.is_controller).for_each(cut),
+            Fault::Isolate => others().for_each(cut),
+            Fault::ControllerFailover => unreachable!("it was replaced when its node was chosen"),
+            Fault::Elect(election) => return operator::elect_all(cluster, election).await,
+            Fault::Reassign => return operator::reassign_some(cluster).await,
+            Fault::LeaderChurn => {
+                others().filter(|other| other.is_broker).for_each(cut);
                 for _ in 0..4 {
-                    quorum.operate(Controller::shuffle_leaders);
+                    runtime::spawn(operator::shuffle_leaders(cluster.clone())).detach();
                     sleep(duration / 4).await;
                 }
                 return;
             }
-            (Fault::Reassign, Some(quorum)) => return quorum.operate(Controller::reassign_some),
         }
         sleep(duration).await;
     }
 
-    async fn restart(&self, broker: &Broker, fault: Fault, downtime: Duration) {
-        let machine = broker.machine;
-        let is_owner = self.restarting.borrow_mut().insert(broker.id);
+    async fn restart(&self, node: &Node, fault: Fault, downtime: Duration) {
+        let machine = node.machine;
+        let is_owner = self.restarting.borrow_mut().insert(node.id);
         match fault {
             // Also during a shutdown, or after it.
             Fault::Crash(crash) if !is_owner || one_in(2) => machine.crash(crash),
@@ -139,7 +172,8 @@ impl Injector {
                 pause(300..1000).await;
                 machine.crash(crash);
             }
-            Fault::RestartInPlace if broker.request_restart_in_place() => count("restarts in place"),
+            Fault::RestartInPlace if node.request_restart_in_place() => count("restarts in place"),
+            Fault::EmptyControllerDisk => machine.crash(Crash::Kill),
             _ => machine.signal(Signal::Terminate),
         }
         if is_owner {
@@ -147,8 +181,12 @@ impl Injector {
                 pause(20..50).await;
             }
             sleep(downtime).await;
-            self.cluster.start_broker(broker);
-            self.restarting.borrow_mut().remove(&broker.id);
+            if matches!(fault, Fault::EmptyControllerDisk) {
+                count("controller disks emptied");
+                node.format();
+            }
+            self.cluster.start_again(node);
+            self.restarting.borrow_mut().remove(&node.id);
         }
     }
 }

@@ -1,11 +1,12 @@
-//! Whole brokers under faults, in virtual time (`corelog::ring::sim`). See tests/simulation/README.md.
+//! Whole clusters under faults, in virtual time (`corelog::ring::sim`). See tests/simulation/README.md.
 
 mod campaign;
 mod cluster;
-mod controller;
 mod coverage;
 mod faults;
 mod history;
+mod metadata;
+mod node;
 mod random;
 mod replica_log;
 mod scenario;

@@ -48,6 +48,12 @@ pub fn read(machine: Machine, partition: &str) -> Vec<(Batch, i32)> {
     machine.with_disk(|| segments(partition).iter().flat_map(|(_, path)| read_segment(path)).collect())
 }
 
+/// All segments in one piece.
+pub fn bytes(machine: Machine, partition: &str) -> Vec<u8> {
+    let read = |(_, path): &(i64, PathBuf)| fs::read(path).expect("a listed file");
+    machine.with_disk(|| Vec::from_iter(segments(partition).iter().map(read)).concat())
+}
+
 pub fn contains(machine: Machine, partition: &str, batch: Batch) -> bool {
     machine.with_disk(|| {
         let segment = segments(partition).into_iter().rfind(|(base, _)| *base <= batch.offset);

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::random::{pause, pick};
-use crate::{coverage, faults, workload};
+use crate::{coverage, faults, node, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -16,11 +16,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns the trace hash.
 pub async fn run(seed: u64) -> u64 {
     let cluster = Cluster::start(if seed.is_multiple_of(STANDALONE_EVERY) { 1 } else { pick(&[3, 3, 4]) });
+    let _following = runtime::spawn(follow_metadata(cluster.clone()));
     converge(&cluster).await;
     step("creating the topic", workload::create_topic(&cluster)).await;
     let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
     let clients = workload::start(&cluster);
-    step("stopping a broker", faults::inject(&cluster, FAULTS_FOR)).await;
+    step("stopping a node", faults::inject(&cluster, FAULTS_FOR)).await;
     tracing::info!("the faults are over");
     cluster.healed.set(true);
     let _supervising = runtime::spawn(supervise(cluster.clone()));
@@ -33,6 +34,7 @@ pub async fn run(seed: u64) -> u64 {
     if !(0..workload::PARTITIONS).all(|partition| cluster.is_durable(workload::TOPIC, partition)) {
         coverage::count("seeds in which an unclean election excused a loss");
     }
+    cluster.finish();
     sim::trace_hash()
 }
 
@@ -56,10 +58,17 @@ async fn supervise(cluster: Rc<Cluster>) {
     }
 }
 
-async fn check_after_each_change(cluster: Rc<Cluster>) {
-    let Some(quorum) = &cluster.quorum else { return };
+async fn follow_metadata(cluster: Rc<Cluster>) {
     loop {
-        quorum.changed.listen().await;
+        node::quorum_changed().await;
+        drop(cluster.metadata());
+    }
+}
+
+async fn check_after_each_change(cluster: Rc<Cluster>) {
+    loop {
+        cluster.changed.listen().await;
+        cluster.brokers().iter().for_each(|broker| cluster.metadata().check_applied(broker));
         (0..workload::PARTITIONS).for_each(|partition| cluster.check_leader_candidates(partition));
     }
 }

@@ -1,4 +1,4 @@
-//! Kafka's framing over a simulated socket, for the model controller and the model clients.
+//! Kafka's framing over a simulated socket, for the model clients.
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelog::base::ErrorCode;

@@ -1,8 +1,9 @@
 //! What all model clients share: connections, cached metadata, retries.
 
 use super::TOPIC;
-use crate::cluster::{Cluster, PORT};
+use crate::cluster::Cluster;
 use crate::history::PartitionHistory;
+use crate::node::PORT;
 use crate::random::{pause, pick};
 use crate::wire::{Connection, encode, status};
 use corelog::base::{BrokerId, ErrorCode, Uuid};
@@ -84,7 +85,7 @@ impl Client {
     }
 
     async fn exchange<R: Request>(&mut self, broker: BrokerId, request: &R) -> Option<R::Response> {
-        let address = self.cluster.broker(broker).machine.address();
+        let address = self.cluster.node(broker).machine.address();
         let mut connection = match self.connections.remove(&broker) {
             Some(connection) => connection,
             None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),

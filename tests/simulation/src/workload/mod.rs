@@ -3,6 +3,7 @@
 mod client;
 mod consumer;
 mod offsets;
+pub mod operator;
 mod producer;
 mod transactions;
 
@@ -38,7 +39,7 @@ pub async fn create_topic(cluster: &Rc<Cluster>) {
     let topic = create_topics_request::CreatableTopic {
         name: TOPIC.into(),
         num_partitions: PARTITIONS as i32,
-        replication_factor: cluster.brokers.len().min(3) as i16,
+        replication_factor: cluster.brokers().len().min(3) as i16,
         configs: configs.collect(),
         ..Default::default()
     };

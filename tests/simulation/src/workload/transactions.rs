@@ -34,7 +34,7 @@ pub async fn produce(mut client: Client) {
             // The transaction timed out, or a delayed InitProducerId fenced this epoch.
             Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => None,
             // A deposed coordinator has not heard of the producer.
-            Err(ErrorCode::InvalidProducerIdMapping) if client.cluster.quorum.is_some() => None,
+            Err(ErrorCode::InvalidProducerIdMapping) if !client.cluster.is_standalone() => None,
             Err(error) => return assert!(!are_durable(&client.cluster), "a transaction failed with {error}"),
         };
     }

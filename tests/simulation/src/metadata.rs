@@ -1,0 +1,213 @@
+//! The committed metadata, replayed record by record from the controllers' disks. The checks take it for the truth.
+
+use crate::coverage::count;
+use crate::node::{MIN_ISR, Node};
+use crate::replica_log;
+use corelog::base::{BrokerId, TopicIdPartition, Uuid};
+use corelog::metadata::image::Provenance;
+use corelog::metadata::loader::Loader;
+use corelog::metadata::store::METADATA_PARTITION_DIR;
+use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
+use corelog::record::{self, BatchView, Records};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub struct Metadata {
+    /// An operator has asked for one.
+    pub allows_unclean_elections: bool,
+    loader: Loader,
+    /// Each batch by its end offset: epoch and checksum, and the image after it.
+    batches: BTreeMap<i64, ((i32, u32), MetadataImage)>,
+    /// Partitions that elected a leader that need not have all committed records.
+    lossy: BTreeSet<TopicIdPartition>,
+    leaders: BTreeMap<i32, BrokerId>,
+}
+
+impl Metadata {
+    pub fn image(&self) -> &MetadataImage {
+        self.loader.image()
+    }
+
+    pub fn end_offset(&self) -> i64 {
+        self.batches.last_key_value().map_or(0, |(end, _)| *end)
+    }
+
+    pub fn partition(&self, topic: &str, partition: usize) -> Option<&PartitionRegistration> {
+        Some(self.image().topic_by_name(topic)?.partition(partition as i32)?)
+    }
+
+    pub fn is_durable(&self, topic: &str, partition: usize) -> bool {
+        let id = |topic_id| TopicIdPartition { topic_id, partition: partition as i32 };
+        self.image().topic_by_name(topic).is_none_or(|topic| !self.lossy.contains(&id(topic.id)))
+    }
+
+    /// The leader of the highest epoch.
+    pub fn active_controller(&self) -> Option<BrokerId> {
+        self.leaders.values().next_back().copied()
+    }
+
+    /// Reads on to the highest high watermark of any controller.
+    pub fn catch_up(&mut self, nodes: &[Node]) {
+        for node in nodes {
+            let Some(quorum) = node.controller_shard().and_then(|shard| shard.quorum()) else { continue };
+            if let Some(epoch) = quorum.active_epoch() {
+                assert_eq!(*self.leaders.entry(epoch).or_insert(node.id), node.id, "two leaders in epoch {epoch}");
+            }
+            if quorum.end_offset().0 <= self.end_offset() {
+                continue;
+            }
+            let status = quorum.status();
+            let end = status.high_watermark.0;
+            // A leader's own disk may lag. Any log with a batch of its epoch at this offset has the same batches before.
+            for source in nodes.iter().filter(|source| source.is_controller) {
+                if end > self.end_offset() {
+                    let bytes = replica_log::bytes(source.machine, METADATA_PARTITION_DIR);
+                    let log = record::batches(&bytes).map_while(Result::ok);
+                    let log: Vec<_> = log.take_while(|batch| batch.header().next_offset().0 <= end).collect();
+                    let is_own = source.id == node.id && node.machine.is_running();
+                    if is_own || log.last().is_some_and(|last| last.header().leader_epoch() == status.epoch) {
+                        log.iter().for_each(|batch| self.commit(batch, nodes));
+                    }
+                }
+            }
+        }
+    }
+
+    fn commit(&mut self, batch: &BatchView<'_>, nodes: &[Node]) {
+        let header = batch.header();
+        let (base, end, epoch) = (header.base_offset().0, header.next_offset().0, header.leader_epoch());
+        if base < self.end_offset() {
+            return assert!(
+                self.contains(end, (epoch.0, header.crc())),
+                "the committed metadata at {base} was replaced"
+            );
+        }
+        if base > self.end_offset() || batch.check_crc().is_err() {
+            return;
+        }
+        if base > 0 && epoch != self.image().provenance().epoch {
+            count("controller elections");
+            let logs = nodes.iter().flat_map(|node| replica_log::read(node.machine, METADATA_PARTITION_DIR));
+            let diverging = logs.filter(|(stored, stored_epoch)| stored.offset == base && *stored_epoch < epoch.0);
+            diverging.for_each(|_| count("metadata logs truncated"));
+        }
+        let provenance = Provenance { offset: header.last_offset(), epoch, timestamp: header.max_timestamp() };
+        let body = batch.unpacked(1 << 20).expect("a small batch");
+        for record in Records::new(&body, header.count()).filter(|_| !header.is_control()) {
+            let value = record.expect("a whole record").value.unwrap_or_default().to_vec();
+            let record = MetadataRecord::decode(&value.into()).expect("a metadata record");
+            self.inspect(&record, nodes);
+            self.loader.apply(&[record], provenance).expect("a record that fits the earlier ones");
+        }
+        self.loader.apply(&[], provenance).expect("no records");
+        self.batches.insert(end, ((epoch.0, header.crc()), self.image().clone()));
+        self.check_partitions();
+    }
+
+    fn contains(&self, end_offset: i64, identity: (i32, u32)) -> bool {
+        self.batches.get(&end_offset).is_some_and(|(committed, _)| *committed == identity)
+    }
+
+    fn inspect(&mut self, record: &MetadataRecord, nodes: &[Node]) {
+        match record {
+            MetadataRecord::PartitionChange(change) => {
+                let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition_id };
+                let old = self.image().partition(&id).expect("a partition that was created").clone();
+                self.inspect_change(id, &old, &old.merged(change), nodes);
+            }
+            MetadataRecord::BrokerRegistrationChange(change) => {
+                assert!(change.log_dirs.is_empty(), "broker {} took a healthy log dir offline", change.broker_id);
+                if change.in_controlled_shutdown > 0 {
+                    count("controlled shutdowns");
+                }
+            }
+            MetadataRecord::RegisterBroker(broker) => {
+                if self.image().partitions().any(|(_, state)| state.elr.contains(&BrokerId(broker.broker_id))) {
+                    count("ELR members kept after a clean shutdown");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn inspect_change(
+        &mut self,
+        id: TopicIdPartition,
+        old: &PartitionRegistration,
+        new: &PartitionRegistration,
+        nodes: &[Node],
+    ) {
+        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = new;
+        let [replicas, isr, elr] =
+            [&new.replicas, &new.isr, &new.elr].map(|ids| Vec::from_iter(ids.iter().map(|id| id.0)));
+        tracing::info!(%leader, %leader_epoch, %partition_epoch, ?replicas, ?isr, ?elr, "{}", self.name_of(id));
+        let is_election = ![old.leader, BrokerId::NONE].contains(leader);
+        let is_completed = !new.is_reassigning() && old.adding_replicas.iter().any(|id| new.replicas.contains(id));
+        let is_unclean = is_election && !is_completed && !old.isr.contains(leader) && !old.elr.contains(leader);
+        let was_last_leader = old.last_known_elr == [*leader];
+        let events = [
+            ("elections from the ISR", is_election && old.isr.contains(leader)),
+            ("elections from the ELR", is_election && old.elr.contains(leader)),
+            ("elections of the last known leader", is_unclean && was_last_leader),
+            ("elections, unclean", is_unclean && !was_last_leader),
+            ("ELR members dropped after an unclean shutdown", new.isr == old.isr && new.elr.len() < old.elr.len()),
+            ("ISR expansions", new.isr.len() > old.isr.len()),
+            ("ISR shrinks", new.isr.len() < old.isr.len()),
+            ("reassignments completed", is_completed),
+            ("reassignments cancelled", old.is_reassigning() && !new.is_reassigning() && !is_completed),
+        ];
+        events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
+        if is_unclean {
+            assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
+            if !was_last_leader || nodes.iter().any(|node| node.id == *leader && node.has_had_power_cut()) {
+                tracing::info!("{} may lose committed records", self.name_of(id));
+                self.lossy.insert(id);
+            }
+            assert!(was_last_leader || self.allows_unclean_elections, "nobody asked for an unclean election: {new:?}");
+        }
+    }
+
+    /// What holds after every decision of a controller.
+    fn check_partitions(&self) {
+        for (id, state) in self.image().partitions() {
+            let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
+                && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
+                && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
+                && !state.directories.contains(&Uuid::LOST)
+                && match state.leader {
+                    BrokerId::NONE => state.isr.is_empty() && !state.elr.iter().any(|id| self.is_active(*id)),
+                    leader => state.isr.contains(&leader),
+                };
+            assert!(is_valid, "{} is in an invalid state: {state:?}", self.name_of(id));
+        }
+    }
+
+    /// A broker's image is one that was committed.
+    pub fn check_applied(&self, node: &Node) {
+        let Some(image) = node.broker_shard().map(|shard| shard.image()).filter(|image| image.offset().0 >= 0) else {
+            return;
+        };
+        let is_committed = self.batches.get(&(image.offset().0 + 1)).is_some_and(|(_, committed)| {
+            committed.provenance().epoch == image.provenance().epoch
+                && committed.partitions().eq(image.partitions())
+                && committed.brokers().eq(image.brokers())
+        });
+        assert!(is_committed, "broker {} applied uncommitted metadata: {:?}", node.id, image.provenance());
+    }
+
+    /// Whether the node's copy of the log has reached the current epoch and has no other batches than the committed ones.
+    pub fn is_replicated_on(&self, node: &Node) -> bool {
+        let mut log = replica_log::read(node.machine, METADATA_PARTITION_DIR);
+        log.retain(|(batch, _)| batch.offset < self.end_offset());
+        log.last().is_some_and(|(_, epoch)| *epoch == self.image().provenance().epoch.0)
+            && log.iter().all(|(batch, epoch)| self.contains(batch.end_offset, (*epoch, batch.crc)))
+    }
+
+    pub fn is_active(&self, id: BrokerId) -> bool {
+        self.image().broker(id).is_some_and(|broker| broker.is_active())
+    }
+
+    pub fn name_of(&self, id: TopicIdPartition) -> String {
+        format!("{}-{}", self.image().topic_by_id(&id.topic_id).expect("a topic that was created").name, id.partition)
+    }
+}

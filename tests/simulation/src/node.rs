@@ -1,0 +1,182 @@
+//! One machine with a broker, a controller or both, and a look into its running process.
+
+use crate::replica_log::LOG_DIRS;
+use corelog::base::local::Event;
+use corelog::base::{BrokerId, Uuid};
+use corelog::config::Config;
+use corelog::metadata::{features, store};
+use corelog::ring::sim::{self, Machine};
+use corelog::ring::{clock, fs, runtime};
+use corelog::shard::{Ending, Shard};
+use corelog::{broker, storage};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::rc::{Rc, Weak};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+pub const PORT: u16 = 9092;
+pub const CONTROLLER_PORT: u16 = 9093;
+/// `min.insync.replicas` of a cluster.
+pub const MIN_ISR: usize = 2;
+const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
+
+// Mail to a shard must be `Send`, so it cannot carry these.
+thread_local! {
+    /// The first shard of each machine's broker (false) and its controller (true).
+    static SHARDS: RefCell<BTreeMap<(Machine, bool), Weak<Shard>>> = RefCell::default();
+    static QUORUM_CHANGED: Rc<Event> = Rc::default();
+}
+
+pub struct Node {
+    pub id: BrokerId,
+    pub machine: Machine,
+    pub is_broker: bool,
+    pub is_controller: bool,
+    config: Config,
+    voters: storage::Quorum,
+    process: Rc<Process>,
+}
+
+#[derive(Default)]
+struct Process {
+    handle: RefCell<Option<broker::Handle>>,
+    /// What a restart in place hands to the next process.
+    session: Cell<Option<broker::Session>>,
+    /// It exited because the delayed registration of an earlier process took its node id.
+    replaced: Cell<bool>,
+    /// The incarnations since the last power cut, if there was one.
+    since_power_cut: RefCell<Option<Vec<Uuid>>>,
+}
+
+pub fn address(id: u8) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 1, id)
+}
+
+/// Waits until the leader or the high watermark changes on any controller.
+pub async fn quorum_changed() {
+    QUORUM_CHANGED.with(Rc::clone).listen().await;
+}
+
+impl Node {
+    /// `voters` is given for a controller.
+    pub fn new(id: u8, is_broker: bool, voters: Option<storage::Quorum>, mut settings: Vec<(&str, String)>) -> Self {
+        let is_controller = voters.is_some();
+        let listeners =
+            [is_broker.then_some(("PLAINTEXT", PORT)), is_controller.then_some(("CONTROLLER", CONTROLLER_PORT))];
+        let listeners = listeners.iter().flatten().map(|(name, port)| format!("{name}://{}:{port}", address(id)));
+        settings.extend([("node.id", id.to_string()), ("listeners", Vec::from_iter(listeners).join(","))]);
+        let overrides: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
+        Self {
+            id: BrokerId(id.into()),
+            machine: Machine::new(address(id)),
+            is_broker,
+            is_controller,
+            config: Config::from_overrides(&overrides).expect("a valid configuration"),
+            voters: voters.unwrap_or(storage::Quorum::NotInLog),
+            process: Rc::default(),
+        }
+    }
+
+    /// Empties the disk and formats it.
+    pub fn format(&self) {
+        let finalized = features::REGISTERED.iter().filter(|feature| feature.name != features::KRAFT_VERSION);
+        let request = storage::FormatRequest {
+            config: &self.config,
+            cluster_id: CLUSTER_ID.into(),
+            quorum: self.voters.clone(),
+            release: "4.3-IV0",
+            bootstrap: store::bootstrap_records(&Vec::from_iter(finalized.map(|feature| (feature.name, feature.max)))),
+            ignore_formatted: false,
+        };
+        self.machine.with_disk(|| {
+            LOG_DIRS.iter().for_each(|dir| fs::remove_dir_all(Path::new(dir)).expect("a healthy disk"));
+            storage::format(&request, clock::now().wall).expect("an empty disk");
+        });
+    }
+
+    pub fn start(&self) {
+        let (id, machine, config, process) = (self.id, self.machine, self.config.clone(), self.process.clone());
+        let session = process.session.take().filter(|_| machine.has_power());
+        process.handle.take();
+        process.replaced.set(false);
+        if !machine.has_power() {
+            process.since_power_cut.replace(Some(Vec::new()));
+        }
+        SHARDS.with_borrow_mut(|shards| shards.retain(|(owner, _), _| *owner != machine));
+        machine.start(async move {
+            let running = broker::start(config, session);
+            if let Ok(broker::Running { handle, .. }) = &running {
+                process.attach(handle);
+            }
+            sim::cores_ended().await;
+            match running.and_then(broker::Running::wait) {
+                Ok(broker::Stopped::Exit) => {}
+                Ok(broker::Stopped::Restart(session)) => process.session.set(session),
+                Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
+                Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
+            }
+        });
+    }
+
+    pub fn was_replaced(&self) -> bool {
+        self.process.replaced.get()
+    }
+
+    pub fn has_had_power_cut(&self) -> bool {
+        !self.machine.has_power() || self.process.since_power_cut.borrow().is_some()
+    }
+
+    /// Whether the power was cut after `incarnation` had started.
+    pub fn has_had_power_cut_since(&self, incarnation: Uuid) -> bool {
+        let later = self.process.since_power_cut.borrow();
+        !self.machine.has_power() || later.as_ref().is_some_and(|later| !later.contains(&incarnation))
+    }
+
+    pub fn broker_shard(&self) -> Option<Rc<Shard>> {
+        SHARDS.with_borrow(|shards| shards.get(&(self.machine, false))?.upgrade())
+    }
+
+    /// After a crash it stays as it was, until the next start.
+    pub fn controller_shard(&self) -> Option<Rc<Shard>> {
+        SHARDS.with_borrow(|shards| shards.get(&(self.machine, true))?.upgrade())
+    }
+
+    /// What `corelog restart` asks for. False if the node does not serve yet.
+    pub fn request_restart_in_place(&self) -> bool {
+        let handle = self.process.handle.take().filter(|handle| handle.ready.load(Ordering::Relaxed));
+        handle.is_some_and(|handle| handle.first_core.send(Box::new(|shard| shard.end(Ending::Restart))).is_ok())
+    }
+}
+
+impl Process {
+    fn attach(&self, handle: &broker::Handle) {
+        self.handle.replace(Some(handle.clone()));
+        if let Some(incarnations) = &mut *self.since_power_cut.borrow_mut() {
+            incarnations.push(handle.shared.identity.incarnation_id);
+        }
+        for mailbox in handle.shared.controller.iter().chain([&handle.first_core]) {
+            let _ = mailbox.send(Box::new(expose));
+        }
+    }
+}
+
+fn expose(shard: &Rc<Shard>) {
+    let key = (Machine::current(), shard.is_controller());
+    let is_new = SHARDS.with_borrow_mut(|shards| shards.insert(key, Rc::downgrade(shard))).is_none();
+    if is_new && shard.is_controller() {
+        runtime::spawn(watch_quorum(shard.clone())).detach();
+    }
+}
+
+async fn watch_quorum(shard: Rc<Shard>) {
+    loop {
+        match shard.quorum() {
+            Some(quorum) => quorum.changed.listen().await,
+            None => runtime::sleep(Duration::from_millis(20)).await,
+        }
+        QUORUM_CHANGED.with(|event| event.notify());
+    }
+}
