@@ -112,7 +112,7 @@ def test_the_first_records_of_the_readme(shell):
 
 def test_the_cluster_of_the_readme(shell):
     start, others = commands("README.md", "cluster").split("\n", 1)
-    ready = 'until grep -q Ctrl-C "$TMPDIR/out"; do kill -0 $!; sleep 0.1; done\n'
+    ready = 'until grep -qs Ctrl-C "$TMPDIR/out"; do kill -0 $!; sleep 0.1; done\n'
     lines = shell(f'({start}\n) >"$TMPDIR/out" &\n{ready}{others}')
     assert sum(bool(re.search(r"Isr: \d,\d,\d", line)) for line in lines) == 3, lines
 
