@@ -3,7 +3,6 @@
 use super::link::Link;
 use super::{Cause, Node, PeerError, before, sasl};
 use crate::base::Instant;
-use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{ApiKey, Request, Str};
 use crate::ring::{clock, net};
 use crate::security::outbound::Credentials;
@@ -52,11 +51,6 @@ impl Connection {
     /// The version that [`Self::send`] uses for `api`.
     pub async fn version(&mut self, api: ApiKey, timeout: Duration) -> Result<i16, PeerError> {
         self.with_link(timeout, async |link| link.version(api)).await
-    }
-
-    /// The node's APIs and features, as of the time when the connection was opened.
-    pub async fn api_versions(&mut self, timeout: Duration) -> Result<ApiVersionsResponse, PeerError> {
-        self.with_link(timeout, async |link| Ok(link.supported().clone())).await
     }
 
     async fn with_link<T>(

@@ -42,10 +42,6 @@ impl Link {
         Ok(link)
     }
 
-    pub(super) fn supported(&self) -> &ApiVersionsResponse {
-        &self.supported
-    }
-
     /// The highest version that both sides know.
     pub(super) fn version(&self, api: ApiKey) -> Result<i16, Cause> {
         let ours = api.codec_versions();

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from kafka.record.memory_records import MemoryRecordsBuilder
 
+from .observe import metric
 from .process import Late
 from .wire import Connection
 
@@ -79,6 +80,8 @@ class ClusterAdmin:
         committed, wanted = self.quorum()["HighWatermark"], dict.fromkeys(ids, True)
         caught_up = lambda: {voter["ReplicaId"]: voter["LogEndOffset"] >= committed for voter in self.quorum()["CurrentVoters"]}
         wait_for(lambda: caught_up() == wanted, lambda: f"the voters {list(wanted)} have caught up: {self.quorum()}")
+        for node in (self[id] for id in ids if self[id].kind == "corelog"):
+            wait_for(lambda: not metric(node, "corelog_quorum_recovering"), f"node {node.id} may vote")
 
     def partitions(self, topic, via=None):
         """`{index: PartitionState}`; empty for an unknown topic."""

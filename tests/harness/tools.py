@@ -75,3 +75,12 @@ def ours(name, *argv, input="", timeout=60, script=True):
     )
     ms = (time.monotonic() - began) * 1000
     return Said(done.returncode, done.stdout.decode(), done.stderr.decode(), ms)
+
+
+def until_success(run, name, *argv):
+    """The output of a tool that a cluster may refuse until its nodes have caught up. `run` is `ours` or `KafkaTools.run`."""
+    deadline = time.monotonic() + 30
+    while (said := run(name, *argv)).code != 0:
+        assert time.monotonic() < deadline, said
+        time.sleep(0.2)
+    return said.out

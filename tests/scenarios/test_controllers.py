@@ -11,7 +11,7 @@ from harness.cluster import CORELOG, wait_for
 from harness.observe import get, metric
 from harness.process import free_port, run
 from harness.sasl import AUTHORIZER, PLAIN_USERS, Session, jaas
-from harness.tools import ours
+from harness.tools import ours, until_success
 
 pytestmark = pytest.mark.corelog
 
@@ -22,9 +22,7 @@ CLUSTER_DENIED, INVALID_REQUEST, BAD_PRINCIPAL = 31, 42, 97
 
 
 def tool(name, *argv):
-    said = ours(name, *argv)
-    assert said.code == 0, said
-    return said.out
+    return until_success(ours, name, *argv)
 
 
 def find_by_bootstrap_servers(cluster):
@@ -33,8 +31,7 @@ def find_by_bootstrap_servers(cluster):
 
 
 def add_voter(cluster, node):
-    command = ("--bootstrap-server", cluster.address, "--command-config", node.file, "add-controller")
-    wait_for(lambda: ours("metadata-quorum", *command).code == 0, f"node {node.id} is added")
+    tool("metadata-quorum", "--bootstrap-server", cluster.address, "--command-config", node.file, "add-controller")
 
 
 def refusal(node):
@@ -59,7 +56,8 @@ def cluster(module_clusters):
 
 
 def test_three_combined_nodes_survive_the_loss_of_the_active_one(cluster):
-    active = cluster.start().active_controller()
+    cluster.start().wait_for_voters([1, 2, 3])
+    active = cluster.active_controller()
     others = [node.id for node in cluster.brokers if node is not active]
     cluster.create_topic("kept", [[active.id, *others]], min_insync_replicas=2)
     assert cluster.produce("kept", [b"before"]) == 0
@@ -127,11 +125,12 @@ def test_a_standalone_node_grows_into_a_cluster(make_cluster, has_static_voter):
     find_by_bootstrap_servers(cluster)
     first.start(listeners=listeners)
     if has_static_voter:
-        upgrade = ("--bootstrap-server", first.address, "upgrade", "--feature", "kraft.version=1")
-        wait_for(lambda: ours("features", *upgrade).code == 0, "kraft.version is 1")
+        tool("features", "--bootstrap-server", first.address, "upgrade", "--feature", "kraft.version=1")
     for node in others:
         node.format("--no-initial-controllers")
-        add_voter(cluster, node.start())
+    add_voter(cluster, others[0].start())
+    others[1].start(controller_quorum_auto_join_enable="true")
+    cluster.wait_for_voters([1, 2, 3])
     cluster.reassign("old", [1, 2, 3])
     first.stop()
     cluster.create_topic("new", [[2, 3]])

@@ -6,7 +6,7 @@ import pytest
 
 from harness.cluster import CORELOG, JAVA, wait_for
 from harness.observe import metric
-from harness.tools import KafkaTools
+from harness.tools import KafkaTools, until_success
 
 pytestmark = pytest.mark.corelog
 
@@ -84,12 +84,7 @@ def test_each_side_leads_and_brokers_of_both_work(cluster, kind):
 def test_kafkas_tools_upgrade_the_quorum_and_change_its_voters_under_corelog(cluster, kafka):
     let_lead(cluster, CORELOG)
     servers = ("--bootstrap-controller", cluster[101].address)
-
-    def succeeds(name, *argv):
-        said = []
-        wait_for(lambda: said.append(kafka.run(name, *servers, *argv)) or said[-1].code == 0, lambda: str(said[-1]), within=60)
-        return said[-1].out
-
+    succeeds = lambda name, *argv: until_success(kafka.run, name, *servers, *argv)
     succeeds("features", "upgrade", "--feature", "kraft.version=1")
     directory = (cluster[100].data / "meta.properties").read_text().split("directory.id=")[1].split()[0]
     assert directory in succeeds("metadata-quorum", "describe", "--replication")

@@ -304,6 +304,9 @@ fn update(
             None => {
                 let was = if dry_run { "can be" } else { "was" };
                 writeln!(streams.out, "{feature} {was} {}d{to}.", verb.word())?;
+                if feature == "kraft.version" && verb == Verb::Upgrade {
+                    writeln!(streams.err, "Note: an upgrade of kraft.version cannot be undone.")?;
+                }
             }
         }
     }

@@ -246,6 +246,7 @@ impl Quorum {
     pub fn upgrade_kraft_version(&self, level: i16, validate_only: bool) -> Result<(), String> {
         self.state.borrow().replica.check_upgrade(level)?;
         if !validate_only && level > self.kraft_version() {
+            tracing::warn!("upgrading kraft.version to {level}, which cannot be undone: the log now holds the voters");
             self.step(Event::UpgradeKRaftVersion);
         }
         Ok(())

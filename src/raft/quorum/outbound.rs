@@ -4,7 +4,7 @@ use super::QuorumConfig;
 use super::convert::{self, hint, id_and_epoch, position, write_endpoints};
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
 use crate::base::{ErrorCode, LeaderEpoch, Offset};
-use crate::peer::{Cause, Connection, PeerError};
+use crate::peer::{Cause, Connection, PeerError, api_versions_request};
 use crate::protocol::messages::*;
 use crate::protocol::{self, ApiKey, Str};
 use crate::raft::observer::{bytes_of, fetch_request_for, fetch_snapshot_request_for};
@@ -202,7 +202,8 @@ impl Call<'_> {
     }
 
     async fn kraft_versions(&mut self) -> Outcome {
-        let reply = self.connection.api_versions(self.config.replica.request_timeout).await?;
+        // Asked again: the version that opens a connection omits features whose lowest level is 0.
+        let reply = self.send(api_versions_request()).await?;
         let feature = reply.supported_features.iter().find(|feature| feature.name == "kraft.version");
         let (min, max) = feature.map_or((0, 0), |feature| (feature.min_version, feature.max_version));
         Ok(Response { body: Body::KRaftVersions(min, max), ..Response::bare(ErrorCode::None) })
