@@ -1,6 +1,7 @@
 """A corelog controller and an Apache Kafka controller get the same random requests of scripted brokers and operators. After
 each one their responses, and the partitions in their metadata logs, must be equal. DECISION_SEEDS=200 is a long run."""
 
+import copy
 import os
 import random
 import struct
@@ -16,6 +17,7 @@ pytestmark = pytest.mark.corelog
 API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS, ELECT_LEADERS, ALTER_CONFIGS, REASSIGN, LIST_REASSIGNMENTS = 18, 19, 20, 43, 44, 45, 46
 ALTER_PARTITION, UPDATE_FEATURES, REGISTER, HEARTBEAT, UNREGISTER, PRODUCER_IDS, ASSIGN_DIRS = 56, 57, 62, 63, 64, 67, 73
 PARTITION_RECORD, PARTITION_CHANGE_RECORD, CONTROL_BATCH = 3, 5, 0x20
+PREFERRED, PREFERRED_LEADER_NOT_AVAILABLE = 0, 80
 BROKERS, TOPICS, STEPS = [1, 2, 3, 4], ["clean-a", "clean-b", "unclean"], 100
 
 
@@ -136,9 +138,22 @@ def next_step(draw, state):
     return draw.choices(steps, [step[0] for step in steps])[0][1:]
 
 
+def with_known_differences(partition, before, method):
+    """What corelog has in place of Kafka's `partition`."""
+    # Kafka leaves removed replicas in the ELR.
+    changes = {"EligibleLeaderReplicas": [it for it in partition["EligibleLeaderReplicas"] if it in partition["Replicas"]]}
+    # An unclean cancel puts a live replica into the ISR. Kafka takes the first, and holds an unclean election if that is down.
+    is_cancel = method == "reassign" and before["AddingReplicas"] and not partition["AddingReplicas"]
+    if is_cancel and set(before["Isr"]) <= set(before["AddingReplicas"]):
+        changes["LeaderRecoveryState"] = before["LeaderRecoveryState"]
+    return partition | changes
+
+
 @pytest.fixture(scope="module")
 def controllers(module_clusters):
     settings = {"broker_session_timeout_ms": 3_600_000, "broker_heartbeat_interval_ms": 120_000, "controller_quorum_append_linger_ms": 0}
+    # Periodic elections would come at different steps.
+    settings |= {"leader_imbalance_check_interval_seconds": 86_400, "unclean_leader_election_interval_ms": 86_400_000}
     nodes = [module_clusters(controllers=[kind], min_insync_replicas=2, **settings)[100].start() for kind in (CORELOG, JAVA)]
     both = [Controller(node) for node in nodes]
     with both[0].connection, both[1].connection:
@@ -157,8 +172,17 @@ def test_corelog_decides_as_kafka_does(controllers, seed):
         for name, replicas in placement.items():
             controller.create(name, replicas)
     for _ in range(STEPS):
-        method, *arguments = next_step(draw, ours.state())
+        before = copy.deepcopy(ours.state())
+        method, *arguments = next_step(draw, before)
         print(method, arguments)
-        assert getattr(ours, method)(*arguments) == getattr(theirs, method)(*arguments)
-        for name, partition in ours.state().items():
-            assert partition == theirs.state()[name], f"{name} after {method} {arguments}: {partition}"
+        response, expected = (getattr(controller, method)(*arguments) for controller in controllers)
+        state, kafka_state = ours.state(), theirs.state()
+        if method == "elect" and arguments[1] == PREFERRED and expected == 0:
+            # Kafka reports success for any change of the partition.
+            elected = kafka_state[arguments[0]]
+            expected = 0 if elected["Leader"] == elected["Replicas"][0] else PREFERRED_LEADER_NOT_AVAILABLE
+        assert response == expected
+        for name, partition in state.items():
+            assert partition == with_known_differences(kafka_state[name], before[name], method), f"{name} after {method} {arguments}"
+        if state != kafka_state:
+            break  # Later decisions would start from different states.
