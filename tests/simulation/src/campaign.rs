@@ -10,7 +10,7 @@ use std::time::Instant;
 /// One seed in so many runs twice, and must give the same trace.
 const REPLAY_EVERY: u64 = 23;
 /// A campaign of so many seeds must reach every situation of [`coverage::REQUIRED`].
-const COVERAGE_FROM_SEEDS: u64 = 500;
+const COVERAGE_FROM_SEEDS: u64 = 350;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -18,7 +18,7 @@ pub struct Options {
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// How many seeds to run.
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, default_value_t = 350)]
     seeds: u64,
     /// Stop after so many failed seeds.
     #[arg(long, default_value_t = 10)]

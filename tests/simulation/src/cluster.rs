@@ -31,6 +31,8 @@ const SETTINGS: &[(&str, &[&str])] = &[
 ];
 const STANDALONE_SETTINGS: &[(&str, &[&str])] = &[("log.flush.interval.messages", &["1"])];
 const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
+    // Otherwise a combined node that is the only voter lets nobody join.
+    ("corelog.standalone", &["false"]),
     ("controller.listener.names", &["CONTROLLER"]),
     ("broker.heartbeat.interval.ms", &["400"]),
     ("broker.session.timeout.ms", &["1500"]),
