@@ -43,12 +43,16 @@ pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, Conf
 }
 
 fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) -> Result<Vec<String>, String> {
-    let features = Features::read(arguments.release_version.as_deref(), &arguments.feature)?;
+    let mut features = Features::read(arguments.release_version.as_deref(), &arguments.feature)?;
     let quorum = quorum(arguments, config)?;
     check_kraft_version(&features, arguments, &quorum)?;
     let cluster_id = arguments.cluster_id.trim();
     if cluster_id.is_empty() {
         return Err("The cluster id must not be empty".into());
+    }
+    let has_other_voters = matches!(&quorum, Quorum::Controllers(voters) if voters.len() > 1);
+    if config.role.has_controller() || has_other_voters {
+        features.add_cluster_defaults();
     }
     let mut bootstrap = features.release.bootstrap_records(&features.others);
     for argument in &arguments.add_scram {

@@ -1,9 +1,10 @@
 //! Releases and features as the format command takes them (`MetadataVersion`, `Feature`).
 
+use super::feature_levels::levels_of;
 use crate::metadata::MetadataRecord;
 use crate::metadata::features::{
-    GROUP_VERSION, GROUP_VERSION_CONSUMER, REGISTERED, SHARE_VERSION, SHARE_VERSION_GROUPS, STREAMS_VERSION,
-    STREAMS_VERSION_GROUPS, SupportedFeature, TRANSACTION_VERSION,
+    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_CONSUMER, REGISTERED, SHARE_VERSION, SHARE_VERSION_GROUPS,
+    STREAMS_VERSION, STREAMS_VERSION_GROUPS, SupportedFeature, TRANSACTION_VERSION,
 };
 use crate::metadata::store::bootstrap_records;
 
@@ -105,6 +106,14 @@ impl Features {
             }
         }
         Ok(read)
+    }
+
+    /// Eligible leader replicas, where the release has them. A standalone node goes without: they are of no use to it, and
+    /// would override `min.insync.replicas` of its properties file.
+    pub fn add_cluster_defaults(&mut self) {
+        let is_given = self.others.iter().any(|(name, _)| name == ELR_VERSION);
+        let default = levels_of(self.release).filter(|(name, _)| *name == ELR_VERSION && !is_given);
+        self.others.extend(default.map(|(name, level)| (name.to_owned(), level)));
     }
 }
 

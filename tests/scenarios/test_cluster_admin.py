@@ -16,7 +16,7 @@ LOAD_IN_PROGRESS, INVALID_REQUEST, THROTTLED = 14, 42, 89
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
-    cluster = module_clusters(CORELOG, CORELOG, JAVA, racks="abc")
+    cluster = module_clusters(CORELOG, CORELOG, JAVA, racks="abc", controllers=[JAVA])
     cluster[100].configure(num_partitions=4)
     cluster[2].configure(num_partitions=2, default_replication_factor=3, corelog_cores=1)
     cluster.start().create_topic("t", [[1, 2, 3], [3, 1, 2]])

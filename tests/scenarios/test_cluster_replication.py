@@ -17,7 +17,7 @@ both_ways = pytest.mark.parametrize(("leader", "follower"), [(1, 3), (3, 1)])
 def nodes(module_clusters):
     selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
     limits = {"replica.fetch.max.bytes": 100_000, "replica.fetch.response.max.bytes": 200_000}
-    return module_clusters(CORELOG, CORELOG, JAVA, racks="abc", replica_selector_class=selector, corelog_cores=2, **limits)
+    return module_clusters(CORELOG, CORELOG, JAVA, controllers=[CORELOG], racks="abc", replica_selector_class=selector, corelog_cores=2, **limits)
 
 
 @pytest.fixture

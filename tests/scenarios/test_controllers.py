@@ -1,6 +1,7 @@
 """Clusters of corelog alone (docs/CONTROLLERS.md): from nothing, grown out of a standalone node, with lost disks, secured."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -59,6 +60,7 @@ def test_three_combined_nodes_survive_the_loss_of_the_active_one(cluster):
     cluster.start().wait_for_voters([1, 2, 3])
     active = cluster.active_controller()
     others = [node.id for node in cluster.brokers if node is not active]
+    assert re.search(r"eligible.leader.replicas.version.*FinalizedVersionLevel: 1", tool("features", "--bootstrap-server", cluster.address, "describe"))
     cluster.create_topic("kept", [[active.id, *others]], min_insync_replicas=2)
     assert cluster.produce("kept", [b"before"]) == 0
     active.kill()

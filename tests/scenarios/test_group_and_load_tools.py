@@ -311,7 +311,7 @@ def test_metadata_shell(tools, node, tmp_path):
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
-    cluster = module_clusters(KIND, KIND, controllers=2).start()
+    cluster = module_clusters(KIND, KIND, controllers=[KIND] * 2).start()
     cluster.create_topic("copies", [[1, 2], [2, 1]])
     return cluster
 
