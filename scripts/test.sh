@@ -114,7 +114,7 @@ lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup comp
 start_lint() {
   step "lint tools" lint_tools
   in_background rustfmt cargo fmt --all --check
-  in_background clippy cargo clippy -p corelog -p bench -p simulation -p quorum-simulation --all-targets -- -D warnings
+  in_background clippy tests/clippy.py
 }
 start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed

@@ -66,7 +66,7 @@ mod tests {
             (b"{\0}\0".to_vec(), "UTF-16LE"),
         ] {
             let told = decode(&bytes).unwrap_err();
-            assert!(told.contains(&format!("in {name},")) && told.contains(&format!("-f {name} ")), "{told}");
+            assert!(told.contains(&format!("in {name} ")) && told.contains(&format!("-f {name} ")), "{told}");
         }
     }
 

@@ -21,7 +21,7 @@ pub fn start(node: &Handle) {
     match NotifySocket::from_environment() {
         Ok(None) => {}
         Ok(Some(socket)) => {
-            let job = move |shard: &Rc<Shard>| _ = runtime::spawn(report(shard.clone(), socket, ready)).detach();
+            let job = move |shard: &Rc<Shard>| runtime::spawn(report(shard.clone(), socket, ready)).detach();
             let _ = node.first_core.send(Box::new(job));
         }
         Err(error) => tracing::warn!("cannot use NOTIFY_SOCKET, so systemd will time out the start: {error}"),

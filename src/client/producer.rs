@@ -363,11 +363,12 @@ impl Producer {
                 }
                 self.failures.push(Failure { at: at.clone(), records: batch.into_receipts(), error });
                 // A gap in the sequence: a new epoch begins a new one.
-                if let Some((_, epoch)) = &mut self.id {
-                    if !queue.begins_anew() && self.transaction.is_none() {
-                        epoch.0 = epoch.0.wrapping_add(1).max(0);
-                        queue.begin_sequence_anew();
-                    }
+                if let Some((_, epoch)) = &mut self.id
+                    && !queue.begins_anew()
+                    && self.transaction.is_none()
+                {
+                    epoch.0 = epoch.0.wrapping_add(1).max(0);
+                    queue.begin_sequence_anew();
                 }
             }
         }

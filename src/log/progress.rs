@@ -102,7 +102,9 @@ mod tests {
     #[test]
     fn a_line_says_share_bytes_logs_and_time_left() {
         let progress = Progress::new(10, 4_000_000_000, || Instant(0));
-        assert!(progress.line(Instant(0)).ends_with("0 % done, 0 of 4000 MB checked, 0 of 10 logs open, just begun"));
+        assert!(
+            progress.line(Instant(0)).ends_with("0 % done, 0 of 4000 MB checked, 0 of 10 logs open, time left unknown")
+        );
         progress.checked(1_000_000_000);
         progress.opened();
         assert_eq!(progress.left(), (9, 3_000_000_000));

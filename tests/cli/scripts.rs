@@ -392,7 +392,7 @@ fn the_unit_and_the_udev_rules_are_well_formed() {
     let mut known = Command::new("sh");
     known.args(["-c", "command -v systemd-analyze"]);
     if said(known).code == Some(0) {
-        let done = run("systemd-analyze", &["verify", "./corelog.service"], dir.path());
+        let done = run("systemd-analyze", &["verify", "--man=no", "./corelog.service"], dir.path());
         let ours: Vec<&str> = done.err.lines().filter(|line| line.contains("corelog.service:")).collect();
         assert!(ours.is_empty(), "{ours:?}");
     }

@@ -47,6 +47,7 @@ max.connections.per.ip=9
 max.connections.per.ip.overrides=127.0.0.2:3
 message.max.bytes=2000000
 min.insync.replicas=2
+unclean.leader.election.enable=true
 num.recovery.threads.per.data.dir=3
 num.replica.fetchers=2
 producer.id.expiration.ms=70000

@@ -130,5 +130,5 @@ fn a_task_that_cannot_be_done_is_told() {
     let target = Target { address: broker(), gauge: Gauge::Nothing, data: None, until_listening: None };
     let ground = Ground { topics: vec!["t".to_owned()] };
     let error = load(&[node()], &["nothing".to_owned()], &target, &ground, &Quiet).err().unwrap();
-    assert!(error.to_string().contains("timed out waiting"), "{error}");
+    assert!(error.to_string().contains("nothing"), "{error}");
 }

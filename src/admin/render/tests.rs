@@ -292,7 +292,11 @@ fn a_member_leaves_to_the_leader_what_would_be_counted_twice() {
     let followed = PartitionFacts { leads: false, under_min_isr: true, ..partition("t", 1) };
     let first = core(0, vec![partition("t", 0), followed]);
     let member = Member { facts: Default::default(), now: clock::now(), session_timeout: Duration::from_secs(9) };
-    let text = text(&Snapshot { member: Some(member), ..snapshot(vec![first, core(1, Vec::new())]) });
+    let text = text(&Snapshot {
+        member: Some(member),
+        role: crate::config::Role::Broker,
+        ..snapshot(vec![first, core(1, Vec::new())])
+    });
     for line in [
         "kafka_server_replicamanager_underminisrpartitioncount 0",
         "kafka_server_replicamanager_isrshrinks_total 2",

@@ -116,9 +116,11 @@ async fn serve(quorum: Rc<Quorum>, stream: Stream) -> Option<()> {
     }
 }
 
+type Running = (Rc<Host>, Rc<Quorum>);
+
 #[derive(Default)]
 struct Cluster {
-    hosts: RefCell<BTreeMap<Machine, (Rc<Host>, Rc<Quorum>)>>,
+    hosts: RefCell<BTreeMap<Machine, Running>>,
     attempts: Cell<u128>,
     created: RefCell<Vec<u128>>,
 }

@@ -121,10 +121,10 @@ impl Metadata {
                     count("controlled shutdowns");
                 }
             }
-            MetadataRecord::RegisterBroker(broker) => {
-                if self.image().partitions().any(|(_, state)| state.elr.contains(&BrokerId(broker.broker_id))) {
-                    count("ELR members kept after a clean shutdown");
-                }
+            MetadataRecord::RegisterBroker(broker)
+                if self.image().partitions().any(|(_, state)| state.elr.contains(&BrokerId(broker.broker_id))) =>
+            {
+                count("ELR members kept after a clean shutdown");
             }
             _ => {}
         }
