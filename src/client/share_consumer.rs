@@ -139,7 +139,8 @@ impl ShareConsumer {
         for session in std::mem::take(&mut self.sessions).into_values() {
             session.close(&self.config, &mut self.cluster);
         }
-        if let Some(coordinator) = self.coordinator.filter(|_| self.epoch > 0) {
+        // Also in epoch 0: a join may have succeeded whose response was not read.
+        if let Some(coordinator) = self.coordinator {
             // If this fails, the coordinator removes the member when its session expires.
             drop(self.cluster.ask(At::Broker(coordinator), &self.heartbeat_request(LEAVE_EPOCH)));
         }

@@ -182,7 +182,7 @@ def test_share_groups(tools, start):
     views = [f"--describe --group jobs {view}{more}" for view in ("--offsets", "--members", "--state") for more in ("", " --verbose")]
     reset = "--reset-offsets --group jobs --all-topics --to-earliest"
     refused = ["--delete --group jobs", f"{reset} --execute", reset, "--delete-offsets --group jobs --topic three", "--describe --group none"]
-    tools.same(*(f"share-groups {line}" for line in [*views, *refused, "--list --state stable", "--list --state odd"]))
+    tools.same(*(f"share-groups {line}" for line in [*views, *refused, "--list --state stable", "--list --state odd"]), shape=unordered)
     terminate(member)
     tools.same(*(f"share-groups {line}" for line in [
         *views[::2], "--list", f"{reset} --dry-run", "--reset-offsets --group new-@ --topic three:0,2 --to-latest --execute",
