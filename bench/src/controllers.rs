@@ -6,7 +6,7 @@ use crate::server::{Kind, java};
 use crate::socket::Socket;
 use crate::workload::pause;
 use crate::{cpu, interrupt};
-use corelog::base::Uuid;
+use corelog::base::{ErrorCode, Uuid};
 use corelog::metadata::features::REGISTERED;
 use corelog::protocol::ApiKey;
 use corelog::protocol::messages::broker_registration_request::{Feature, Listener};
@@ -14,7 +14,6 @@ use corelog::protocol::messages::create_topics_request::CreatableTopic;
 use corelog::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationRequest, BrokerRegistrationResponse, CreateTopicsRequest, CreateTopicsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use nix::sys::signal::Signal;
 use std::io::{self, Write};
@@ -175,11 +174,16 @@ impl Quorum {
 
     /// Waits until a node answers a request that only the active controller answers.
     fn active(&self, other_than: Option<usize>) -> io::Result<usize> {
-        let request = ListPartitionReassignmentsRequest::default();
-        let ask = |node: usize| -> io::Result<ListPartitionReassignmentsResponse> {
-            connect(self.nodes.addresses[node], WAIT_MAX)?.ask(ApiKey::ListPartitionReassignments, 0, &request)
+        // A write, though it changes nothing: Apache Kafka's standby controllers answer reads too.
+        let topics = vec![CreatableTopic { name: "probe".into(), ..Default::default() }];
+        let request = CreateTopicsRequest { topics, validate_only: true, ..Default::default() };
+        let ask = |node: usize| -> io::Result<CreateTopicsResponse> {
+            connect(self.nodes.addresses[node], WAIT_MAX)?.ask(ApiKey::CreateTopics, 7, &request)
         };
-        let is_active = |node: &usize| Some(*node) != other_than && ask(*node).is_ok_and(|it| it.error_code == 0);
+        let decided = |response: CreateTopicsResponse| {
+            response.topics.iter().any(|topic| topic.error_code != ErrorCode::NotController.code())
+        };
+        let is_active = |node: &usize| Some(*node) != other_than && ask(*node).is_ok_and(decided);
         let began = Instant::now();
         while began.elapsed() < WAIT_MAX {
             if let Some(node) = VOTERS.into_iter().find(is_active) {
