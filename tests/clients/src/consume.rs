@@ -3,6 +3,7 @@
 use crate::Failure;
 use crate::produce::record_line;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::RDKafkaErrorCode::NotLeaderForPartition;
 use rdkafka::message::Message;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use sha2::{Digest, Sha256};
@@ -11,6 +12,7 @@ use std::io::{BufWriter, Write};
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct Consume {
@@ -72,10 +74,24 @@ impl Consume {
         let mut ends = BTreeMap::new();
         let mut list = TopicPartitionList::new();
         for partition in topic.partitions() {
-            ends.insert(partition.id(), consumer.fetch_watermarks(&self.topic, partition.id(), DEADLINE)?);
+            ends.insert(partition.id(), self.watermarks(consumer, partition.id())?);
             list.add_partition_offset(&self.topic, partition.id(), Offset::Beginning)?;
         }
         consumer.assign(&list)?;
         Ok(ends)
+    }
+
+    /// Apache Kafka names a partition's leader in Metadata before that broker has opened the log, and librdkafka does not
+    /// retry this query.
+    fn watermarks(&self, consumer: &BaseConsumer, partition: i32) -> Result<(i64, i64), Failure> {
+        let began = Instant::now();
+        loop {
+            match consumer.fetch_watermarks(&self.topic, partition, DEADLINE) {
+                Err(e) if e.rdkafka_error_code() == Some(NotLeaderForPartition) && began.elapsed() < DEADLINE => {
+                    std::thread::sleep(RETRY_BACKOFF);
+                }
+                outcome => return Ok(outcome?),
+            }
+        }
     }
 }
