@@ -19,6 +19,31 @@ pub(super) struct Checks {
     queue: RefCell<VecDeque<QueuedAppend>>,
     running: Cell<bool>,
     due: Cell<bool>,
+    too_long: TooLong,
+}
+
+/// The last batch whose check was given up on the core. A batch does not say how large it is uncompressed, and the next ones
+/// of about its size would each waste a millisecond to find that out.
+#[derive(Default)]
+struct TooLong {
+    bytes: Cell<usize>,
+    /// Similar batches until one is tried on the core again.
+    left: Cell<u8>,
+}
+
+impl TooLong {
+    const RETRY_AFTER: u8 = 32;
+
+    fn note(&self, bytes: usize) {
+        self.bytes.set(bytes);
+        self.left.set(Self::RETRY_AFTER);
+    }
+
+    fn predicts(&self, bytes: usize) -> bool {
+        let similar = self.left.get() > 0 && bytes >= self.bytes.get() / 4 * 3;
+        self.left.set(self.left.get() - u8::from(similar));
+        similar
+    }
 }
 
 /// An append that waits.
@@ -112,11 +137,31 @@ impl Partition {
         if let Err(refused) = self.may_append_ask(ask) {
             return Some(refused);
         }
+        if self.checks.too_long.predicts(ask.records.len()) {
+            return None;
+        }
         let checked = self.with_log(|log| log.check(ask.records.clone(), now.wall));
         match checked {
             Ok(checked) => Some(self.append_checked(ask, checked, now)),
             Err(Refusal::Append(error)) => Some(self.refused(&error)),
-            Err(Refusal::TooMuch) => None,
+            Err(Refusal::TooMuch) => {
+                self.checks.too_long.note(ask.records.len());
+                None
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_check_sends_only_similar_batches_off_the_core_and_only_for_a_while() {
+        let too_long = TooLong::default();
+        assert!(!too_long.predicts(1 << 20));
+        too_long.note(100_000);
+        assert!(!too_long.predicts(50_000));
+        assert_eq!((0..1000).filter(|_| too_long.predicts(90_000)).count(), usize::from(TooLong::RETRY_AFTER));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::records::RecordError;
 use super::unpack::{GzipReader, SnappyReader, lz4_frame};
+use super::zstd_reader::ZstdReader;
 use std::borrow::Cow;
 use std::io::{self, Read};
 
@@ -93,8 +94,6 @@ impl From<io::Error> for DecompressError {
     }
 }
 
-/// zstd's largest window, as a power of two: 2^27 is what zstd's own highest level uses and Java's limit.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// Unpacks all of `body`, borrowing it when it is not compressed. At most `bytes_max` bytes come out.
 pub fn unpack(compression: Compression, body: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, DecompressError> {
     if compression == Compression::None {
@@ -123,11 +122,7 @@ pub fn reader<'a>(compression: Compression, body: &'a [u8]) -> Result<Box<dyn Re
         Compression::Gzip => Box::new(GzipReader::new(body)),
         Compression::Snappy => Box::new(SnappyReader::new(body)),
         Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(lz4_frame(body)?)),
-        Compression::Zstd => {
-            let mut decoder = zstd::stream::read::Decoder::with_buffer(body)?;
-            decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-            Box::new(decoder)
-        }
+        Compression::Zstd => Box::new(ZstdReader::new(body)?),
     })
 }
 

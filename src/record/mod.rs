@@ -20,6 +20,7 @@ pub mod rewrite;
 pub mod scan;
 pub mod stream;
 mod unpack;
+mod zstd_reader;
 
 pub use batch::{BatchError, BatchView, batches};
 pub use builder::BatchBuilder;
