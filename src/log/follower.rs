@@ -3,8 +3,8 @@
 use super::append::{AppendInfo, header_of, marker_of};
 use super::core::Log;
 use super::error::AppendError;
-use super::read::place_of;
 use super::segment::BatchMeta;
+use super::walk::place_of;
 use super::write::{Queued, QueuedBatch};
 use crate::base::{LeaderEpoch, Now, Offset, TimestampMs};
 use crate::record::legacy::{LegacyEntry, LegacyError, is_legacy};

@@ -9,6 +9,13 @@ use std::io;
 /// Bytes of tail after which a page is due to be written.
 pub const PAGE: usize = 4096;
 
+/// The page of an index file in which a search ended. A sequential reader's next search ends there too.
+#[derive(Clone, Debug)]
+pub struct Page {
+    number: u32,
+    bytes: bytes::Bytes,
+}
+
 /// One of the two formats.
 pub trait Entry: Copy {
     /// Bytes of one entry.
@@ -156,21 +163,25 @@ pub async fn floor_in_file<E: Entry>(
     entries: u32,
     key: E::Key,
     base: Offset,
-    page: &mut u32,
+    page: &mut Option<Page>,
 ) -> io::Result<Option<E>> {
     let per_page = (PAGE / E::SIZE) as u32;
     let (mut low, mut high) = (0, entries.div_ceil(per_page));
     let mut found = None;
-    let mut probe = *page;
+    let mut probe = page.as_ref().map_or(u32::MAX, |page| page.number);
     while low < high {
         let guessed = probe >= low && probe < high;
         let middle = if guessed { probe } else { low + (high - low) / 2 };
         let first = middle * per_page;
         let count = per_page.min(entries - first) as usize;
-        let bytes = file.read(u64::from(first) * E::SIZE as u64, count * E::SIZE).await?;
+        let bytes = match page {
+            // The last page grows.
+            Some(page) if page.number == middle && page.bytes.len() == count * E::SIZE => page.bytes.clone(),
+            _ => file.read(u64::from(first) * E::SIZE as u64, count * E::SIZE).await?,
+        };
         match floor_in::<E>(&bytes, key, base) {
             Some((entry, last)) => {
-                (found, *page) = (Some(entry), middle);
+                (found, *page) = (Some(entry), Some(Page { number: middle, bytes }));
                 if !last {
                     break;
                 }
@@ -228,9 +239,12 @@ mod tests {
                 .flat_map(|target| [0, 1, 5, 9, 10, u32::MAX].map(|guess| (target, guess)))
             {
                 let in_tail = index.floor_in_tail::<OffsetEntry>(Offset(target), base);
-                let mut page = guess;
+                let mut page = Some(Page { number: guess, bytes: bytes::Bytes::new() });
                 let in_file = floor_in_file::<OffsetEntry>(&file, 5000, Offset(target), base, &mut page).await.unwrap();
                 assert_eq!(in_tail, in_file, "{target} from page {guess}");
+                // The kept page is not trusted once the file has more entries.
+                floor_in_file::<OffsetEntry>(&file, 4700, Offset(target), base, &mut page).await.unwrap();
+                assert_eq!(floor_in_file(&file, 5000, Offset(target), base, &mut page).await.unwrap(), in_file);
                 let expected = (target - 59).div_euclid(10);
                 let expected = (expected >= 0).then(|| expected.min(4999) as u32 * 4096);
                 assert_eq!(in_file.map(|e| e.position), expected, "{target}");

@@ -63,6 +63,7 @@ pub mod txn_index;
 mod txn_rebuild;
 mod validate;
 mod verification;
+mod walk;
 pub mod write;
 
 pub use aborted::AbortedLookup;

@@ -1,16 +1,15 @@
 //! Reading: which bytes of which file answer a fetch. The bytes themselves go from the file to the socket.
 
-use super::append::header_of;
 use super::core::Log;
 use super::deleted::open_even_if_deleted;
 use super::error::ReadError;
 use super::files::FileKind;
-use super::index::{OffsetEntry, first_in_file, floor_in_file};
+use super::index::{OffsetEntry, Page, first_in_file, floor_in_file};
 use super::mend::Suspects;
 use super::segment::Segment;
+use super::walk::{BatchPlace, Walk, place_of};
 use crate::base::Offset;
-use crate::record::header::{HEADER_LEN, MAGIC_AT};
-use crate::record::legacy::LegacyEntry;
+use crate::record::header::HEADER_LEN;
 use crate::ring::file::{File, OpenMode};
 use crate::ring::runtime;
 use std::collections::VecDeque;
@@ -73,6 +72,8 @@ pub struct ReadPlan {
     pub next_offset: Option<Offset>,
     /// The offset index that was looked into for it.
     index: Option<IndexPage>,
+    /// Where the reader probably continues, if the range ends inside a batch.
+    resumes_at: Option<(Offset, u32)>,
 }
 
 /// The answer to [`Log::read`].
@@ -154,7 +155,7 @@ impl Hints {
 #[derive(Clone, Debug)]
 struct IndexPage {
     file: File,
-    page: u32,
+    page: Option<Page>,
 }
 
 /// One segment as a look-up needs it.
@@ -162,7 +163,6 @@ struct IndexPage {
 pub(super) struct SegmentView {
     pub base: Offset,
     file: Option<File>,
-    path: PathBuf,
     /// Bytes that may be read.
     pub size: u32,
     entries_on_disk: u32,
@@ -176,7 +176,6 @@ impl SegmentView {
         Self {
             base: segment.base,
             file: segment.file.clone(),
-            path: segment.path(dir),
             size: segment.written.size,
             entries_on_disk: segment.offset_index.entries_on_disk(),
             index: None,
@@ -195,7 +194,7 @@ impl SegmentView {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
-        let path = self.path.clone();
+        let path = self.path_of(FileKind::Log);
         let file = runtime::blocking(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
         self.file = Some(file.clone());
         Ok(file)
@@ -214,7 +213,7 @@ impl SegmentView {
             None => {
                 let path = self.path_of(FileKind::OffsetIndex);
                 let file = runtime::blocking(move || open_even_if_deleted(&path, OpenMode::Read)).await?;
-                IndexPage { file, page: u32::MAX }
+                IndexPage { file, page: None }
             }
         };
         let (file, page) = (&index.file, &mut index.page);
@@ -270,70 +269,6 @@ impl SegmentView {
     }
 }
 
-/// A batch found in a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BatchPlace {
-    pub base: Offset,
-    pub last: Offset,
-    pub position: u32,
-    pub size: u32,
-    pub max_timestamp: crate::base::TimestampMs,
-}
-
-/// Steps from batch header to batch header.
-pub(super) struct Walk {
-    file: File,
-    position: u32,
-    end: u32,
-    window: bytes::Bytes,
-    window_at: u32,
-}
-
-/// What a walk reads at once: several small batches, and not much of a large one.
-const WINDOW: usize = 8 * 1024;
-
-impl Walk {
-    pub(super) fn new(file: File, position: u32, end: u32) -> Self {
-        Self { file, position, end, window: bytes::Bytes::new(), window_at: 0 }
-    }
-
-    /// The next batch; `None` at the end.
-    pub(super) async fn next(&mut self) -> io::Result<Option<BatchPlace>> {
-        if self.position >= self.end {
-            return Ok(None);
-        }
-        let mut place = self.in_window();
-        if place.is_none() {
-            self.window = self.file.read(u64::from(self.position), WINDOW).await?;
-            self.window_at = self.position;
-            place = self.in_window();
-        }
-        let place = place.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("no batch at position {} of a segment", self.position))
-        })?;
-        self.position = self.position.saturating_add(place.size);
-        Ok(Some(place))
-    }
-
-    fn in_window(&self) -> Option<BatchPlace> {
-        let at = self.position.checked_sub(self.window_at)? as usize;
-        place_of(self.window.get(at..)?, self.position)
-    }
-}
-
-/// Reads the head of a batch of any format. `None` when there are too few bytes, or they are no head.
-pub(super) fn place_of(bytes: &[u8], position: u32) -> Option<BatchPlace> {
-    if *bytes.get(MAGIC_AT)? < 2 {
-        let entry = LegacyEntry::parse_head(bytes).ok()?;
-        let (base, max_timestamp) = (entry.offset, entry.timestamp);
-        return Some(BatchPlace { base, last: base, position, size: entry.size as u32, max_timestamp });
-    }
-    let header = header_of(bytes)?;
-    let size = u32::try_from(header.size()?).ok()?;
-    let (base, last) = (header.base_offset(), header.last_offset());
-    Some(BatchPlace { base, last, position, size, max_timestamp: header.max_timestamp() })
-}
-
 impl Log {
     /// Plans to read from the batch that holds `from`, up to but not including `upto` (a batch boundary below or at
     /// the written end: high watermark, last stable offset or written offset). At most `max_bytes`, which may end
@@ -381,8 +316,10 @@ impl Log {
 
     /// What a look-up needs of the segments from the one at `index` on.
     fn views_from(&self, index: usize) -> Vec<SegmentView> {
-        let mut views: Vec<_> =
-            self.segments.range(index..).map(|s| SegmentView::of(s, &self.dir, &self.suspects)).collect();
+        // All batches of later segments are beyond the offset, so the first of them that has any ends the look-up.
+        let empty = self.segments.range(index + 1..).take_while(|segment| segment.written.size == 0).count();
+        let needed = self.segments.range(index..).take(empty + 2);
+        let mut views: Vec<_> = needed.map(|s| SegmentView::of(s, &self.dir, &self.suspects)).collect();
         if let (Some(first), Some((base, index))) = (views.first_mut(), &self.hints.index) {
             first.index = (first.base == *base).then(|| index.clone());
         }
@@ -412,6 +349,8 @@ impl Log {
         }
         if let (Some(next), Ok(end)) = (plan.next_offset, u32::try_from(range.position + u64::from(range.len))) {
             self.hints.note(plan.segment, next, end);
+        } else if let Some((next, position)) = plan.resumes_at {
+            self.hints.note(plan.segment, next, position);
         }
     }
 
@@ -426,7 +365,7 @@ impl Log {
 
 impl ReadPlan {
     fn empty(at: Offset) -> Self {
-        Self { range: None, first_offset: at, segment: at, next_offset: None, index: None }
+        Self { range: None, first_offset: at, segment: at, next_offset: None, index: None, resumes_at: None }
     }
 
     /// Bytes in the plan.
@@ -493,6 +432,8 @@ impl ReadLookup {
         let file = view.file().await?;
         let range = (len > 0).then_some(FileRange { file, position: u64::from(first.position), len });
         let next_offset = next.filter(|_| len == available);
-        Ok(ReadPlan { range, first_offset: first.base, segment: view.base, next_offset, index: view.index })
+        let holds_one_batch = first.size <= len && len / 2 < first.size;
+        let resumes_at = holds_one_batch.then(|| (first.last.plus(1), first.position + first.size));
+        Ok(ReadPlan { range, first_offset: first.base, segment: view.base, next_offset, index: view.index, resumes_at })
     }
 }

@@ -5,7 +5,8 @@ use super::deleted::open_even_if_deleted;
 use super::error::ReadError;
 use super::files::FileKind;
 use super::index::{OffsetEntry, TimeEntry, floor_in_file, last_in_file};
-use super::read::{BatchPlace, SegmentView, Walk};
+use super::read::SegmentView;
+use super::walk::{BatchPlace, Walk};
 use crate::base::{Offset, TimestampMs};
 use crate::record::BatchView;
 use crate::record::scan::scan;
@@ -200,7 +201,7 @@ impl TimeView {
             None if self.time_entries_on_disk == 0 => None,
             None => {
                 let index = self.time_index().await?;
-                let (entries, mut page) = (self.time_entries_on_disk, u32::MAX);
+                let (entries, mut page) = (self.time_entries_on_disk, None);
                 floor_in_file::<TimeEntry>(&index, entries, timestamp, self.view.base, &mut page).await?
             }
         };

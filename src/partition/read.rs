@@ -40,7 +40,8 @@ impl Partition {
                 Begin::Answer(fetched) => return fetched,
                 Begin::Planned(plan, fetched) => (Ok(plan), fetched),
                 Begin::Look(lookup, fetched) => {
-                    let looked = lookup.run().await;
+                    // Boxed, like the other rare steps: a read at the log end should have a small future.
+                    let looked = Box::pin(lookup.run()).await;
                     if self.settled_generation().await != generation {
                         // A compacted segment took the place of what was looked into: old and new may be mixed.
                         continue;
@@ -68,7 +69,7 @@ impl Partition {
                 Reader::Consumer | Reader::Replica { .. } => None,
             };
             let Some(lookup) = lookup else { return with_records(fetched, plan) };
-            let aborted = lookup.run().await;
+            let aborted = Box::pin(lookup.run()).await;
             if self.settled_generation().await != generation {
                 continue; // the same: an index without what the old bytes still hold would let it through
             }

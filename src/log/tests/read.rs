@@ -56,6 +56,27 @@ fn a_reader_at_the_end_needs_no_look_up() {
 }
 
 #[test]
+fn a_catch_up_reader_gets_every_batch_once_across_index_pages_and_segments() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = LogConfig { segment_bytes: 700_000, index_interval_bytes: 1, ..LogConfig::default() };
+    let mut log = open(dir.path(), &config, CLEAN);
+    for i in 0..3000 {
+        append(&mut log, batch(2, if i % 20 == 0 { 3000 } else { 100 }, 0));
+    }
+    for max_bytes in [1, 400, 1000, 7000] {
+        let mut next = 0;
+        while next < 6000 {
+            let (bytes, before) = (read(&mut log, next, max_bytes, 6000, true).unwrap(), next);
+            for batch in batches(&bytes).map_while(Result::ok) {
+                assert_eq!(batch.header().base_offset(), Offset(next), "{max_bytes} bytes per read");
+                next += 2;
+            }
+            assert!(next > before);
+        }
+    }
+}
+
+#[test]
 fn a_segment_can_be_read_after_the_log_was_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = filled(dir.path(), &LogConfig::default());
