@@ -10,13 +10,18 @@ use corelog::config::tool_arguments::{DoctorArguments, DumpArguments, TakeoverAr
 use corelog::config::{Config, ConfigError, Given, Outside};
 use corelog::container;
 use corelog::doctor;
+use corelog::ring::allocator::Allocator;
 use corelog::ring::{clock, fs};
 use corelog::storage;
 use corelog::tools::dump::{self, DumpError, DumpRequest, Streams};
 use corelog::tools::verify::{self, VerifyRequest};
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     corelog::security::kerberos::select_config_file();
@@ -25,7 +30,7 @@ fn main() -> ExitCode {
         Err(successor) => return tell(&successor, false),
     };
     let mut as_json = false;
-    let parsed = program().try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
+    let parsed = program_for(&words).try_get_matches_from(words).and_then(|mut matches| match matches.subcommand() {
         Some((name, given)) if commands::find(name).is_some() => Ok(Err((name.to_owned(), given.clone()))),
         _ => {
             if let Some(("storage" | "dump-log", given)) = matches.subcommand() {
@@ -83,6 +88,17 @@ fn main() -> ExitCode {
             Err(error) => tell(&error.to_string(), false),
         },
     }
+}
+
+/// Describing the options of all tools takes a millisecond, which a plain start of a node saves.
+fn program_for(words: &[OsString]) -> clap::Command {
+    let mut rest = words.iter().skip(1);
+    while let Some(word) = rest.next() {
+        if !(word.as_encoded_bytes().ends_with(b".properties") || word == "--override" && rest.next().is_some()) {
+            return program();
+        }
+    }
+    Arguments::command()
 }
 
 fn program() -> clap::Command {

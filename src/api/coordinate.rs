@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 /// The partition of `M`'s topic that keeps `key`; `None` before that topic exists.
 pub fn partition_of<M: Hosted>(ctx: &RequestContext, key: &str) -> Option<TopicIdPartition> {
-    let image = ctx.shard.image();
+    let image = ctx.shard.borrow_image();
     let topic = image.topic_by_name(M::TOPIC)?;
     let partition = java_hash::partition_for(key, topic.partition_count());
     Some(TopicIdPartition { topic_id: topic.id, partition })
@@ -34,8 +34,20 @@ pub fn ask<T: TryFrom<Answer>>(
     // Only offsets may belong to the group without a name; who has no coordinator yet is told so too.
     let nameless = group.is_empty() && !matches!(request, Request::Commit(..) | Request::Fetch(..));
     let refused = nameless.then_some(ErrorCode::InvalidGroupId);
-    let asked = ask_keeper::<Groups>(ctx, group, request, refused);
+    let partition = partition_of::<Groups>(ctx, group);
+    if let Some(id) = partition.filter(|_| is_from_member(&request)) {
+        ctx.connection.traffic.member_request(ctx.shard.owner_of(&id));
+    }
+    let asked = ask_partition::<Groups>(ctx, partition, request, refused);
     async move { T::try_from(asked.await?).map_err(|_| Close::Stopping) }
+}
+
+fn is_from_member(request: &Request) -> bool {
+    use Request::{ConsumerHeartbeat, Heartbeat, Join, ShareHeartbeat, StreamsHeartbeat, Sync};
+    matches!(
+        request,
+        Join(..) | Sync(_) | Heartbeat(_) | ConsumerHeartbeat(..) | ShareHeartbeat(..) | StreamsHeartbeat(..)
+    )
 }
 
 /// Asks the coordinator of kind `M` that keeps `key`, unless the request is `refused` without it. The request is on its
@@ -46,8 +58,17 @@ pub fn ask_keeper<M: Hosted>(
     request: M::Request,
     refused: Option<ErrorCode>,
 ) -> impl Future<Output = Result<M::Answer, Close>> + use<M> {
+    ask_partition::<M>(ctx, partition_of::<M>(ctx, key), request, refused)
+}
+
+fn ask_partition<M: Hosted>(
+    ctx: &RequestContext,
+    partition: Option<TopicIdPartition>,
+    request: M::Request,
+    refused: Option<ErrorCode>,
+) -> impl Future<Output = Result<M::Answer, Close>> + use<M> {
     let now = ctx.now;
-    let asked = match (refused, partition_of::<M>(ctx, key)) {
+    let asked = match (refused, partition) {
         (Some(error), _) => Err(M::refuse(&request, error)),
         (None, None) => Err(M::refuse(&request, ErrorCode::NotCoordinator)),
         (None, Some(id)) => Ok(ctx.shard.call(ctx.shard.owner_of(&id), move |owner| {

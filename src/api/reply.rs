@@ -6,6 +6,9 @@ pub use crate::transport::Part;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
+/// Holds the produce or fetch response for a few partitions.
+const USUAL_BYTES: usize = 256;
+
 /// The outcome of one request.
 pub enum Reply {
     /// Send this, in its turn.
@@ -74,13 +77,20 @@ impl Response {
         Ok(Self::Memory(bytes))
     }
 
+    /// The same in one pass, without measuring the message first.
+    pub fn of_small<M: protocol::Message>(message: &M, version: i16) -> Result<Self, Close> {
+        let mut encoder = Encoder::with_capacity(USUAL_BYTES);
+        message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
+        encoder.into_bytes().map(Self::Memory).map_err(Close::Unencodable)
+    }
+
     /// Encodes a message whose records are file ranges, in the order of the message's gaps.
     pub fn with_files<M: protocol::Message>(
         message: &M,
         version: i16,
         mut files: VecDeque<FileRange>,
     ) -> Result<Self, Close> {
-        let mut encoder = Encoder::default();
+        let mut encoder = Encoder::with_capacity(USUAL_BYTES);
         message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
         let mut parts = Vec::with_capacity(files.len() * 2 + 1);
         for part in encoder.finish() {

@@ -3,6 +3,7 @@
 use crate::base::TopicIdPartition;
 use crate::router::Item;
 use crate::shard::fetch_session::NO_SESSION;
+use crate::shard::placement::affinity::CONNECTION_MOVE_THRESHOLD;
 use crate::shard::{Shard, ShardIndex};
 use std::cell::Cell;
 
@@ -13,6 +14,7 @@ pub struct Traffic {
     requests: Cell<u32>,
     fetches: Cell<bool>,
     session: Cell<i32>,
+    has_records: Cell<bool>,
 }
 
 impl Traffic {
@@ -34,6 +36,18 @@ impl Traffic {
         self.fetches.set(true);
     }
 
+    /// A group member's request to its coordinator on core `owner`. Most clients have a connection only for these, and seconds
+    /// lie between two heartbeats, so a few are enough to move it. Where records share the connection, they alone decide.
+    pub fn member_request(&self, owner: ShardIndex) {
+        if self.has_records.get() {
+            return;
+        }
+        let before = if self.owner.replace(Some(owner)) == Some(owner) { self.requests.get() } else { 0 };
+        self.requests.set(before.saturating_add(CONNECTION_MOVE_THRESHOLD / 2));
+        // A JoinGroup may wait as long as a fetch.
+        self.fetches.set(true);
+    }
+
     fn asks<'a>(&self, shard: &Shard, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
         if shard.shard_count() > 1 {
             self.asks_of(partitions.map(|partition| shard.owner_of(partition)));
@@ -43,6 +57,9 @@ impl Traffic {
     /// A request for partitions of these cores. What asks for none says nothing.
     fn asks_of(&self, mut owners: impl Iterator<Item = ShardIndex>) {
         let Some(first) = owners.next() else { return };
+        if !self.has_records.replace(true) {
+            self.owner.set(None);
+        }
         let sole = owners.all(|owner| owner == first).then_some(first);
         if self.owner.replace(sole) == sole && sole.is_some() {
             self.requests.set(self.requests.get().saturating_add(1));

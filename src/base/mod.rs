@@ -5,6 +5,7 @@ pub mod duration;
 pub mod error_code;
 pub mod file_text;
 pub mod histogram;
+pub mod id_map;
 pub mod ids;
 pub mod java_hash;
 pub mod java_text;
@@ -17,6 +18,7 @@ pub mod uuid;
 pub mod varint;
 
 pub use error_code::ErrorCode;
+pub use id_map::IdMap;
 pub use ids::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Position, ProducerEpoch, ProducerId};
 pub use time::{Instant, Now, TimestampMs};
 pub use topic::{TopicIdPartition, TopicPartition};

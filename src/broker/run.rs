@@ -107,6 +107,7 @@ pub fn run(config: Config) -> Result<(), Failure> {
 pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
     probe::check(config.io_backend).map_err(Failure)?;
     let nofile = limits::raise_open_files().map_err(|e| Failure(format!("cannot read the open file limit: {e}")))?;
+    limits::grow_descriptor_table(nofile);
     let signals = Signals::install().map_err(|e| Failure(format!("cannot install signal handlers: {e}")))?;
     // Where it is refused the default action stays.
     let _ = signals.ignore_what_java_survives();

@@ -124,7 +124,7 @@ impl Connection {
         // Nothing is in flight; the last answer may still be on its way out.
         self.pending.close();
         writer.await;
-        match self.stream.detach(rest).await {
+        match Box::pin(self.stream.detach(rest)).await {
             Ok(detached) => Some((to, detached)),
             Err(e) => {
                 self.warn(&e.to_string());
@@ -214,7 +214,7 @@ impl Connection {
                         self.pause(left).await;
                     }
                     let _slot = sasl.as_ref().map(SaslGate::large_frame_slot).transpose()?;
-                    self.stream.recv_exact(len, arrived).await.map_err(|e| quiet(&e))?
+                    Box::pin(self.stream.recv_exact(len, arrived)).await.map_err(|e| quiet(&e))?
                 }
             };
             if sasl.as_ref().is_some_and(|sasl| sasl.takes_raw_message(&frame)) {
@@ -313,7 +313,12 @@ impl Connection {
                 }
             }
             match (end, sent) {
-                (None, Ok(())) => continue,
+                (None, Ok(())) if self.pending.is_idle() => continue,
+                (None, Ok(())) => {
+                    // A send may complete without waiting, and a long pipeline must not hold the core.
+                    runtime::let_others_run().await;
+                    continue;
+                }
                 (Some(why), _) => self.warn(&why.to_string()),
                 (None, Err(e)) => self.warn(&quiet(&e)),
             }

@@ -2,20 +2,27 @@
 //! `max.connections`.
 
 use super::connection::Connection;
-use crate::ring::{mailbox, runtime};
+use crate::ring::{allocator, mailbox, runtime};
 use crate::shard::Shard;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 /// Sweeps per idle time: a connection lives at most a tenth longer than configured. One timer a
 /// core, however many connections, so that an idle broker stays idle.
 const SWEEPS: u32 = 10;
+/// Memory is released when at least so many connections, and half of all, have closed, ...
+const RELEASE_AFTER_CLOSED: usize = 200;
+/// ... after this time, in which the others usually follow.
+const RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// The live connections of one core.
 #[derive(Default)]
 pub struct Connections {
     open: RefCell<Vec<Weak<Connection>>>,
+    /// The most that were open at once since memory was last released.
+    peak: Cell<usize>,
+    releasing: Cell<bool>,
 }
 
 impl Connections {
@@ -26,6 +33,24 @@ impl Connections {
             open.retain(|c| c.strong_count() > 0);
         }
         open.push(Rc::downgrade(connection));
+    }
+
+    /// A connection has ended, and `left` are still open. After a mass disconnect their memory goes back to the kernel.
+    pub fn ended(self: &Rc<Self>, left: usize) {
+        self.peak.set(self.peak.get().max(left + 1));
+        if self.peak.get() - left < RELEASE_AFTER_CLOSED.max(left) || self.releasing.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        runtime::spawn(async move {
+            runtime::sleep(RELEASE_DELAY).await;
+            // A weak reference keeps the connection's allocation.
+            this.open.borrow_mut().retain(|connection| connection.strong_count() > 0);
+            this.peak.set(0);
+            this.releasing.set(false);
+            allocator::release_free_memory().await;
+        })
+        .detach();
     }
 
     /// Closes what has been idle for `max_idle`, for ever.

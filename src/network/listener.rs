@@ -237,12 +237,13 @@ impl Served {
     ) {
         let connection = Connection::new(stream, info, stay, self.shard.now().mono);
         self.connections.add(&connection);
-        let (shard, ways) = (self.shard.clone(), self.ways.clone());
+        let Self { shard, connections, ways } = self.clone();
         runtime::spawn(async move {
             let open = &shard.stats.connections;
             open.set(open.get() + 1);
             let left = connection.clone().serve(shard.clone(), probation).await;
             open.set(open.get() - 1);
+            connections.ended(open.get());
             if let Some((to, detached)) = left {
                 let moved = Moved::leaving(&shard, &connection.info, detached, stay.at(to), permit);
                 moving::send(&ways, to, moved);

@@ -2,13 +2,19 @@
 //! the ring chooses.
 
 use crate::api::{Part, Response, ResponseHeader};
-use crate::ring::net::FetchPath;
+use crate::ring::buffer::Buffer;
+use crate::ring::net::{FetchPath, Stream};
+use crate::ring::runtime;
 use crate::transport::Transport;
 use bytes::{BufMut, Bytes};
 use std::io;
 
 /// So much in a row is copied into one buffer: that costs less than describing the pieces to the kernel.
 const COPIED_TOGETHER_BYTES_MAX: usize = 2048;
+/// Small file ranges and the bytes between them leave in sends of up to this size.
+const GATHERED_BYTES_MAX: usize = 64 << 10;
+/// A response of many parts lets the other tasks of the core run after so many bytes.
+const YIELD_AFTER_BYTES: usize = 256 << 10;
 
 /// The answers that leave together, in order.
 #[derive(Default)]
@@ -51,29 +57,15 @@ impl Batch {
 
     /// Sends everything. The socket carries nothing else meanwhile.
     pub async fn send(mut self, transport: &Transport, path: FetchPath) -> io::Result<()> {
-        let stream = match transport {
-            Transport::Plain(stream) => stream,
-            Transport::Tls(tls) => {
-                return tls.send(self.parts.into_iter().chain([Part::Bytes(self.copied.into())])).await;
-            }
-        };
-        if self.parts.is_empty() {
-            return if self.copied.is_empty() { Ok(()) } else { stream.send_one(self.copied.into()).await };
+        if let (Transport::Plain(stream), []) = (transport, &self.parts[..]) {
+            return stream.send_small(self.copied).await;
         }
         self.close_copied();
-        let mut run: Vec<Bytes> = Vec::new();
-        for part in self.parts {
-            match part {
-                Part::Bytes(bytes) => run.push(bytes),
-                Part::File { file, position, len } => {
-                    if !run.is_empty() {
-                        stream.send_ahead_of_file(std::mem::take(&mut run)).await?;
-                    }
-                    stream.send_file(&file, position, u64::from(len), path).await?;
-                }
-            }
+        // Boxed, so that an idle connection does not hold the memory of these futures.
+        match transport {
+            Transport::Plain(stream) => Box::pin(send_parts(stream, self.parts, path)).await,
+            Transport::Tls(tls) => Box::pin(tls.send(self.parts.into_iter())).await,
         }
-        if run.is_empty() { Ok(()) } else { stream.send(run).await }
     }
 
     fn push_bytes(&mut self, bytes: Bytes) {
@@ -100,11 +92,63 @@ impl Batch {
     }
 }
 
+/// Sends in as few packets as possible. A fetch response has bytes behind each file range, and a packet of their own would cost
+/// as much as tens of kilobytes.
+async fn send_parts(stream: &Stream, parts: Vec<Part>, path: FetchPath) -> io::Result<()> {
+    let in_memory = |part: &Part| if let Part::Bytes(bytes) = part { Some(bytes.clone()) } else { None };
+    if parts.iter().all(|part| matches!(part, Part::Bytes(_))) {
+        return stream.send(parts.iter().filter_map(in_memory).collect()).await;
+    }
+    let is_gathered = |part: &Part| match part {
+        Part::Bytes(bytes) => bytes.len() <= GATHERED_BYTES_MAX,
+        Part::File { len, .. } => path.copies(*len),
+    };
+    let capacity = parts.iter().filter(|part| is_gathered(part)).map(Part::len).sum::<usize>().min(GATHERED_BYTES_MAX);
+    let mut gathered = Buffer::with_capacity(capacity);
+    let mut since_yield = 0;
+    for part in parts {
+        if since_yield >= YIELD_AFTER_BYTES {
+            since_yield = 0;
+            runtime::let_others_run().await;
+        }
+        since_yield += part.len();
+        let gathers = is_gathered(&part);
+        if gathers && gathered.len() + part.len() > capacity {
+            send_corked(stream, &mut gathered).await?;
+        }
+        match part {
+            Part::Bytes(bytes) if gathers => gathered.extend(&bytes),
+            Part::Bytes(bytes) => {
+                send_corked(stream, &mut gathered).await?;
+                stream.send_one(bytes).await?;
+            }
+            Part::File { file, position, len } => {
+                if !(gathers && file.read_if_cached(&mut gathered, position, len as usize)) {
+                    send_corked(stream, &mut gathered).await?;
+                    stream.send_file(&file, position, u64::from(len), path).await?;
+                }
+            }
+        }
+    }
+    stream.send_slice(gathered.as_ref()).await?;
+    stream.set_corked(false);
+    Ok(())
+}
+
+async fn send_corked(stream: &Stream, gathered: &mut Buffer) -> io::Result<()> {
+    stream.set_corked(true);
+    stream.send_slice(gathered.as_ref()).await?;
+    gathered.truncate(0);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::ring::file::{File, OpenMode};
-    use crate::ring::runtime::block_on_test;
+    use crate::ring::net::{Listener, ListenerOptions, reserve};
+    use crate::ring::runtime::{block_on_test, on_each_backend};
+    use rand::{Rng, SeedableRng};
 
     const FILE: &[u8] = b"<file>";
 
@@ -186,6 +230,46 @@ mod tests {
                     let (sent, _) = sent(batch);
                     assert!(sent == all, "{first:?} {second:?}");
                 }
+            }
+        });
+    }
+
+    #[test]
+    fn memory_and_file_ranges_of_any_size_arrive_in_order_whether_cached_or_not() {
+        let seed = rand::random();
+        println!("seed {seed}");
+        on_each_backend(async || {
+            let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+            let dir = tempfile::tempdir().unwrap();
+            let file = File::open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
+            let content: Bytes = (0..400_000).map(|n| (n % 251) as u8).collect();
+            file.write_at(&content, 0).unwrap();
+            file.sync_data().unwrap();
+            let port = reserve("127.0.0.1:0".parse().unwrap()).unwrap();
+            let listener = Listener::bind(port.address(), ListenerOptions::default()).unwrap();
+            for path in [FetchPath::Auto, FetchPath::Sendfile, FetchPath::ReadSend, FetchPath::Splice] {
+                file.forget_cached();
+                let (mut parts, mut expected) = (Vec::new(), Vec::new());
+                for _ in 0..300 {
+                    let len_max = [100, 20_000, 20_000, 20_000, 200_000][random.random_range(0..5)];
+                    let (from, len) = (random.random_range(0..200_000), random.random_range(1..len_max));
+                    expected.extend_from_slice(&content[from..from + len]);
+                    parts.push(match random.random() {
+                        true => Part::Bytes(content.slice(from..from + len)),
+                        false => Part::File { file: file.clone(), position: from as u64, len: len as u32 },
+                    });
+                }
+                let mut client = std::net::TcpStream::connect(port.address()).unwrap();
+                let received = runtime::blocking(move || {
+                    let mut all = Vec::new();
+                    io::Read::read_to_end(&mut client, &mut all).map(|_| all)
+                });
+                let (stream, _) = listener.accept().await.unwrap();
+                send_parts(&stream, parts, path).await.unwrap();
+                let beyond_the_end = vec![Part::File { file: file.clone(), position: 400_000, len: 10 }];
+                assert!(send_parts(&stream, beyond_the_end, path).await.is_err());
+                stream.shutdown();
+                assert!(received.await.unwrap() == expected, "{path:?}");
             }
         });
     }

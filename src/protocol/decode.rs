@@ -157,7 +157,7 @@ impl Decoder {
             return Err(DecodeError::StringTooLong(length));
         }
         let text = self.frame.get(self.at..).and_then(|rest| rest.get(..length)).ok_or(DecodeError::Truncated)?;
-        if std::str::from_utf8(text).is_err() {
+        if !text.is_ascii() && std::str::from_utf8(text).is_err() {
             return self.repaired_text(length).map(Some);
         }
         Ok(Some(Str::checked(self.take(length)?)))

@@ -1,7 +1,7 @@
 //! Writes messages into a buffer of known size. Large byte fields are not copied but become parts of their own, and
 //! records that a file will fill become gaps.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::array::Array;
 use super::error::EncodeError;
@@ -121,7 +121,7 @@ impl Encoder {
     fn put(&mut self, bytes: &[u8]) {
         self.length += bytes.len();
         if !self.counting {
-            self.out.put_slice(bytes);
+            self.out.extend_from_slice(bytes);
         }
     }
 

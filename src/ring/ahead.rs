@@ -1,7 +1,5 @@
 //! Reading ahead for those who read cold files from front to back: while one chunk is sent, the next is read. One table
 //! per core, bounded in readers and bytes; what nobody asked for within seconds is forgotten.
-//!
-//! The page cache is not used for it: what was read ahead waits in memory of our own, so that nobody's pages have to go.
 
 use super::clock;
 use super::file::File;
@@ -19,8 +17,8 @@ use std::time::Duration;
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// What is read ahead at once: disks want large reads, or many of them.
 const AHEAD_BYTES: usize = 1 << 20;
-/// Readers that are remembered on a core, fewer in a small memory: each holds at most what was read last and what comes
-/// next, 2 MiB. Further readers get nothing read ahead.
+/// Readers that are remembered on a core, fewer in a small memory: each holds at most the last two reads and the
+/// next, 3 MiB. Further readers get nothing read ahead.
 static READERS_MAX: LazyLock<usize> = LazyLock::new(|| (limits::memory_bytes() >> 27).clamp(2, 16) as usize);
 /// A reader that has not come back for so long has gone elsewhere.
 const FORGET_AFTER: Duration = Duration::from_secs(2);
@@ -30,9 +28,11 @@ struct Reader {
     file: File,
     /// Of the file when it was read.
     cuts: u64,
-    /// What was read last: the next range may begin a little before its end, with a batch that was cut off.
+    /// What was read last.
     at: u64,
     bytes: Bytes,
+    /// What ends at `at`: the next range begins earlier than this one ends, with the batch that was cut off.
+    previous: Bytes,
     /// What follows it, being read.
     next: Option<Receiver<Bytes>>,
     used: Instant,
@@ -44,12 +44,14 @@ impl Reader {
     }
 
     fn reads(&self, file: &File, pos: u64) -> bool {
-        self.file.is_same(file) && self.cuts == file.cuts() && (self.at..=self.end()).contains(&pos)
+        let start = self.at - self.previous.len() as u64;
+        self.file.is_same(file) && self.cuts == file.cuts() && (start..=self.end()).contains(&pos)
     }
 
     fn slice(&self, pos: u64, len: usize) -> Bytes {
-        let from = ((pos - self.at) as usize).min(self.bytes.len());
-        self.bytes.slice(from..self.bytes.len().min(from + len))
+        let (bytes, end) = if pos < self.at { (&self.previous, self.at) } else { (&self.bytes, self.end()) };
+        let from = bytes.len() - (end - pos) as usize;
+        bytes.slice(from..bytes.len().min(from + len))
     }
 }
 
@@ -88,25 +90,26 @@ pub(crate) async fn read(file: &File, pos: u64, len: usize, more: bool) -> io::R
             None => Bytes::new(),
         };
         let bytes = if ahead.is_empty() || cuts != reader.cuts { file.read_cold(pos, len).await? } else { ahead };
-        remember(file, cuts, pos, bytes.clone(), true);
+        remember(file, reader.cuts, pos, [reader.bytes, bytes.clone()], true);
         return Ok(bytes.slice(..bytes.len().min(len)));
     }
     let cuts = file.cuts();
     let bytes = file.read_cold(pos, len).await?;
-    remember(file, cuts, pos, bytes.clone(), more);
+    remember(file, cuts, pos, [Bytes::new(), bytes.clone()], more);
     Ok(bytes)
 }
 
 /// Keeps the reader that was just given `bytes`, and has what follows them read where it is not in the page cache.
-fn remember(file: &File, cuts: u64, at: u64, bytes: Bytes, go_on: bool) {
+fn remember(file: &File, cuts: u64, at: u64, [previous, bytes]: [Bytes; 2], go_on: bool) {
     let room = TABLE.with(|table| table.readers.borrow().len()) < *READERS_MAX;
     if !room || bytes.is_empty() {
         return;
     }
     let after = at + bytes.len() as u64;
-    let there = file.len().is_ok_and(|len| after < len) && !file.is_resident(after, CHUNK_BYTES);
+    let there =
+        file.len().is_ok_and(|len| after < len && !file.is_hot(after, (len - after).min(CHUNK_BYTES as u64) as usize));
     let next = (go_on && there).then(|| begin(file.clone(), after));
-    keep(Reader { file: file.clone(), cuts, at, bytes, next, used: clock::mono() });
+    keep(Reader { file: file.clone(), cuts, at, bytes, previous, next, used: clock::mono() });
 }
 
 /// Reads ahead in a task of its own. A failure is nothing read: who asks meets it himself.
@@ -159,7 +162,8 @@ pub(super) fn peek(file: &File, pos: u64, len: usize) -> Option<Bytes> {
         if head.len() == len {
             return Some(head);
         }
-        let next = reader.next.as_ref()?.peek(|bytes| bytes.slice(..bytes.len().min(len - head.len())))?;
+        let rest = |bytes: &Bytes| bytes.slice(..bytes.len().min(len - head.len()));
+        let next = if pos < reader.at { rest(&reader.bytes) } else { reader.next.as_ref()?.peek(rest)? };
         (head.len() + next.len() == len).then(|| {
             let mut whole = BytesMut::with_capacity(len);
             whole.extend_from_slice(&head);
@@ -205,6 +209,9 @@ mod tests {
             }
             // The next range begins within the batch that was cut off. Nothing has to be read for it.
             assert_eq!(peek(&file, 1_990_000, 8192).unwrap(), content[1_990_000..1_998_192]);
+            for at in [CHUNK_BYTES, CHUNK_BYTES + AHEAD_BYTES - 30] {
+                assert_eq!(peek(&file, at as u64, 61).unwrap(), content[at..at + 61], "in the read before the last");
+            }
             arrived(&file, (CHUNK_BYTES + 2 * AHEAD_BYTES) as u64).await;
             let before = file.resident_pages(0, 3 << 20);
             let bytes = read(&file, 1_990_000, CHUNK_BYTES, true).await.unwrap();
@@ -248,7 +255,7 @@ mod tests {
         on_each_backend(async || {
             let (_dir, file, content) = cold_file(1 << 20);
             let hot = CHUNK_BYTES as u64;
-            assert_eq!(file.read(hot, CHUNK_BYTES).await.unwrap(), content[CHUNK_BYTES..2 * CHUNK_BYTES]);
+            assert_eq!(file.read(hot, content.len()).await.unwrap(), content[CHUNK_BYTES..]);
             let _ = read(&file, 0, CHUNK_BYTES, true).await.unwrap();
             runtime::sleep(Duration::from_millis(50)).await;
             assert!(peek(&file, hot, 10).is_none());

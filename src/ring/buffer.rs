@@ -4,6 +4,7 @@
 use super::net::Charge;
 use super::process::limits;
 use bytes::Bytes;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 /// Buffers of at least this many bytes are pooled.
@@ -20,6 +21,8 @@ struct Pool {
 }
 
 static POOL: Mutex<Pool> = Mutex::new(Pool { idle: Vec::new(), idle_bytes: 0, taken: 0 });
+/// False while the pool is empty, so that a core can go to sleep without taking its lock.
+static MAY_HAVE_IDLE: AtomicBool = AtomicBool::new(false);
 /// Idle bytes kept at most by the process; a part of a small memory.
 static IDLE_BYTES_MAX: LazyLock<usize> = LazyLock::new(|| limits::part_of_memory(16).min(32 << 20));
 
@@ -64,6 +67,11 @@ impl Buffer {
     pub fn extend(&mut self, bytes: &[u8]) {
         self.memory.extend_from_slice(bytes);
         self.charge_more(bytes.len());
+    }
+
+    /// Keeps the first `len` bytes.
+    pub fn truncate(&mut self, len: usize) {
+        self.memory.truncate(len);
     }
 
     /// From now on what is filled is charged.
@@ -138,6 +146,7 @@ impl Drop for Buffer {
         if pool.idle_bytes + size <= *IDLE_BYTES_MAX {
             pool.idle_bytes += size;
             pool.idle.push(memory);
+            MAY_HAVE_IDLE.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -155,6 +164,9 @@ fn is_pooled(capacity: usize) -> bool {
 
 /// How many buffers were ever taken from the pool; `None` when it holds no idle memory to give back.
 pub(crate) fn uses_if_idle_memory() -> Option<u64> {
+    if !MAY_HAVE_IDLE.load(Ordering::Relaxed) {
+        return None;
+    }
     let pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
     (pool.idle_bytes > 0).then_some(pool.taken)
 }
@@ -169,6 +181,7 @@ pub(crate) fn release_idle() {
     let freed = {
         let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
         pool.idle_bytes = 0;
+        MAY_HAVE_IDLE.store(false, Ordering::Relaxed);
         std::mem::take(&mut pool.idle)
     };
     drop(freed);

@@ -3,14 +3,13 @@
 use super::sim;
 use crate::base::{Instant, Now, TimestampMs};
 use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Both clocks, read now: the monotonic one for timers, the wall clock for what goes into records.
 pub fn now() -> Now {
     if let Some(world) = sim::current() {
         return Now { mono: world.now.get(), wall: world.wall() };
     }
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
+    let wall = (nanoseconds(libc::CLOCK_REALTIME) / 1_000_000) as i64;
     Now { mono: mono(), wall: TimestampMs(wall) }
 }
 
@@ -19,12 +18,20 @@ pub(super) const AT_START: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
 /// The monotonic clock alone, which costs half of [`now`].
 pub fn mono() -> Instant {
-    static START: OnceLock<std::time::Instant> = OnceLock::new();
+    static START: OnceLock<u64> = OnceLock::new();
     if let Some(world) = sim::current() {
         return world.now.get();
     }
-    let start = *START.get_or_init(std::time::Instant::now);
-    Instant(AT_START + start.elapsed().as_nanos() as u64)
+    let now = nanoseconds(libc::CLOCK_MONOTONIC);
+    Instant(AT_START + now - *START.get_or_init(|| now))
+}
+
+/// Zero if the clock cannot be read or is negative. `std::time` costs as much again in conversions.
+fn nanoseconds(clock: libc::clockid_t) -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: writes only to `time`.
+    unsafe { libc::clock_gettime(clock, &raw mut time) };
+    u64::try_from(time.tv_sec).map_or(0, |seconds| seconds * 1_000_000_000 + time.tv_nsec as u64)
 }
 
 /// How far the local time zone is ahead of UTC at that time. Reads the zone's file.
@@ -37,8 +44,7 @@ pub fn utc_offset_ms(at: TimestampMs) -> i64 {
 
 /// Nanoseconds that the calling thread has used a CPU for. Zero where the kernel does not tell.
 pub(crate) fn cpu_of_this_thread() -> u64 {
-    let spent = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
-    spent.map_or(0, |spent| std::time::Duration::from(spent).as_nanos() as u64)
+    nanoseconds(libc::CLOCK_THREAD_CPUTIME_ID)
 }
 
 #[cfg(test)]

@@ -2,32 +2,92 @@
 //! making room for pages holds up the core. And it takes no place from what others read: uncached where the kernel and
 //! the file system can do that (`RWF_DONTCACHE`), else the pages are given up behind the reader, if they were not
 //! there before.
+//!
+//! The kernel reads ahead of such a reader, and those pages look cached. A `sendfile` of them would wait for the disk and start
+//! the next read-ahead, on the core and to the end of the file. So a file remembers which part of it was cold before that.
 
 use super::ahead::CHUNK_BYTES;
 use super::buffer::Buffer;
 use super::errno;
 use super::file::{ColdBytes, File};
-use super::process::limits::page_bytes;
 use super::reactor::{Core, FileCall, Keep, Request};
-use super::residency::pages_of;
 use super::runtime;
 use bytes::Bytes;
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// A range of which no more than this share is in the page cache counts as not there: looking for a batch leaves
-/// single pages.
-const STRAY_PAGES: u64 = 8;
+/// The kernel's read-ahead stays within twice `read_ahead_kb`.
+const BEYOND_READ_AHEAD: u64 = 32 << 20;
+/// The page cache drops only whole folios, which have up to this size.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
+
+/// The part of a file that was found not to be cached. One range is enough, because a log leaves the cache from its start.
+/// It only chooses between two correct ways to read, so races between cores do no harm.
+pub(super) struct ColdRange {
+    start: AtomicU64,
+    end: AtomicU64,
+    probed: AtomicBool,
+}
+
+impl ColdRange {
+    pub(super) fn new() -> Self {
+        Self { start: u64::MAX.into(), end: 0.into(), probed: false.into() }
+    }
+
+    fn get(&self) -> Range<u64> {
+        self.start.load(Relaxed)..self.end.load(Relaxed)
+    }
+
+    fn add(&self, range: Range<u64>) {
+        if !range.is_empty() {
+            self.start.fetch_min(range.start, Relaxed);
+            self.end.fetch_max(range.end, Relaxed);
+        }
+    }
+
+    pub(super) fn truncate(&self, len: u64) {
+        self.end.fetch_min(len, Relaxed);
+    }
+}
 
 impl File {
+    /// Whether a range can be sent from the page cache without touching the disk.
+    pub(crate) fn is_hot(&self, pos: u64, len: usize) -> bool {
+        let cold = self.cold_range();
+        if !cold.probed.load(Relaxed) {
+            cold.probed.store(true, Relaxed);
+            // The pages at `pos` may have been read ahead before the file was reopened.
+            let far = (pos + BEYOND_READ_AHEAD).min(self.len().unwrap_or(0).saturating_sub(CHUNK_BYTES as u64));
+            if far > pos && !self.is_resident(far, CHUNK_BYTES) {
+                cold.add(pos..far);
+            }
+        }
+        !cold.get().contains(&pos) && self.is_resident(pos, len)
+    }
+
+    /// Extends the cold range from `pos` to the first cached chunk, as far as a read at `pos` can affect the file.
+    fn probe_ahead(&self, pos: u64) {
+        let (known, size) = (self.cold_range().get(), self.len().unwrap_or(0));
+        let mut end = if known.contains(&pos) { known.end } else { pos };
+        while end < size.min(pos + BEYOND_READ_AHEAD) {
+            let chunk = (size - end).min(CHUNK_BYTES as u64);
+            if self.is_resident(end, chunk as usize) {
+                break;
+            }
+            end += chunk;
+        }
+        self.cold_range().add(pos..end);
+    }
+
     /// Reads `len` bytes from `pos`, fewer only at the end of the file; see the module.
     pub(crate) async fn read_cold(&self, pos: u64, len: usize) -> io::Result<Bytes> {
         let mut buffer = Buffer::with_capacity(len);
         let Some(core) = Core::try_with(Clone::clone) else {
             return Ok(self.read_blocking(buffer, pos, len)?.freeze());
         };
-        let resident = self.resident_pages(pos, len);
-        if resident.is_none() {
+        if self.resident_pages(pos, 1).is_none() {
             match self.read_resident(&mut buffer, pos, len, ColdBytes::PassThrough) {
                 Ok(_) => {}
                 Err(e) if errno::is_passing(&e) || errno::is_unsupported(&e) => {}
@@ -35,13 +95,13 @@ impl File {
             }
         }
         let done = buffer.len();
-        let was_cold = resident.is_some_and(|pages| pages <= pages_of(pos, len) / STRAY_PAGES);
-        if was_cold {
-            self.stop_kernel_ahead();
-        }
+        self.probe_ahead(pos);
         buffer = self.read_by_ring(&core, buffer, pos + done as u64, len - done, true, true).await?;
-        if !self.device().uncached_reads() && was_cold {
-            self.give_up_pages(&core, pos, buffer.len());
+        let cold = self.cold_range().get();
+        if !self.device().uncached_reads() && cold.contains(&pos) && !buffer.is_empty() {
+            // The folio that the read before ended in is wholly read only now.
+            let start = cold.start.max(pos / FOLIO_BYTES_MAX * FOLIO_BYTES_MAX);
+            self.give_up_pages(&core, start..cold.end.min(pos + buffer.len() as u64));
         }
         Ok(buffer.freeze())
     }
@@ -54,7 +114,7 @@ impl File {
     pub(crate) async fn check_readable(&self, pos: u64, len: usize) -> io::Result<()> {
         let mut done = 0;
         while self.is_distrusted() && done < len {
-            let read = self.read_cold(pos + done as u64, CHUNK_BYTES.min(len - done)).await?;
+            let read = Box::pin(self.read_cold(pos + done as u64, CHUNK_BYTES.min(len - done))).await?;
             if read.is_empty() {
                 break;
             }
@@ -63,18 +123,10 @@ impl File {
         Ok(())
     }
 
-    /// What the kernel reads ahead by itself would look as if others had wanted it; we do our own ([`super::ahead`]).
-    fn stop_kernel_ahead(&self) {
-        // SAFETY: takes plain numbers; it is advice, and what became of it does not matter.
-        unsafe { libc::posix_fadvise(self.fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
-    }
-
     /// Lets go of the clean pages of a range; on a kernel worker, as it may wait for other cores.
-    fn give_up_pages(&self, core: &Rc<Core>, pos: u64, len: usize) {
-        // The page that the range before ended in is wholly read only now.
-        let from = pos / page_bytes() * page_bytes();
-        let len = (pos + len as u64 - from) as libc::off_t;
-        let evict = Request::File(self.fd(), FileCall::Evict { position: from, len });
+    fn give_up_pages(&self, core: &Rc<Core>, range: Range<u64>) {
+        let len = (range.end - range.start) as libc::off_t;
+        let evict = Request::File(self.fd(), FileCall::Evict { position: range.start, len });
         let (core, owner) = (core.clone(), self.owner());
         let giving_up = async move { drop(core.run_on_worker(evict, Keep::Nothing, owner).await) };
         runtime::spawn(giving_up).detach();
@@ -85,6 +137,7 @@ impl File {
 pub(super) mod tests {
     use super::*;
     use crate::ring::file::OpenMode;
+    use crate::ring::residency::pages_of;
     use crate::ring::runtime::on_each_backend;
     use std::time::Duration;
 
@@ -92,7 +145,8 @@ pub(super) mod tests {
     pub(crate) fn cold_file(bytes: usize) -> (tempfile::TempDir, File, Vec<u8>) {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let file = File::open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
-        let content: Vec<u8> = (0..bytes).map(|n| (n * 7 % 251) as u8).collect();
+        let mut content = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
+        content.truncate(bytes);
         file.write_at(&content, 0).unwrap();
         file.sync_data().unwrap();
         file.forget_cached();
@@ -101,35 +155,47 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_was_not_in_the_page_cache_is_read_and_not_there_afterwards() {
+    fn a_catch_up_reader_stays_off_the_core_and_leaves_the_page_cache_as_it_was() {
+        const OLD: usize = 24 << 20;
         on_each_backend(async || {
             for uncached in [true, false] {
-                let (_dir, file, content) = cold_file(1 << 20);
+                let (_dir, file, mut content) = cold_file(OLD);
                 let file = file.on_device_of_its_own();
                 if !uncached {
                     file.device().no_uncached_reads();
                 }
-                // The tail is what producers just wrote.
-                assert_eq!(&file.read(900_000, 100_000).await.unwrap(), &content[900_000..1_000_000]);
-                let tail = file.resident_pages(900_000, 100_000).unwrap();
-                assert!(tail >= 25);
-                for (at, len) in [(0, 262_144), (262_144, 100_000), (362_144, 300_000)] {
-                    let read = file.read_cold(at, len).await.unwrap();
-                    assert!(read == content[at as usize..at as usize + len], "{at}");
+                // What producers just wrote.
+                content.resize(OLD + 500_000, 7);
+                file.write_at(&content[OLD..], OLD as u64).unwrap();
+                file.sync_data().unwrap();
+                // The look-up of the first batch, which starts the kernel's read-ahead.
+                file.read(0, 61).await.unwrap();
+                for at in (0..OLD).step_by(300_000) {
+                    assert!(!file.is_hot(at as u64, 300_000), "uncached {uncached}: at {at}");
+                    assert!(file.read_cold(at as u64, 300_000).await.unwrap() == content[at..at + 300_000], "{at}");
                 }
                 // The advice is taken by a kernel worker.
                 let mut tries = 0;
-                while file.resident_pages(0, 600_000) != Some(0) {
+                while file.resident_pages(0, OLD).unwrap() > pages_of(0, OLD) / 4 {
                     tries += 1;
-                    assert!(tries < 1000, "uncached {uncached}: {:?} pages stay", file.resident_pages(0, 600_000));
+                    assert!(tries < 1000, "uncached {uncached}: {:?} pages stay", file.resident_pages(0, OLD));
                     runtime::sleep(Duration::from_millis(5)).await;
                 }
-                assert_eq!(file.resident_pages(900_000, 100_000), Some(tail), "the tail stays");
-                let end = file.read_cold(800_000, 1 << 20).await.unwrap();
-                assert!(end == content[800_000..], "short at the end of the file");
-                assert_eq!(file.resident_pages(900_000, 100_000), Some(tail), "the tail stays, also when it is read");
+                assert!(file.read_cold(OLD as u64, 1 << 20).await.unwrap() == content[OLD..], "short at the end");
+                assert!(file.is_hot(OLD as u64, 500_000), "the tail stays, also when it is read");
+                file.set_len(0).unwrap();
+                file.write_at(b"after a truncation", 0).unwrap();
+                assert!(file.is_hot(0, 10));
             }
         });
+    }
+
+    #[test]
+    fn pages_that_were_read_ahead_before_a_file_was_opened_are_not_hot() {
+        let (dir, file, _) = cold_file(24 << 20);
+        file.read_at(&mut [0; 8192], 0).unwrap();
+        let again = File::open(&dir.path().join("f"), OpenMode::Read).unwrap();
+        assert!(again.is_resident(0, 8192) && !again.is_hot(0, 8192));
     }
 
     #[test]

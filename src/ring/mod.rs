@@ -10,6 +10,7 @@
 
 mod activity;
 mod ahead;
+pub mod allocator;
 pub mod append;
 mod backend;
 pub mod buffer;

@@ -6,12 +6,12 @@ use std::sync::{Mutex, PoisonError};
 
 /// Does `work` for each of `items` on up to `threads` threads, in the items' order, and gives the answers in that
 /// order. Blocking: for the main thread or the blocking pool. The threads run wherever the process may. Where the system
-/// gives fewer threads, those do it; where it gives none, the calling one.
+/// gives fewer threads, those do it; where it gives none, or there is one item, the calling one.
 ///
 /// # Panics
 /// When `work` does.
 pub fn for_each<T: Send, R: Send>(threads: usize, items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    for_each_on(threads, if sim::is_active() { 0 } else { usize::MAX }, items, work)
+    for_each_on(threads, if sim::is_active() || items.len() < 2 { 0 } else { usize::MAX }, items, work)
 }
 
 /// [`for_each`] where the system gives no more than `threads_given`.

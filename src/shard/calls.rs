@@ -4,11 +4,11 @@
 //! its thread and no foreign thread wakes a task of ours.
 
 use super::{Shard, ShardIndex};
+use crate::base::IdMap;
 use crate::base::local::{self, Receiver};
 use crate::ring::runtime;
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ type Answer = Box<dyn Any + Send>;
 /// Calls of this core that other cores have not answered yet.
 #[derive(Default)]
 pub(super) struct Calls {
-    waiting: RefCell<HashMap<u64, Box<dyn FnOnce(Answer)>>>,
+    waiting: RefCell<IdMap<u64, Box<dyn FnOnce(Answer)>>>,
     next: RefCell<u64>,
 }
 

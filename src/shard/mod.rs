@@ -45,7 +45,7 @@ pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, ShardStats};
 
 use crate::base::local::Event;
-use crate::base::{Now, TopicIdPartition};
+use crate::base::{IdMap, Now, TopicIdPartition};
 use crate::config::LiveSettings;
 use crate::metadata::MetadataImage;
 use crate::partition::Partition;
@@ -54,8 +54,8 @@ use crate::ring;
 use crate::ring::mailbox::Sender;
 use crate::telemetry::{Telemetry, TelemetryConfig};
 use fetch_session::SessionCache;
-use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::cell::{Ref, RefCell};
+use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ pub struct Shard {
     authentication: security::authentication::Authentication,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
-    partitions: RefCell<HashMap<TopicIdPartition, Rc<Partition>>>,
+    partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
     offline: RefCell<HashSet<TopicIdPartition>>,
     placement: placement::Placement,
     maintenance: maintenance::Maintenance,
@@ -164,6 +164,11 @@ impl Shard {
     /// The newest metadata this core has taken.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.borrow().clone()
+    }
+
+    /// The same without touching the reference count, which all cores share. Not to be held across an await.
+    pub fn borrow_image(&self) -> Ref<'_, MetadataImage> {
+        Ref::map(self.image.borrow(), Arc::as_ref)
     }
 
     /// How many cores the broker runs on.

@@ -1,12 +1,11 @@
 //! A core's counters: plain fields, read by whoever asks the core.
 
 use super::share::stats::ShareStats;
-use crate::base::Uuid;
 use crate::base::histogram::Histogram;
+use crate::base::{IdMap, Uuid};
 use crate::protocol::ApiKey;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasherDefault, Hasher};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// API keys are below this; a key beyond it would not be counted.
@@ -118,7 +117,7 @@ impl ApiTable {
 /// Counts by topic id, and of all topics together.
 #[derive(Debug, Default)]
 pub struct ByTopic<T: Copy> {
-    by_topic: RefCell<HashMap<Uuid, T, BuildHasherDefault<TopicIdHasher>>>,
+    by_topic: RefCell<IdMap<Uuid, T>>,
     /// All topics together, those that are gone included.
     pub all: Cell<T>,
 }
@@ -177,24 +176,6 @@ impl FetchedTable {
     /// A partition's share of a fetch was answered. `topic` is zero where the client named none that exists.
     pub fn answered(&self, topic: Uuid, bytes: u64, failed: bool) {
         self.count(topic, Fetches { fetches: 1, bytes, failed: u64::from(failed) });
-    }
-}
-
-/// Topic ids are random already: their first bytes will do.
-#[derive(Default)]
-pub struct TopicIdHasher(u64);
-
-impl Hasher for TopicIdHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.0 = self.0.rotate_left(29) ^ u64::from_ne_bytes(word);
-        }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Fetches that wait: their ears on this core, and this core's own fetches waiting elsewhere.
 
 use super::{Shard, ShardIndex};
+use crate::base::IdMap;
 use crate::base::local::Event;
 use crate::partition::Watch;
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 
 /// A fetch of this core that waits for changes on any core.
@@ -42,8 +42,8 @@ impl FetchWait {
 /// The waiting fetches a core knows.
 #[derive(Default)]
 pub struct Waits {
-    own: RefCell<HashMap<u64, Rc<FetchWait>>>,
-    watches: RefCell<HashMap<(ShardIndex, u64), Rc<Watch>>>,
+    own: RefCell<IdMap<u64, Rc<FetchWait>>>,
+    watches: RefCell<IdMap<(ShardIndex, u64), Rc<Watch>>>,
     next: Cell<u64>,
 }
 

@@ -114,6 +114,9 @@ impl Assembler {
         if self.available < SIZE_BYTES {
             return None;
         }
+        if let Some(size) = self.chunks.front()?.first_chunk() {
+            return Some(i32::from_be_bytes(*size));
+        }
         let mut size = [0u8; SIZE_BYTES];
         let bytes = self.chunks.iter().flat_map(|c| c.iter());
         for (to, from) in size.iter_mut().zip(bytes) {

@@ -7,7 +7,10 @@ use crate::support::{Broker, Wire, now};
 use corelog::base::Offset;
 use corelog::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelog::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use corelog::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse};
+use corelog::protocol::messages::{
+    FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
+    ProduceRequest, ProduceResponse,
+};
 use corelog::protocol::{Array, Records};
 use corelog::record::BatchBuilder;
 use std::time::Duration;
@@ -118,5 +121,32 @@ fn a_fetch_session_goes_along_with_its_connection() {
         }
         assert!(round < ROUNDS_MAX, "no connection moved");
         (0..CONNECTIONS).for_each(&mut read);
+    }
+}
+
+#[test]
+fn a_connection_for_heartbeats_moves_to_its_coordinator_unless_it_also_carries_records() {
+    let Some(broker) = Broker::of_two_cores(TOPIC, 2) else { return };
+    let heartbeat = HeartbeatRequest { group_id: "group".into(), ..Default::default() };
+    let find = FindCoordinatorRequest { key: "group".into(), ..Default::default() };
+    let mut shared = [0, 1].map(|core| connect_to(&broker, core));
+    let began = std::time::Instant::now();
+    while shared[0].call::<_, FindCoordinatorResponse>(&find, 3).error_code != 0 {
+        assert!(began.elapsed() < crate::support::DEADLINE, "no coordinator");
+    }
+    std::thread::sleep(PAUSE);
+    for wire in &mut shared {
+        offset_of(&wire.call(&write_of(0, 10), 9));
+        (0..10).for_each(|_| _ = wire.call::<_, HeartbeatResponse>(&heartbeat, 4));
+    }
+    assert_eq!(moved(&broker), 0);
+    let mut own = [0, 1].map(|core| connect_to(&broker, core));
+    for round in 0.. {
+        if moved(&broker) == 1 {
+            break;
+        }
+        assert!(round < REQUESTS_BEFORE_MOVING, "no connection moved");
+        own.iter_mut().for_each(|wire| _ = wire.call::<_, HeartbeatResponse>(&heartbeat, 4));
+        std::thread::sleep(PAUSE);
     }
 }

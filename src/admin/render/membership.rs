@@ -39,12 +39,11 @@ fn last_record_ms(member: &Member) -> Option<f64> {
 /// A standalone node has the families of a member without samples.
 pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let image = &snapshot.image;
-    let partitions = || image.topics().flat_map(|topic| topic.partitions.values());
-    let imbalanced = partitions().filter(|it| it.replicas.first() != Some(&it.leader)).count();
+    let imbalanced = image.imbalanced_partition_count();
     for (name, help, value) in [
         ("globaltopiccount", "Topics in the cluster.", image.topic_count()),
-        ("globalpartitioncount", "Partitions in the cluster.", partitions().count()),
-        ("offlinepartitionscount", "Partitions without a leader.", partitions().filter(|it| it.leader.0 < 0).count()),
+        ("globalpartitioncount", "Partitions in the cluster.", image.partition_count()),
+        ("offlinepartitionscount", "Partitions without a leader.", image.offline_partition_count()),
         ("preferredreplicaimbalancecount", "Partitions not led by their preferred replica.", imbalanced),
         ("activebrokercount", "Unfenced brokers.", image.brokers().filter(|it| !it.fenced).count()),
         ("fencedbrokercount", "Fenced brokers.", image.brokers().filter(|it| it.fenced).count()),

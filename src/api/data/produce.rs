@@ -56,7 +56,8 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
             if producers.len() > 1 {
                 fail_all(&request, ErrorCode::InvalidProducerIdMapping)
             } else {
-                append_in_transaction(&ctx, &request, acks, id, producers.first().copied()).await
+                // Boxed, so that the future of an ordinary request stays small.
+                Box::pin(append_in_transaction(&ctx, &request, acks, id, producers.first().copied())).await
             }
         }
     };
@@ -196,15 +197,15 @@ async fn append(
     acks: RequiredAcks,
     wanted: impl Fn(usize) -> Option<Verification>,
 ) -> Vec<AppendOutcome> {
-    let image = ctx.shard.image();
     let deadline = ctx.now.mono.plus_ms(i64::from(request.timeout_ms));
-    let mut outcomes: Vec<Option<AppendOutcome>> = Vec::new();
-    let mut items = Vec::new();
+    let mut outcomes: Vec<Option<AppendOutcome>> = Vec::with_capacity(1);
+    let mut items = Vec::with_capacity(1);
     for topic in request.topic_data.iter() {
+        let image = ctx.shard.borrow_image();
         let named = resolve(ctx, &image, &topic);
         for partition in topic.partition_data.iter() {
             let slot = outcomes.len();
-            let records = records_of(&partition);
+            let records = partition.records.unwrap_or_default();
             if request.transactional_id.is_none() && is_transactional(&records) {
                 return fail_all(request, ErrorCode::TransactionalIdAuthorizationFailed);
             }
@@ -300,7 +301,7 @@ fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOut
         .topic_data
         .iter()
         .map(|topic| TopicProduceResponse {
-            name: topic.name.clone(),
+            name: topic.name,
             topic_id: topic.topic_id,
             partition_responses: topic
                 .partition_data
@@ -318,7 +319,7 @@ fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOut
     }
     ctx.count_errors(&response);
     ctx.throttle(&mut response);
-    match Response::of(&response, ctx.api_version) {
+    match Response::of_small(&response, ctx.api_version) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
     }

@@ -31,5 +31,5 @@ pub async fn handle(
 /// True where the protocol is served: by the configuration, and in the cluster's features.
 pub fn is_enabled(ctx: &RequestContext) -> bool {
     ctx.shard.shared.config.groups.consumer.enabled
-        && ctx.shard.image().feature(GROUP_VERSION) >= GROUP_VERSION_CONSUMER
+        && ctx.shard.borrow_image().feature(GROUP_VERSION) >= GROUP_VERSION_CONSUMER
 }

@@ -4,6 +4,7 @@ mod read;
 mod write;
 
 use super::append::Device;
+use super::cold::ColdRange;
 use super::descriptor::Descriptor;
 use super::errno;
 use super::fs::FsKind;
@@ -77,6 +78,7 @@ struct Inner {
     cuts: AtomicU64,
     /// See [`File::distrust`].
     distrusted: AtomicBool,
+    cold: ColdRange,
     /// For faults.
     #[cfg(test)]
     path: std::path::PathBuf,
@@ -91,6 +93,7 @@ impl Inner {
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             distrusted: AtomicBool::new(false),
+            cold: ColdRange::new(),
             #[cfg(test)]
             path: path.to_owned(),
         }
@@ -137,6 +140,10 @@ impl File {
         &self.0.device
     }
 
+    pub(super) fn cold_range(&self) -> &ColdRange {
+        &self.0.cold
+    }
+
     pub(super) fn owner(&self) -> Owner {
         Owner::file(self.0.clone())
     }
@@ -154,6 +161,7 @@ impl File {
     /// Cuts or extends (with a hole). Blocking.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.cuts.fetch_add(1, Ordering::Release);
+        self.0.cold.truncate(len);
         self.0.file.set_len(len)
     }
 

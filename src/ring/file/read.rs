@@ -21,6 +21,17 @@ impl File {
         Ok(buffer.freeze())
     }
 
+    /// Appends a range to `buffer` if all of it is in the page cache. Otherwise returns false, also on errors.
+    pub fn read_if_cached(&self, buffer: &mut Buffer, pos: u64, len: usize) -> bool {
+        let before = buffer.len();
+        let whole = !matches!(self.0.file, Descriptor::Simulated(_))
+            && self.read_resident(buffer, pos, len, ColdBytes::PassThrough).is_ok_and(|read| read == len);
+        if !whole {
+            buffer.truncate(before);
+        }
+        whole
+    }
+
     /// [`Self::read`] behind what `buffer` holds already; it has room for `len` more.
     pub(crate) async fn read_into(
         &self,

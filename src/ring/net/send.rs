@@ -7,16 +7,20 @@ use bytes::Bytes;
 use nix::sys::socket::{MsgFlags, sendmsg};
 use std::io;
 
-/// So little is sent by a plain call, ahead of a file.
-const SENT_AT_ONCE_BYTES_MAX: usize = 2048;
-
 impl Stream {
     /// Sends all of `parts`, one behind the other, straight from their memory. One send at a time per connection.
     ///
     /// # Errors
     /// Of the connection; some of the bytes may have gone out.
-    pub async fn send(&self, parts: Vec<Bytes>) -> io::Result<()> {
-        self.send_with(parts, 0).await
+    pub async fn send(&self, mut parts: Vec<Bytes>) -> io::Result<()> {
+        parts.retain(|part| !part.is_empty());
+        if parts.len() > 1 {
+            return self.send_vectored(parts).await;
+        }
+        match parts.pop() {
+            Some(part) => self.send_one(part).await,
+            None => Ok(()),
+        }
     }
 
     /// [`Self::send`] of one buffer.
@@ -27,18 +31,26 @@ impl Stream {
         self.send_buffer(bytes, 0).await
     }
 
-    /// [`Self::send`] of what a file range follows at once: they leave in the same packets, and one small buffer leaves
-    /// with a plain call, so that the range need not wait for the ring's next turn.
+    /// Sends with a plain call, without waiting for the core's next turn. Only what the socket does not take at once is
+    /// copied and goes through the ring.
     ///
     /// # Errors
-    /// As that.
-    pub async fn send_ahead_of_file(&self, parts: Vec<Bytes>) -> io::Result<()> {
-        match &parts[..] {
-            [head] if head.len() <= SENT_AT_ONCE_BYTES_MAX => {
-                let sent = self.send_now(head, libc::MSG_MORE)?;
-                if sent < head.len() { self.send_buffer(head.slice(sent..), libc::MSG_MORE).await } else { Ok(()) }
-            }
-            _ => self.send_with(parts, libc::MSG_MORE).await,
+    /// As [`Self::send`].
+    pub async fn send_slice(&self, bytes: &[u8]) -> io::Result<()> {
+        let sent = if bytes.is_empty() { 0 } else { self.send_now(bytes)? };
+        if sent == bytes.len() { Ok(()) } else { self.send_one(Bytes::copy_from_slice(&bytes[sent..])).await }
+    }
+
+    /// Sends a small response. Under load it shares a system call with the others of this turn. On a core that has only just woken
+    /// it would be alone, and a plain call saves a completion and a turn.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub async fn send_small(&self, bytes: Vec<u8>) -> io::Result<()> {
+        if bytes.is_empty() || Core::try_with(|core| core.has_just_woken()) == Some(true) {
+            self.send_slice(&bytes).await
+        } else {
+            self.send_one(bytes.into()).await
         }
     }
 
@@ -48,23 +60,12 @@ impl Stream {
         Direct(self)
     }
 
-    async fn send_with(&self, mut parts: Vec<Bytes>, flags: i32) -> io::Result<()> {
-        parts.retain(|part| !part.is_empty());
-        if parts.len() > 1 {
-            return self.send_vectored(parts, flags).await;
-        }
-        match parts.pop() {
-            Some(part) => self.send_buffer(part, flags).await,
-            None => Ok(()),
-        }
-    }
-
     /// What the socket takes of `bytes` at once.
-    fn send_now(&self, bytes: &[u8], flags: i32) -> io::Result<usize> {
+    fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
             return socket.send_now(Bytes::copy_from_slice(bytes));
         }
-        let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
+        let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
         // SAFETY: the kernel reads `bytes` during the call only; the socket is open as long as `self`.
         let sent = unsafe { libc::send(self.socket().fd(), bytes.as_ptr().cast(), bytes.len(), flags) };
         unless_passing(errno::of_call(sent))
@@ -75,6 +76,7 @@ impl Stream {
         if let Some(socket) = self.simulated() {
             return socket.send(part).await;
         }
+        self.set_corked(false);
         let core = Core::with(Clone::clone);
         loop {
             let send =
@@ -92,14 +94,15 @@ impl Stream {
         }
     }
 
-    async fn send_vectored(&self, mut parts: Vec<Bytes>, flags: i32) -> io::Result<()> {
+    async fn send_vectored(&self, mut parts: Vec<Bytes>) -> io::Result<()> {
         if let Some(socket) = self.simulated() {
             return socket.send(parts.concat().into()).await;
         }
+        self.set_corked(false);
         let core = Core::with(Clone::clone);
         while !parts.is_empty() {
             let vectors = SendParts::new(parts);
-            let send = SocketCall::SendMessage { header: vectors.header(), flags: flags | libc::MSG_NOSIGNAL };
+            let send = SocketCall::SendMessage { header: vectors.header(), flags: libc::MSG_NOSIGNAL };
             let request = Request::Socket(self.socket().fd(), send);
             let owner = Owner::socket(self.socket().clone());
             let (result, keep) = Op::new(&core, request, Keep::Parts(vectors), owner).await;
@@ -114,7 +117,7 @@ struct Direct<'a>(&'a Stream);
 
 impl io::Write for Direct<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.send_now(bytes, 0)
+        self.0.send_now(bytes)
     }
 
     fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {

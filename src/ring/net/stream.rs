@@ -4,6 +4,7 @@ use super::receive::Receive;
 use crate::ring::reactor::{Core, Op};
 use crate::ring::sim;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -42,10 +43,14 @@ impl Socket {
     /// The socket counts as readable when `bytes` wait in it (the kernel may take less), or when it ends
     /// (`SO_RCVLOWAT`). A socket that refuses is woken more often, nothing else.
     pub(super) fn readable_from(&self, bytes: usize) {
-        let bytes = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
+        self.set_option(libc::SOL_SOCKET, libc::SO_RCVLOWAT, bytes.try_into().unwrap_or(libc::c_int::MAX));
+    }
+
+    /// For options that only affect speed: errors are ignored.
+    fn set_option(&self, level: libc::c_int, name: libc::c_int, value: libc::c_int) {
         let size = size_of::<libc::c_int>() as libc::socklen_t;
         // SAFETY: the kernel reads `size` bytes of an integer that lives on.
-        unsafe { libc::setsockopt(self.fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, (&raw const bytes).cast(), size) };
+        unsafe { libc::setsockopt(self.fd(), level, name, (&raw const value).cast(), size) };
     }
 }
 
@@ -63,12 +68,13 @@ pub struct Stream(Rc<Inner>);
 struct Inner {
     socket: Rc<Socket>,
     receive: Rc<Receive>,
+    corked: Cell<bool>,
 }
 
 impl Stream {
     pub(super) fn new(socket: Rc<Socket>) -> Self {
         let receive = Receive::new(socket.clone());
-        Self(Rc::new(Inner { socket, receive }))
+        Self(Rc::new(Inner { socket, receive, corked: Cell::new(false) }))
     }
 
     pub(super) fn socket(&self) -> &Rc<Socket> {
@@ -84,6 +90,14 @@ impl Stream {
 
     pub(super) fn receive(&self) -> &Rc<Receive> {
         &self.0.receive
+    }
+
+    /// While corked, only full packets leave (`TCP_CORK`). Every send that may wait uncorks: the bytes held back could be
+    /// those that fill a small socket buffer.
+    pub fn set_corked(&self, corked: bool) {
+        if self.0.corked.replace(corked) != corked && self.simulated().is_none() {
+            self.0.socket.set_option(libc::IPPROTO_TCP, libc::TCP_CORK, corked.into());
+        }
     }
 
     /// Who is at the other end.

@@ -276,17 +276,49 @@ fn a_file_leaves_with_equal_bytes_on_each_path() {
                     received.send(all).unwrap();
                 })
                 .await;
-                let heads = [Bytes::from(vec![0xA5; head]), Bytes::from(vec![0x5A; head])];
-                // In one part, and in two.
-                let head = if position % 2 == 0 { vec![Bytes::from(heads.concat())] } else { heads.to_vec() };
-                stream.send_ahead_of_file(head).await.unwrap();
+                let head = vec![0xA5; head];
+                stream.set_corked(true);
+                stream.send_slice(&head).await.unwrap();
                 stream.send_file(&file, position as u64, len as u64, path).await.unwrap();
+                stream.set_corked(false);
                 stream.shutdown();
                 client.await;
-                let expected = [&heads[0], &heads[1], &content[position..position + len]].concat();
+                let expected = [&head, &content[position..position + len]].concat();
                 assert!(receiver.recv().unwrap() == expected, "{path:?} {position} {len}");
             }
         }
+    });
+}
+
+#[test]
+fn a_socket_is_uncorked_before_a_sender_waits() {
+    on_each_backend(async || {
+        let (stream, client) = accept_from(|mut socket| socket.read_exact(&mut [0; 3]).unwrap()).await;
+        let is_corked = || {
+            let (mut value, mut len) = (0, size_of::<libc::c_int>() as libc::socklen_t);
+            // SAFETY: the kernel writes one integer.
+            unsafe {
+                libc::getsockopt(
+                    stream.socket().fd(),
+                    libc::IPPROTO_TCP,
+                    libc::TCP_CORK,
+                    (&raw mut value).cast(),
+                    &raw mut len,
+                )
+            };
+            value != 0
+        };
+        for way in 0..3 {
+            stream.set_corked(true);
+            assert!(is_corked());
+            match way {
+                0 => stream.writable().await.unwrap(),
+                1 => stream.send_one("a".into()).await.unwrap(),
+                _ => stream.send(vec!["b".into(), "c".into()]).await.unwrap(),
+            }
+            assert!(!is_corked(), "way {way}");
+        }
+        client.await;
     });
 }
 

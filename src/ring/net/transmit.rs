@@ -30,6 +30,11 @@ pub enum FetchPath {
 }
 
 impl FetchPath {
+    /// Whether a cached range of `len` bytes is copied into the send of the bytes around it.
+    pub fn copies(self, len: u32) -> bool {
+        len <= COPIED_BYTES_MAX && matches!(self, Self::Auto | Self::ReadSend)
+    }
+
     /// `Auto` resolved: sendfile took a half to a third of the CPU of read and send from 64 KiB on, over loopback
     /// too (where the copy moves to the receiver).
     fn resolve(self, len: u64) -> Self {
@@ -41,6 +46,8 @@ impl FetchPath {
     }
 }
 
+/// Up to this size one read and one send cost less than the six calls around a `sendfile`.
+const COPIED_BYTES_MAX: u32 = 20 << 10;
 /// Ranges below this are copied: the calls cost more than the bytes.
 const SENDFILE_BYTES_MIN: u64 = 8 << 10;
 /// Bytes sent between two chances for the other tasks of the core.
@@ -62,7 +69,7 @@ impl Seen {
         let now = clock::mono();
         if position >= self.until || now.since(self.at) > SEEN_FOR {
             let chunk = left.min(CHUNK_BYTES as u64);
-            if !file.is_resident(position, chunk as usize) {
+            if !file.is_hot(position, chunk as usize) {
                 return None;
             }
             *self = Self { until: position + chunk, at: now };
@@ -187,6 +194,7 @@ impl Stream {
 
     /// Waits until the socket takes more.
     pub async fn writable(&self) -> io::Result<()> {
+        self.set_corked(false);
         let core = Core::with(Clone::clone);
         let request = Request::Socket(self.socket().fd(), SocketCall::Writable);
         let owner = Owner::socket(self.socket().clone());

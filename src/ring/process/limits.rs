@@ -2,6 +2,7 @@
 
 use super::quotas::Quotas;
 use crate::ring::sim;
+use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::io;
 use std::sync::OnceLock;
@@ -21,6 +22,18 @@ pub fn raise_open_files() -> io::Result<u64> {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
     }
     Ok(hard)
+}
+
+/// Makes room for up to `open_files` descriptors, at 8 bytes of kernel memory each. Call it before the first thread starts: after
+/// that, each doubling of the table waits for an RCU grace period, which stalls an accepting core for 10 ms and more.
+pub fn grow_descriptor_table(open_files: u64) {
+    const DESCRIPTORS_MAX: u64 = 16_384;
+    let highest = open_files.min(DESCRIPTORS_MAX) as i32 - 1;
+    if !sim::is_active()
+        && let Ok(copy) = fcntl(io::stderr(), FcntlArg::F_DUPFD_CLOEXEC(highest))
+    {
+        let _ = nix::unistd::close(copy);
+    }
 }
 
 /// The soft limit on locked memory, bytes.

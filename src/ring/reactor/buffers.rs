@@ -151,6 +151,10 @@ impl ReceiveBuffers {
     /// Says whether a receive waits for a buffer.
     pub(crate) fn set_wanted(&self, wanted: bool) {
         self.home.wanted.store(wanted, Ordering::SeqCst);
+        // A buffer that came back since the last `collect` did not ring.
+        if wanted && self.home.any_returned.load(Ordering::SeqCst) {
+            self.home.doorbell.ring();
+        }
     }
 
     /// Never frees the memory: the kernel may still write to it.
@@ -194,7 +198,7 @@ impl Drop for Lease {
             return;
         }
         self.home.returned.lock().unwrap_or_else(PoisonError::into_inner).push(self.id);
-        self.home.any_returned.store(true, Ordering::Release);
+        self.home.any_returned.store(true, Ordering::SeqCst);
         if self.home.wanted.load(Ordering::SeqCst) {
             self.home.doorbell.ring();
         }

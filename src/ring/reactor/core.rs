@@ -12,7 +12,7 @@ use crate::ring::runtime::RingConfig;
 use crate::ring::stats::CoreStats;
 use crate::ring::timer::Timers;
 use crate::ring::turns::Turns;
-use crate::ring::{Backend, epoll, uring};
+use crate::ring::{Backend, allocator, epoll, uring};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
@@ -58,6 +58,8 @@ pub(crate) struct Core {
     release_at: Cell<Option<(Instant, u64)>>,
     /// See [`Self::run_on_worker`].
     pub(super) no_workers_until: Cell<Option<Instant>>,
+    /// Outcomes delivered since the core last slept.
+    delivered: Cell<u64>,
     /// Where the thread runs, if there are several cores.
     place: Option<Place>,
 }
@@ -90,15 +92,18 @@ impl Core {
             turns: Turns::default(),
             release_at: Cell::new(None),
             no_workers_until: Cell::new(None),
+            delivered: Cell::new(0),
             place,
         });
         CORE.set(Some(core.clone()));
+        allocator::set_caching(true);
         Ok(core)
     }
 
     /// Forgets the calling thread's core.
     pub(crate) fn uninstall() {
         drop(CORE.take());
+        allocator::set_caching(false);
     }
 
     /// Runs `f` with the calling thread's core.
@@ -196,8 +201,14 @@ impl Core {
 
     /// Hands an outcome to its slot. No borrow is held while tasks are woken or states called.
     pub(crate) fn deliver(&self, id: u64, outcome: Outcome) {
+        self.delivered.set(self.delivered.get() + 1);
         let call = self.slots.borrow_mut().complete(id, outcome);
         call.run(self, outcome);
+    }
+
+    /// Whether the core has had only a few events since it last slept.
+    pub(crate) fn has_just_woken(&self) -> bool {
+        self.delivered.get() <= 4
     }
 
     /// As many as there are buffers, the longest waiting first.
@@ -237,6 +248,7 @@ impl Core {
             return;
         }
         self.turns.pause();
+        self.delivered.set(0);
         or_abort(match &self.driver {
             Driver::IoUring(driver) => driver.wait(&self.doorbell, left),
             Driver::Epoll(driver) => driver.wait(until),

@@ -76,14 +76,10 @@ impl Driver {
         }
     }
 
-    /// Whether the kernel has something for us: queued submissions, deferred work, completions.
+    /// Whether a system call is due. Completions that are already posted are reaped without one.
     fn has_work(ring: &mut IoUring) -> bool {
         let submission = ring.submission();
-        if !submission.is_empty() || submission.taskrun() || submission.cq_overflow() {
-            return true;
-        }
-        drop(submission);
-        !ring.completion().is_empty()
+        !submission.is_empty() || submission.taskrun() || submission.cq_overflow()
     }
 
     /// Submits, lets deferred work run, and reaps. Returns the number of events.

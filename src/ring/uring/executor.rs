@@ -32,8 +32,6 @@ const PREEMPT_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// After so many turns in a row the other task queue gets its share: less than a millisecond.
 const TURNS_PER_QUEUE: u32 = 64;
-/// Turns without an event and without a task run after which the pump sleeps.
-const IDLE_TURNS_BEFORE_PARKING: u32 = 2;
 
 thread_local! {
     static BACKGROUND: Cell<TaskQueueHandle> = Cell::default();
@@ -89,31 +87,26 @@ pub(crate) fn wake_pump() {
 }
 
 async fn pump(core: Rc<Core>) {
-    let (mut idle, mut turns) = (0, 0u32);
-    let mut activity = core.activity.seen();
+    let mut turns = 0u32;
     while !core.stopping.get() {
-        let found = core.turn();
-        let now = core.activity.seen();
-        idle = if found == 0 && now == activity { idle + 1 } else { 0 };
-        activity = now;
-        if idle >= IDLE_TURNS_BEFORE_PARKING {
-            idle = 0;
-            if core.activity.background_runnable() {
-                let_background_run().await;
-            } else {
-                core.sleep();
-            }
-            continue;
-        }
+        core.turn();
         turns = turns.wrapping_add(1);
         if turns % TURNS_PER_QUEUE == 0 {
             core.ring_others();
-            glommio::executor().yield_task_queue_now().await;
-            // A background task may have woken one of this queue, which stands behind the pump: not idle, whatever was
-            // counted.
-            idle = 0;
+            // A background task may wake one of this queue, which then stands behind the pump without being counted.
+            yield_queue().await;
+            continue;
+        }
+        let activity = core.activity.seen();
+        futures_lite::future::yield_now().await;
+        // Every runnable task of this queue has had its turn. If there was none, nothing was woken either.
+        if core.activity.seen() != activity {
+            continue;
+        }
+        if core.activity.background_runnable() {
+            let_background_run().await;
         } else {
-            glommio::executor().yield_now().await;
+            core.sleep();
         }
     }
 }

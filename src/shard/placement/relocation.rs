@@ -16,7 +16,7 @@
 
 use crate::base::local::{Event, join_all};
 use crate::base::topic::is_internal;
-use crate::base::{Instant, TopicIdPartition, TopicPartition, Uuid};
+use crate::base::{IdMap, Instant, TopicIdPartition, TopicPartition, Uuid};
 use crate::log::Log;
 use crate::partition::{Askers, Counts, Partition, Watches};
 use crate::ring::runtime;
@@ -25,7 +25,6 @@ use crate::shard::placement::affinity::{CoreAffinity, PARTITION_MOVE_THRESHOLD};
 use crate::shard::{CONTROLLER, Shard, ShardIndex};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ const PAUSE_DOUBLINGS_MAX: u32 = 7;
 #[derive(Default)]
 pub(in crate::shard) struct PartitionLocations {
     /// Partitions that are not on the core that their id says.
-    away: RefCell<HashMap<TopicIdPartition, ShardIndex>>,
+    away: RefCell<IdMap<TopicIdPartition, ShardIndex>>,
     closed: Cell<bool>,
     opened: Event,
     /// What this core has given away, and who waits for it; the others do not know yet.

@@ -69,7 +69,7 @@ impl Plan {
         reader: Reader,
         rack: &str,
     ) -> (Vec<Item<ConsumerAsk>>, Vec<Option<Fetched>>) {
-        let image = ctx.shard.image();
+        let image = ctx.shard.borrow_image();
         let or_follower = ctx.api_version >= WITH_RACK;
         let same_rack = brokers_in_rack(ctx, &image, rack);
         let mut items = Vec::with_capacity(self.partitions.len());

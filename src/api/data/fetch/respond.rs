@@ -107,7 +107,7 @@ fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
             Uuid::ZERO
         }
         _ if !key.topic_id.is_zero() => key.topic_id,
-        _ => ctx.shard.image().topic_by_name(&key.topic).map_or(Uuid::ZERO, |topic| topic.id),
+        _ => ctx.shard.borrow_image().topic_by_name(&key.topic).map_or(Uuid::ZERO, |topic| topic.id),
     };
     let failed = fetched.error != ErrorCode::None;
     ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);

@@ -50,7 +50,7 @@ async fn attempt(
     if look_first {
         // Local reads cost no hop, so whether to wait is decided after looking.
         let asking = Asking { home: shard.index, wait: None, is_first };
-        let found = round(shard, owners.iter().map(copy_share).collect(), limits, asking, answers).await;
+        let found = round(shard, &owners, limits, asking, answers).await;
         if found == Found::Elsewhere {
             return Some(items_again(shard, owners).await);
         }
@@ -62,7 +62,7 @@ async fn attempt(
     let owners_asked: Vec<ShardIndex> = owners.iter().map(|share| share.owner).collect();
     let _ended = EndWait { shard, id, owners: &owners_asked };
     let asking = Asking { home: shard.index, wait: Some(id), is_first: is_first && !look_first };
-    let mut found = round(shard, owners.iter().map(copy_share).collect(), limits, asking, answers).await;
+    let mut found = round(shard, &owners, limits, asking, answers).await;
     loop {
         if found == Found::Elsewhere {
             return Some(items_again(shard, owners).await);
@@ -79,8 +79,8 @@ async fn attempt(
         if changed.is_empty() || shard.now().mono >= limits.deadline {
             return None;
         }
-        let again = owners.iter().filter(|share| changed.contains(&share.owner)).map(copy_share).collect();
-        found = round(shard, again, limits, Asking { is_first: false, ..asking }, answers).await;
+        let again: Vec<_> = owners.iter().filter(|share| changed.contains(&share.owner)).map(copy_share).collect();
+        found = round(shard, &again, limits, Asking { is_first: false, ..asking }, answers).await;
     }
 }
 
@@ -136,18 +136,13 @@ fn satisfied(answers: &[Fetched], limits: Limits) -> bool {
 /// One reading round: every share on its owner, side by side.
 async fn round(
     shard: &Rc<Shard>,
-    shares: Vec<Share<ConsumerAsk>>,
+    shares: &[Share<ConsumerAsk>],
     limits: Limits,
     asking: Asking,
     answers: &mut [Fetched],
 ) -> Found {
-    let work = move |owner: Rc<Shard>, items: Vec<Item<ConsumerAsk>>| {
-        // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
-        let watch = asking.wait.map(|id| owner.watch_for(asking.home, id));
-        async move { read_here(&owner, items, limits, (asking, watch)).await }
-    };
     let mut found = Found::All;
-    for (read, here) in join_all(router::scatter(shard, shares, work)).await.into_iter().flatten() {
+    let mut merge = |(read, here): (Vec<(usize, Fetched)>, Found)| {
         if here == Found::Elsewhere {
             found = here;
         }
@@ -156,14 +151,28 @@ async fn round(
                 *place = fetched;
             }
         }
+    };
+    let watch_on = move |owner: &Rc<Shard>| asking.wait.map(|id| owner.watch_for(asking.home, id));
+    if let [share] = shares
+        && share.owner == shard.index
+    {
+        merge(read_here(shard, &share.items, limits, (asking, watch_on(shard))).await);
+        return found;
     }
+    let work = move |owner: Rc<Shard>, items: Vec<Item<ConsumerAsk>>| {
+        // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
+        let watch = watch_on(&owner);
+        async move { read_here(&owner, &items, limits, (asking, watch)).await }
+    };
+    let calls = router::scatter(shard, shares.iter().map(copy_share).collect(), work);
+    join_all(calls).await.into_iter().flatten().for_each(merge);
     found
 }
 
 /// On the owner: the partitions in order, each within what the ones before left.
 async fn read_here(
     shard: &Rc<Shard>,
-    items: Vec<Item<ConsumerAsk>>,
+    items: &[Item<ConsumerAsk>],
     limits: Limits,
     (asking, watch): (Asking, Option<Rc<Watch>>),
 ) -> (Vec<(usize, Fetched)>, Found) {
@@ -173,7 +182,7 @@ async fn read_here(
     let mut nothing_yet = true;
     let mut answers = Vec::with_capacity(items.len());
     let mut found = Found::All;
-    for Item { slot, id, mut ask } in items {
+    for &Item { slot, id, ref ask } in items {
         // In later rounds only what changed is read: the rest still stands at home.
         if !first_round && changed.as_ref().is_some_and(|c| !c.contains(&slot)) {
             continue;
@@ -196,6 +205,7 @@ async fn read_here(
         if let Some(watch) = &watch {
             partition.watches.add(watch, slot);
         }
+        let mut ask = ask.clone();
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.holds_files(&partition);
