@@ -2,7 +2,7 @@
 
 use crate::figures::{Figures, table};
 use crate::nodes::{CLUSTER_ID, Nodes, WAIT_MAX, connect, wait_until};
-use crate::server::{Kind, java};
+use crate::server::Kind;
 use crate::socket::Socket;
 use crate::workload::pause;
 use crate::{cpu, interrupt};
@@ -165,10 +165,7 @@ impl Quorum {
     }
 
     fn spawn(&mut self, node: usize) -> io::Result<()> {
-        let command = match &self.kind {
-            Kind::Kafka(libs) => java(libs)(&["kafka.Kafka"]),
-            Kind::Corelog(binary) => Command::new(binary),
-        };
+        let command = self.kind.command();
         self.nodes.spawn(node, command)
     }
 

@@ -30,12 +30,21 @@ fn of_tasks(pid: u32, file: &str) -> io::Result<Vec<String>> {
     Ok(tasks.iter().filter_map(|task| fs::read_to_string(task.path().join(file)).ok()).collect())
 }
 
+/// CPU time of the JIT compiler threads of `pid`; zero if it is not a JVM.
+pub fn of_jit(pid: u32) -> io::Result<Duration> {
+    let stats = of_tasks(pid, "stat")?;
+    Ok(stats.iter().filter(|stat| stat.contains(" CompilerThre)")).map(|stat| times_in(stat)).map(|(u, s)| u + s).sum())
+}
+
 /// User and system CPU time of `pid`, in clock ticks' precision (10 ms).
 pub fn user_and_system(pid: u32) -> io::Result<(Duration, Duration)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    Ok(times_in(&fs::read_to_string(format!("/proc/{pid}/stat"))?))
+}
+
+fn times_in(stat: &str) -> (Duration, Duration) {
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
     let ticks = |index: usize| after_name.split(' ').nth(index).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);
-    Ok((Duration::from_millis(ticks(11) * 10), Duration::from_millis(ticks(12) * 10)))
+    (Duration::from_millis(ticks(11) * 10), Duration::from_millis(ticks(12) * 10))
 }
 
 /// Resident memory of `pid` in bytes.

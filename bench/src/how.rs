@@ -34,7 +34,7 @@ impl<W: clap::Args> With<W> {
 }
 
 /// How servers of our own stand, for one workload.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(next_help_heading = "Brokers started by the bench")]
 pub struct Setting {
     /// Number of cores a broker may use, starting at the first; default: all.
@@ -81,6 +81,12 @@ pub struct Once {
     /// Measured runs, after one warm-up run.
     #[arg(long)]
     pub runs: Option<usize>,
+    /// Repeat a JVM's warm-up run for up to this many seconds, while its JIT compiler takes more than 5% of its CPU time.
+    #[arg(long, default_value_t = 120)]
+    pub warm_up: u64,
+    /// Keep the brokers running for the next workload if it has the same settings, so that a JVM stays warm.
+    #[arg(long)]
+    pub keep_brokers: bool,
     /// Append each run to this file as a line of JSON.
     #[arg(long)]
     pub json: Option<PathBuf>,

@@ -61,7 +61,8 @@ pub fn parse<M: Message>(key: ApiKey, version: i16, reply: &[u8]) -> io::Result<
     decode_all(Bytes::copy_from_slice(body), version).map_err(invalid)
 }
 
-fn call(address: SocketAddr, frame: &[u8]) -> io::Result<Vec<u8>> {
+/// One request on a connection of its own.
+pub fn call(address: SocketAddr, frame: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = Socket::connect(address)?;
     socket.tcp().set_read_timeout(Some(Duration::from_secs(120)))?;
     socket.write_all(frame)?;

@@ -1,4 +1,4 @@
-//! Starts corelog or Apache Kafka for a workload, with default settings except for ports, directories and replication.
+//! Starts a broker for a workload, with default settings except for ports, directories and replication.
 
 use crate::cpu;
 use crate::security::{self, Security};
@@ -19,6 +19,8 @@ pub enum Kind {
     Corelog(PathBuf),
     /// The directory of Apache Kafka's jars.
     Kafka(PathBuf),
+    /// The program in `bench/kfake`.
+    Kfake(PathBuf),
 }
 
 impl Kind {
@@ -27,6 +29,15 @@ impl Kind {
         match self {
             Self::Corelog(_) => "corelog",
             Self::Kafka(_) => "Kafka",
+            Self::Kfake(_) => "kfake",
+        }
+    }
+
+    /// The command that starts it, without arguments.
+    pub fn command(&self) -> Command {
+        match self {
+            Self::Kafka(libs) => java(libs)(&["kafka.Kafka"]),
+            Self::Corelog(binary) | Self::Kfake(binary) => Command::new(binary),
         }
     }
 }
@@ -40,16 +51,22 @@ pub struct Servers {
     /// Directory with Apache Kafka's jars; if given, Apache Kafka is measured too.
     #[arg(long)]
     kafka_libs: Option<PathBuf>,
+    /// The program built from bench/kfake; if given, kfake is measured too. It takes no properties and no security.
+    #[arg(long)]
+    kfake: Option<PathBuf>,
     /// Directory in which log dirs are created.
     #[arg(long, default_value = ".")]
     pub dir: PathBuf,
 }
 
 impl Servers {
-    /// corelog, then Apache Kafka if it is wanted.
+    /// corelog, then the others that are wanted.
     pub fn kinds(&self) -> Vec<Kind> {
         let kafka = self.kafka_libs.clone().map(Kind::Kafka);
-        std::iter::once(Kind::Corelog(self.binary.clone())).chain(kafka).collect()
+        std::iter::once(Kind::Corelog(self.binary.clone()))
+            .chain(kafka)
+            .chain(self.kfake.clone().map(Kind::Kfake))
+            .collect()
     }
 }
 
@@ -140,6 +157,14 @@ impl Server {
                 }
                 Box::new(move || java(&["kafka.Kafka", &config]))
             }
+            Kind::Kfake(_) => {
+                let (kind, data) = (kind.clone(), dir.join("data"));
+                Box::new(move || {
+                    let mut command = kind.command();
+                    command.arg(port.to_string()).arg(&data);
+                    command
+                })
+            }
         };
         let mut first = command();
         setup.confine(&mut first);
@@ -159,7 +184,7 @@ impl Server {
             if began.elapsed() > Duration::from_secs(60) || self.child.try_wait()?.is_some() {
                 return Err(io::Error::other("the server did not start"));
             }
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::sleep(Duration::from_micros(500));
         }
         Ok(began.elapsed())
     }
@@ -180,14 +205,15 @@ impl Server {
         Target { address: self.address, gauge, data: Some(self.data()), until_listening }
     }
 
-    /// Stops it and starts it on the same directory.
-    pub fn restart(&mut self) -> io::Result<()> {
+    /// Stops it and starts it on the same directory. Returns when the new process was started.
+    pub fn restart(&mut self) -> io::Result<Instant> {
         self.stop();
         let mut again = (self.command)();
         self.setup.confine(&mut again);
         self.child = again.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let started = Instant::now();
         self.until_listening = self.await_listening(self.address)?;
-        Ok(())
+        Ok(started)
     }
 
     fn stop(&mut self) {

@@ -1,10 +1,13 @@
-//! `start`: how long a server takes until it accepts connections on an empty directory, and its memory then.
+//! `start`: how long a server takes until it accepts connections on an empty directory, its memory then, and how long
+//! a restart takes until all partitions answer.
 
-use crate::cpu;
 use crate::server::{Kind, Server, Servers, Setup};
+use crate::{cpu, kafka};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+
+const PARTITIONS: i32 = 6;
 
 /// Arguments of `start`.
 #[derive(clap::Args, Clone)]
@@ -44,5 +47,23 @@ fn of(kind: &Kind, dir: &Path, runs: usize) -> io::Result<()> {
         cpu::median(&mut memory),
         cpu::median(&mut idle)
     );
+    println!("{} on an existing directory: {:.1} ms to the first answer", kind.name(), restart_ms(kind, dir, runs)?);
     Ok(())
+}
+
+/// The median time from the start of the process until ListOffsets succeeds for all partitions of a topic with records.
+fn restart_ms(kind: &Kind, dir: &Path, runs: usize) -> io::Result<f64> {
+    let (mut server, topic) = (Server::start_in(kind, dir, &Setup::default())?, kafka::fresh_topic("start"));
+    kafka::create_topic(server.address, &topic, PARTITIONS)?;
+    for partition in 0..PARTITIONS {
+        let request = kafka::produce(&topic, partition, -1, kafka::batch(100, 1000))?;
+        kafka::check_produced(&kafka::call(server.address, &request)?)?;
+    }
+    let mut times = Vec::new();
+    for _ in 0..runs.max(1) {
+        let started = server.restart()?;
+        kafka::await_leaders(server.address, &topic, 0..PARTITIONS)?;
+        times.push(started.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(cpu::median(&mut times))
 }

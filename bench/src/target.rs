@@ -44,6 +44,8 @@ pub struct Used {
     pub user: Option<f64>,
     /// And in the kernel.
     pub system: Option<f64>,
+    /// And in the JIT compiler of a JVM.
+    pub jit: Option<f64>,
     /// Resident memory, now.
     pub rss_bytes: Option<u64>,
     /// Switches of its threads, waited and forced.
@@ -68,6 +70,7 @@ impl Gauge {
                     cpu: Some(cpu::of_process(*pid)?.as_secs_f64()),
                     user: Some(user.as_secs_f64()),
                     system: Some(system.as_secs_f64()),
+                    jit: Some(cpu::of_jit(*pid)?.as_secs_f64()),
                     rss_bytes: Some(cpu::resident_bytes(*pid)?),
                     context_switches: Some(cpu::context_switches(*pid)?),
                     dirtied_bytes: Some(cpu::written_bytes(*pid)?),
@@ -100,6 +103,11 @@ impl Gauge {
 }
 
 impl Used {
+    /// The part of the CPU time that went into JIT compilation.
+    pub fn jit_share(&self) -> f64 {
+        self.jit.zip(self.cpu).filter(|(_, all)| *all > 0.0).map_or(0.0, |(jit, all)| jit / all)
+    }
+
     /// What was used between `before` and this; memory is that of now.
     #[must_use]
     pub fn since(self, before: Self) -> Self {
@@ -109,6 +117,7 @@ impl Used {
             cpu: seconds(self.cpu, before.cpu),
             user: seconds(self.user, before.user),
             system: seconds(self.system, before.system),
+            jit: seconds(self.jit, before.jit),
             rss_bytes: self.rss_bytes,
             context_switches: count(self.context_switches, before.context_switches),
             dirtied_bytes: count(self.dirtied_bytes, before.dirtied_bytes),

@@ -30,11 +30,11 @@ impl Contender {
     }
 }
 
-/// All that serve a workload in turn.
+/// All that serve a workload in turn. `kept` are those of the workload before, if its brokers are used again.
 ///
 /// # Errors
 /// A server that does not start; memory groups that are not there.
-pub fn of(once: &Once, item: &Item) -> io::Result<Vec<Contender>> {
+pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Contender>> {
     let setting = item.workload.how().setting;
     let mut all = Vec::new();
     if let Some(address) = once.address {
@@ -53,14 +53,22 @@ pub fn of(once: &Once, item: &Item) -> io::Result<Vec<Contender>> {
         all.push(Contender::Other(once.label.clone(), Target { address, gauge, data: None, until_listening: None }));
         return Ok(all);
     }
-    for kind in once.servers.kinds() {
-        all.push(own(&kind, once, setting, item.workload.work().properties())?);
+    let mut kept = kept.into_iter();
+    let is_plain = setting.security == Security::Plaintext && setting.properties.is_empty();
+    for kind in once.servers.kinds().into_iter().filter(|kind| is_plain || !matches!(kind, Kind::Kfake(_))) {
+        all.push(kept.next().map_or_else(|| own(&kind, once, setting, item.workload.work().properties()), Ok)?);
     }
     // The floors are bare loops on one core, without TLS.
     if !once.no_floor && setting.security == Security::Plaintext && setting.cores == Some(1) {
         all.extend(item.workload.work().floor()?.map(Contender::Floor));
     }
     Ok(all)
+}
+
+/// Whether two workloads run on equally configured brokers.
+pub fn can_share(a: &Item, b: &Item) -> bool {
+    let (a, b) = (&a.workload, &b.workload);
+    a.how().setting == b.how().setting && a.work().properties() == b.work().properties()
 }
 
 fn own(kind: &Kind, once: &Once, setting: &Setting, more: Vec<(&'static str, &'static str)>) -> io::Result<Contender> {

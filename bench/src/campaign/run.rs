@@ -16,6 +16,10 @@ use crate::{cpu, interrupt, kafka, node};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::time::Instant;
+
+/// A JVM counts as warm when its compiler takes no more than this part of its CPU time.
+const WARM_JIT_SHARE: f64 = 0.05;
 
 /// Arguments of `campaign`.
 #[derive(clap::Args)]
@@ -95,10 +99,10 @@ pub fn all(plan: &Plan, once: &Once) -> io::Result<Made> {
         None => None,
     };
     let progress = Progress::of(plan.items.len() * (rounds + 1));
-    let (mut runs, mut failed) = (Vec::new(), Vec::new());
+    let (mut runs, mut failed, mut kept) = (Vec::new(), Vec::new(), Vec::new());
     for (index, item) in plan.items.iter().enumerate() {
         let of = format!("[{}/{}] {}", index + 1, plan.items.len(), item.name);
-        let outcome = contender::of(once, item).and_then(|mut contenders| {
+        let outcome = contender::of(once, item, std::mem::take(&mut kept)).and_then(|mut contenders| {
             let mut tell = |run: Run| {
                 let (round, server, cost, unit) = (run.round, &run.server, run.cost(), run.unit());
                 progress.tell(&format!("{of}, run {round} of {rounds}, {server}: {cost:.3} {unit}"));
@@ -111,7 +115,11 @@ pub fn all(plan: &Plan, once: &Once) -> io::Result<Made> {
                 Ok(())
             };
             let rounds = Rounds { item, once, rounds, machine: &machine, progress: &progress };
-            rounds.in_turn(&mut contenders, &mut tell)
+            rounds.in_turn(&mut contenders, &mut tell)?;
+            if once.keep_brokers && plan.items.get(index + 1).is_some_and(|next| contender::can_share(item, next)) {
+                kept = contenders;
+            }
+            Ok(())
         });
         match outcome {
             Err(_) if interrupt::requested() => break,
@@ -143,6 +151,7 @@ impl Rounds<'_> {
             for (contender, counted) in contenders.iter_mut().zip(&mut counted) {
                 self.progress.now(&format!("{} on {}", self.item.name, contender.name()));
                 let counter = (round == 0 && self.once.syscalls).then(|| Counter::start(contender));
+                let began = Instant::now();
                 let (measured, used) = run_once(contender, self.item, self.once)?;
                 if let Some(counter) = counter {
                     // The warm-up of the run is in it too.
@@ -151,6 +160,10 @@ impl Rounds<'_> {
                 let mut run = figures(self.item, contender.name(), measured, used, self.machine);
                 (run.round, run.syscalls_per_request) = (round, *counted);
                 tell(run)?;
+                let mut jit_share = used.jit_share();
+                while round == 0 && jit_share > WARM_JIT_SHARE && began.elapsed().as_secs() < self.once.warm_up {
+                    jit_share = run_once(contender, self.item, self.once)?.1.jit_share();
+                }
             }
             self.progress.round();
         }
@@ -197,6 +210,8 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once) -> io::Result<(
 }
 
 fn figures(item: &Item, server: &str, measured: Measured, used: Used, machine: &Machine) -> Run {
+    let measured =
+        if used.jit_share() > 0.0 { measured.with("JIT % of CPU", used.jit_share() * 100.0) } else { measured };
     Run {
         workload: item.name.clone(),
         family: item.family.clone(),

@@ -71,8 +71,7 @@ impl Cluster {
             let command = match &self.kind {
                 // The controller is not measured; its optimizing compiler would only disturb the brokers.
                 _ if node == 0 => java(&self.kafka_libs)(&["-XX:TieredStopAtLevel=1", "kafka.Kafka"]),
-                Kind::Kafka(libs) => java(libs)(&["kafka.Kafka"]),
-                Kind::Corelog(binary) => Command::new(binary),
+                kind => kind.command(),
             };
             self.nodes.spawn(node, command)?;
         }

@@ -1,4 +1,4 @@
-//! `cold`: latency at the log end, with and without consumers of old data that exceeds the memory limit (`--memory`).
+//! `cold`: latency at the log end, with and without consumers of old data that is not in the page cache.
 
 use super::tail::{Connection, Tail, compared, nice};
 use super::{Ground, Measured, Unit, Work};
@@ -43,11 +43,13 @@ impl Work for Cold {
         let old = kafka::fresh_topic("old");
         kafka::create_topic(on.address, &old, 1)?;
         fill(on.address, &old, self.data << 20)?;
+        on.data.as_ref().map_or(Ok(()), |data| super::fetch::evict(data, &old))?;
         Ok(Ground { topics: vec![old] })
     }
 
     fn load(&self, on: &Target, ground: &Ground, _: Share, gate: &dyn Gate) -> io::Result<Measured> {
-        let tail = Tail { rate: self.rate, record: self.record, time: Duration::from_secs_f64(self.seconds) };
+        let tail =
+            Tail { rate: self.rate, record: self.record, time: Duration::from_secs_f64(self.seconds), consumers: 1 };
         gate.connected()?;
         let alone = tail.phase(on.address)?;
         let cold = Arc::new(AtomicU64::new(0));

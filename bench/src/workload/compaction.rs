@@ -48,7 +48,8 @@ impl Work for Compaction {
             .data
             .clone()
             .ok_or_else(|| io::Error::other("the compaction workload needs a broker that the bench starts"))?;
-        let tail = Tail { rate: self.rate, record: self.record, time: Duration::from_secs_f64(self.seconds) };
+        let tail =
+            Tail { rate: self.rate, record: self.record, time: Duration::from_secs_f64(self.seconds), consumers: 1 };
         gate.connected()?;
         let before = on.gauge.read()?;
         let alone = tail.phase(on.address)?;

@@ -20,6 +20,9 @@ pub struct EndToEnd {
     /// Pairs of a producer and a consumer, each with a topic of its own.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pairs: u64,
+    /// Consumers per topic. Each reads all records, and each delivered record counts as a request.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    consumers: u16,
     /// Seconds to measure, after a warm-up of a quarter of that time.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -31,6 +34,7 @@ impl EndToEnd {
         let tail = Tail {
             rate: (rate / pairs.max(1)).max(1),
             record: self.record,
+            consumers: self.consumers.into(),
             time: Duration::from_secs_f64(seconds.max(0.1)),
         };
         let address = on.address;

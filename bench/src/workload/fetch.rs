@@ -148,7 +148,7 @@ impl Work for Fetch {
 }
 
 /// Puts the logs of a topic onto the disk and out of the page cache.
-fn evict(data: &Path, topic: &str) -> io::Result<()> {
+pub fn evict(data: &Path, topic: &str) -> io::Result<()> {
     for partition in std::fs::read_dir(data)? {
         let partition = partition?;
         if !partition.file_name().to_string_lossy().starts_with(topic) {

@@ -8,8 +8,9 @@ use corelog::protocol::messages::consumer_group_heartbeat_request::TopicPartitio
 use corelog::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use corelog::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use corelog::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
 use std::io;
 use std::net::SocketAddr;
@@ -55,7 +56,10 @@ pub fn wrong(what: &str, code: i16) -> io::Error {
 impl Member {
     /// One with a connection of its own.
     pub fn new(address: SocketAddr, group: String, topic: &str, number: usize) -> io::Result<Self> {
-        let connection = Connection::open(address)?;
+        let mut connection = Connection::open(address)?;
+        // As clients do. It also keeps the listen backlog from overflowing, which costs a second each time.
+        connection.send(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
+        connection.receive()?;
         Ok(Self {
             connection,
             group,

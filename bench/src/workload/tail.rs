@@ -1,4 +1,4 @@
-//! The tail of a log: a producer at a fixed rate and a consumer that waits at the end, alone or beside something.
+//! The tail of a log: a producer at a fixed rate and consumers that wait at the end, alone or beside something.
 //!
 //! Latency is open-loop: a record counts from when it was due. The producer's ends with the acknowledgement, the
 //! consumer's with the record's arrival.
@@ -23,6 +23,8 @@ pub struct Tail {
     pub record: usize,
     /// How long.
     pub time: Duration,
+    /// How many consumers read all records.
+    pub consumers: usize,
 }
 
 /// Latencies of one phase.
@@ -31,6 +33,8 @@ pub struct Phase {
     pub produce: Histogram<u64>,
     /// From when it was due to its arrival.
     pub consume: Histogram<u64>,
+    /// Fetch requests of all consumers. A slower broker answers fewer, with more records each.
+    pub fetches: u64,
     /// How long it took, from when the first record was due.
     pub elapsed: Duration,
 }
@@ -74,10 +78,10 @@ impl Connection {
     }
 }
 
-/// The calling thread gives way, or takes precedence.
-pub fn nice(by: i32) {
-    // SAFETY: takes a number. Who may not be nicer stays as he is.
-    unsafe { libc::nice(by) };
+/// Sets the calling thread's nice value, if the user may.
+pub fn nice(value: i32) {
+    // SAFETY: takes numbers; zero is the calling thread.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, value) };
 }
 
 impl Tail {
@@ -91,15 +95,24 @@ impl Tail {
             every: Duration::from_nanos(1_000_000_000 / self.rate.max(1)),
             count: (self.rate as f64 * self.time.as_secs_f64()).ceil() as u64,
         };
-        let consumer = {
+        let start = |_| {
             let topic = topic.clone();
             thread::spawn(move || consume(address, &topic, schedule))
         };
+        let consumers: Vec<_> = (0..self.consumers).map(start).collect();
         let produce = self.produce(address, &topic, schedule);
-        let consume = consumer.join().map_err(|_| io::Error::other("the consumer panicked"))?;
+        // Brokers that this thread starts later would inherit its priority.
+        nice(0);
+        let consumed: Vec<_> = consumers.into_iter().map(thread::JoinHandle::join).collect();
         let elapsed = first.elapsed();
         let _ = kafka::delete_topic(address, &topic);
-        Ok(Phase { produce: produce?, consume: consume?, elapsed })
+        let mut phase = Phase { produce: produce?, consume: histogram()?, fetches: 0, elapsed };
+        for outcome in consumed {
+            let (latency, fetches) = outcome.map_err(|_| io::Error::other("a consumer panicked"))??;
+            phase.consume.add(latency).map_err(io::Error::other)?;
+            phase.fetches += fetches;
+        }
+        Ok(phase)
     }
 
     /// One record a request, each sent when it is due, whatever became of the ones before.
@@ -127,12 +140,15 @@ impl Tail {
     }
 }
 
-/// Waits at the log's end. All records are of one size: how many came is known by the bytes.
-fn consume(address: SocketAddr, topic: &str, schedule: Schedule) -> io::Result<Histogram<u64>> {
+/// Waits at the log's end. Returns the latencies and the number of fetches.
+fn consume(address: SocketAddr, topic: &str, schedule: Schedule) -> io::Result<(Histogram<u64>, u64)> {
     nice(-10);
     let mut connection = Connection::open(address)?;
     let (mut latency, mut reply, mut next) = (histogram()?, Vec::new(), 0_u64);
+    let mut fetches = 0;
     while next < schedule.count {
+        interrupt::check()?;
+        fetches += 1;
         connection.call(&kafka::fetch(topic, 0, next as i64, 1 << 20)?, &mut reply)?;
         let end = kafka::end_of_fetched(&reply)?.unwrap_or(next as i64) as u64;
         let now = Instant::now();
@@ -141,7 +157,7 @@ fn consume(address: SocketAddr, topic: &str, schedule: Schedule) -> io::Result<H
         }
         next = end;
     }
-    Ok(latency)
+    Ok((latency, fetches))
 }
 
 /// What the load beside the tail did to it: percentiles alone, and how much greater they are beside.
@@ -164,6 +180,7 @@ impl Phase {
     /// None: the histograms are alike.
     pub fn add(&mut self, other: &Self) -> io::Result<()> {
         self.elapsed = self.elapsed.max(other.elapsed);
+        self.fetches += other.fetches;
         self.produce.add(&other.produce).map_err(io::Error::other)?;
         self.consume.add(&other.consume).map_err(io::Error::other)
     }
@@ -175,6 +192,9 @@ impl Phase {
         let (requests, bytes, latency) = (records, records * record as u64, self.consume.clone());
         let measured = Measured { requests, records, bytes, seconds, latency, figures: BTreeMap::new() };
         let acknowledged = |percentile| self.produce.value_at_percentile(percentile) as f64 / 1e3;
-        measured.with("acknowledged p50 us", acknowledged(50.0)).with("acknowledged p99 us", acknowledged(99.0))
+        measured
+            .with("records per fetch", records as f64 / self.fetches.max(1) as f64)
+            .with("acknowledged p50 us", acknowledged(50.0))
+            .with("acknowledged p99 us", acknowledged(99.0))
     }
 }
