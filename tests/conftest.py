@@ -9,7 +9,7 @@ import pytest
 from harness import container, loopfs
 from harness.broker import IS_CORELOG, Broker
 from harness.cluster import Cluster
-from harness.paths import BROKER, SCRATCH
+from harness.paths import BROKER, LONG, SCRATCH
 
 FAILED = pytest.StashKey[bool]()
 
@@ -18,6 +18,7 @@ def pytest_report_header():
     missing = loopfs.why_not()
     told = [f"NO LOOP MOUNTS HERE ({missing}): power cuts and full disks are not tested"] if missing else []
     told += ["NOT ROOT: small containers are not tested"] if container.is_left_out() else []
+    told += [] if LONG else ["short form: LONG=1 adds the further variants of slow scenarios, and more data"]
     return [f"broker under test: {BROKER}", *told]
 
 
@@ -26,6 +27,7 @@ def pytest_collection_modifyitems(config, items):
     file systems of its own, where there can be none."""
     absent = ([] if IS_CORELOG else ["corelog"]) + (["loop_mount"] if loopfs.why_not() else [])
     absent += ["container"] if container.is_left_out() else []
+    absent += [] if LONG else ["long"]
     own = [item for item in items if any(item.get_closest_marker(name) for name in absent)]
     config.hook.pytest_deselected(items=own)
     items[:] = [item for item in items if item not in own]

@@ -15,3 +15,5 @@ RDK = Path(os.environ.get("RDK_BIN", TARGET / "release" / "rdk"))
 FRANZ_GO = TOOLS / "franz-go"
 KAFKA_JARS = TOOLS / "kafka"
 LOG4J = ROOT / "tests" / "log4j2.xml"
+#: The long form of the scenarios (tests/README.md).
+LONG = os.environ.get("LONG") == "1"

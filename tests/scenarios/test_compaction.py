@@ -184,7 +184,7 @@ class Side:
 
     def alter(self, **configs):
         words = ",".join(f"{key.replace('_', '.')}={value}" for key, value in configs.items())
-        tool("kafka-configs", "--alter", "--topic", "c", "--add-config", words, broker=self)
+        run([CORELOG, "configs", "--bootstrap-server", self.address, "--alter", "--topic", "c", "--add-config", words])
 
     def dump(self):
         """Every batch and record, behind its topic, as Apache Kafka's own tool prints them, but for what recompression

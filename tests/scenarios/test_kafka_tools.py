@@ -203,7 +203,7 @@ def test_kafka_dump_log_reads_the_files_on_disk(make_broker):
 def test_a_topic_with_a_codec_of_its_own_keeps_every_batch_in_it(make_broker, kept):
     """Whatever producers compress with, `compression.type` decides what is on disk, and Java reads it."""
     broker = make_broker(offsets_topic_compression_codec=4, offsets_topic_num_partitions=1).start()
-    tool("kafka-topics", "--create", "--topic", "own-codec", "--config", f"compression.type={kept}", broker=broker)
+    clients.create_topic(broker, "own-codec", partitions=1, compression_type=kept)
     sent = []
     for codec in clients.CODECS:
         records = [(f"key-{n % 5}", f"{codec} {n} " + "again and again " * (n % 90)) for n in range(200)]
@@ -220,6 +220,6 @@ def test_a_topic_with_a_codec_of_its_own_keeps_every_batch_in_it(make_broker, ke
         batches = re.findall(r"^baseOffset: .* compresscodec: (\w+) .* isvalid: (\w+)", dumped, re.M)
         assert batches and set(batches) == {(codec, "true")}, dumped[-2000:]
     broker.start()
-    assert clients.java_consume(broker, "own-codec", len(sent)) == by_java
+    assert [(r.offset, r.key, r.value) for r in clients.kcat_consume(broker, "own-codec")] == expected
     committed = tool("kafka-consumer-groups", "--describe", "--group", "readers", broker=broker).out
     assert re.search(rf"readers\s+own-codec\s+0\s+{len(sent)}\s+{len(sent)}\s+0", committed), committed

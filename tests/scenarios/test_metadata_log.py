@@ -43,7 +43,7 @@ def marked(node):
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("quorum", ["voters", "bootstrap.servers"])
+@pytest.mark.parametrize("quorum", [pytest.param("voters", marks=pytest.mark.long), "bootstrap.servers"])
 def test_segments_and_snapshots_go_and_apache_kafka_starts_on_the_rest(make_node, quorum):  # noqa: F811
     directory = {"metadata_log_dir": "{directory}/metadata"}
     node = make_node(

@@ -1,4 +1,4 @@
-"""200 MB of real lines piped in with kcat, in each compression, keyed and not; franz-go reads them back."""
+"""Real lines piped in with kcat, in each compression, keyed and not; franz-go reads them back."""
 
 import os
 import shutil
@@ -8,10 +8,10 @@ import pytest
 
 from harness import clients, corpus
 from harness.clients import CODECS, kcat
-from harness.paths import SCRATCH
+from harness.paths import LONG, SCRATCH
 from harness.process import die_with_us, run
 
-BYTES_MIN = int(os.environ.get("REAL_TEXT_BYTES", 200_000_000))
+BYTES_MIN = int(os.environ.get("REAL_TEXT_BYTES", 200_000_000 if LONG else 30_000_000))
 PARTITIONS = 4
 
 

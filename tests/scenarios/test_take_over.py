@@ -36,7 +36,7 @@ def values(node, topic):
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("quorum, formatted_by", [("voters", "kafka"), ("bootstrap.servers", "corelog")])
+@pytest.mark.parametrize("quorum, formatted_by", [("voters", "kafka"), pytest.param("bootstrap.servers", "corelog", marks=pytest.mark.long)])
 def test_a_directory_goes_back_and_forth(make_node, quorum, formatted_by):
     """Topics with their ids and configurations, records and leaders survive each change of hands, kill -9 included."""
     node = make_node(quorum, metadata_log_max_record_bytes_between_snapshots=1500)

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness.node import Node, kafka
-from harness.paths import CORELOG, SCRATCH
+from harness.paths import CORELOG, LONG, SCRATCH
 from harness.process import die_with_us, run
 
 pytestmark = pytest.mark.corelog
@@ -45,10 +45,10 @@ def verify(*dirs):
     assert done.code == 0, done.out + done.err
 
 
-#: A minute each: half of them, or with `TAKE_OVER=all` every one
-WAYS = [("3.9.1", "stop", "kill"), ("4.3.1", "kill", "stop")]
-if os.environ.get("TAKE_OVER") == "all":
-    WAYS += [("3.9.1", "kill", "stop"), ("4.3.1", "stop", "kill")]
+#: A minute each.
+WAYS = [("4.3.1", "kill", "stop")]
+if LONG or os.environ.get("TAKE_OVER") == "all":
+    WAYS += [("3.9.1", "stop", "kill"), ("3.9.1", "kill", "stop"), ("4.3.1", "stop", "kill")]
 
 
 def end(node, how):
@@ -197,7 +197,7 @@ class ZooKeeperNode(Node):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("ids", ["with ids", "without ids"])
+@pytest.mark.parametrize("ids", [pytest.param("with ids", marks=pytest.mark.long), "without ids"])
 def test_a_zookeeper_era_node_becomes_a_kraft_node(request, ids):
     """Two log dirs of Kafka 3.9 with ZooKeeper: refused, explained, taken over, served, and handed to Kafka as KRaft."""
     name = re.sub(r"\W+", "-", request.node.name).strip("-")
