@@ -64,7 +64,7 @@ impl Batch {
         // Boxed, so that an idle connection does not hold the memory of these futures.
         match transport {
             Transport::Plain(stream) => Box::pin(send_parts(stream, self.parts, path)).await,
-            Transport::Tls(tls) => Box::pin(tls.send(self.parts.into_iter())).await,
+            Transport::Tls(tls) => Box::pin(tls.send(self.parts)).await,
         }
     }
 

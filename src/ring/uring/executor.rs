@@ -91,7 +91,7 @@ async fn pump(core: Rc<Core>) {
     while !core.stopping.get() {
         core.turn();
         turns = turns.wrapping_add(1);
-        if turns % TURNS_PER_QUEUE == 0 {
+        if turns.is_multiple_of(TURNS_PER_QUEUE) {
             core.ring_others();
             // A background task may wake one of this queue, which then stands behind the pump without being counted.
             yield_queue().await;
