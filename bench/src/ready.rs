@@ -67,7 +67,8 @@ fn each(
         let mut served = BTreeSet::new();
         for group in &reply.groups {
             match group.error_code {
-                0 => {
+                // kfake answers GROUP_ID_NOT_FOUND for a group without offsets.
+                0 | 69 => {
                     check(group)?;
                     served.insert(&*group.group_id);
                 }

@@ -56,6 +56,11 @@ impl Work for Heartbeats {
             Protocol::Consumer => settle(&mut members, names.len() * per_group)?,
         }
         gate.connected()?;
+        // The warm-up.
+        for member in &mut members {
+            member.quiet_beat(self.protocol)?;
+            member.quiet_told(self.protocol)?;
+        }
         gate.measuring()?;
         let (protocol, count) = (self.protocol, members.len() as u64);
         let measured = paced(
