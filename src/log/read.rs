@@ -4,60 +4,23 @@ use super::core::Log;
 use super::deleted::open_even_if_deleted;
 use super::error::ReadError;
 use super::files::FileKind;
-use super::index::{OffsetEntry, Page, first_in_file, floor_in_file};
+use super::hints::IndexPage;
+use super::index::{OffsetEntry, first_in_file, floor_in_file};
 use super::mend::Suspects;
+use super::range::FileRange;
 use super::segment::Segment;
 use super::walk::{BatchPlace, Walk, place_of};
 use crate::base::Offset;
 use crate::record::header::HEADER_LEN;
 use crate::ring::file::{File, OpenMode};
 use crate::ring::runtime;
-use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A range of one segment file. The clone of the file keeps the bytes readable when the segment is deleted.
-#[derive(Clone, Debug)]
-pub struct FileRange {
-    /// The file.
-    pub file: File,
-    /// Where the range begins, in bytes.
-    pub position: u64,
-    /// How many bytes.
-    pub len: u32,
-}
-
-impl FileRange {
-    /// The length without a last batch that is cut off. The range must begin with a batch.
-    ///
-    /// # Errors
-    /// The headers of the batches cannot be read.
-    pub async fn whole_batches_len(&self) -> io::Result<u32> {
-        self.len_without_partial_batch(0).await
-    }
-
-    /// The same, but gives up at the first small batch: walking many headers costs more than sending a few bytes twice.
-    ///
-    /// # Errors
-    /// As that.
-    pub async fn len_without_large_partial_batch(&self) -> io::Result<u32> {
-        self.len_without_partial_batch(self.len / 16).await
-    }
-
-    async fn len_without_partial_batch(&self, batch_bytes_min: u32) -> io::Result<u32> {
-        let start = u32::try_from(self.position).map_err(io::Error::other)?;
-        let mut walk = Walk::new(self.file.clone(), start, start.saturating_add(self.len));
-        let mut len = 0;
-        while let Some(batch) = walk.next().await?.filter(|batch| batch.size <= self.len - len) {
-            if batch.size < batch_bytes_min {
-                return Ok(self.len);
-            }
-            len += batch.size;
-        }
-        Ok(len)
-    }
-}
+/// A read looks for its last whole batch only while the batches are at least this fraction of it. Reading more headers would
+/// cost more than sending a small partial batch.
+const WALKED_BATCHES_MAX: u32 = 8;
 
 /// What answers a fetch.
 #[derive(Clone, Debug)]
@@ -72,8 +35,10 @@ pub struct ReadPlan {
     pub next_offset: Option<Offset>,
     /// The offset index that was looked into for it.
     index: Option<IndexPage>,
-    /// Where the reader probably continues, if the range ends inside a batch.
-    resumes_at: Option<(Offset, u32)>,
+    /// The first batch that did not fit, where the reader probably continues.
+    next_batch: Option<BatchPlace>,
+    /// Offset and position behind the first batch, if no second one is likely to fit.
+    after_first: Option<(Offset, u32)>,
 }
 
 /// The answer to [`Log::read`].
@@ -83,79 +48,6 @@ pub enum Read {
     Ready(ReadPlan),
     /// An index or a header has to be read first.
     Lookup(ReadLookup),
-}
-
-/// Positions where batches are known to begin: what sequential readers at the log's end ask for.
-#[derive(Debug, Default)]
-pub struct Hints {
-    places: VecDeque<Place>,
-    /// The closed segment whose file is kept open.
-    reading: Option<Offset>,
-    /// The offset index that the last look-up used.
-    index: Option<(Offset, IndexPage)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
-    segment: Offset,
-    offset: Offset,
-    position: u32,
-}
-
-/// Enough for the last few writes and a handful of readers.
-const HINTS_MAX: usize = 16;
-
-impl Hints {
-    /// The batch that begins with `offset` stands, or will stand, at `position` of `segment`.
-    pub(super) fn note(&mut self, segment: Offset, offset: Offset, position: u32) {
-        let place = Place { segment, offset, position };
-        if self.places.contains(&place) {
-            return;
-        }
-        if self.places.len() == HINTS_MAX {
-            self.places.pop_front();
-        }
-        self.places.push_back(place);
-    }
-
-    fn position(&self, segment: Offset, offset: Offset) -> Option<u32> {
-        if offset == segment {
-            return Some(0);
-        }
-        self.places.iter().rev().find(|p| p.segment == segment && p.offset == offset).map(|p| p.position)
-    }
-
-    /// Segments before `start` are gone.
-    pub(super) fn forget_before(&mut self, start: Offset) {
-        self.places.retain(|place| place.segment >= start);
-        self.reading = self.reading.filter(|segment| *segment >= start);
-        self.index = self.index.take().filter(|(segment, _)| *segment >= start);
-    }
-
-    /// The closed segment whose file stays open for its reader.
-    pub(super) fn reading(&self) -> Option<Offset> {
-        self.reading
-    }
-
-    pub(super) fn holds_files(&self) -> bool {
-        self.index.is_some()
-    }
-
-    /// Forgets the files; places stay known.
-    pub(super) fn close_files(&mut self) {
-        (self.reading, self.index) = (None, None);
-    }
-
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
-    }
-}
-
-/// An open index file, and the page the last look-up ended in.
-#[derive(Clone, Debug)]
-struct IndexPage {
-    file: File,
-    page: Option<Page>,
 }
 
 /// One segment as a look-up needs it.
@@ -294,7 +186,7 @@ impl Log {
         if let (Some(position), Some((limit, next)), Some(file)) = (position, limit, &segment.file) {
             let available = limit.saturating_sub(position);
             if available > 0 && available <= max_bytes {
-                let range = FileRange { file: file.clone(), position: u64::from(position), len: available };
+                let range = FileRange::new(file.clone(), u64::from(position), available);
                 let mut plan = ReadPlan::empty(from);
                 (plan.range, plan.segment, plan.next_offset) = (Some(range), segment.base, Some(next));
                 return Ok(Read::Ready(plan));
@@ -307,6 +199,7 @@ impl Log {
             upto,
             max_bytes,
             at_least_one,
+            first: self.hints.batch(segment.base, from),
             position,
             limit,
             from_tail: floor(from),
@@ -320,8 +213,8 @@ impl Log {
         let empty = self.segments.range(index + 1..).take_while(|segment| segment.written.size == 0).count();
         let needed = self.segments.range(index..).take(empty + 2);
         let mut views: Vec<_> = needed.map(|s| SegmentView::of(s, &self.dir, &self.suspects)).collect();
-        if let (Some(first), Some((base, index))) = (views.first_mut(), &self.hints.index) {
-            first.index = (first.base == *base).then(|| index.clone());
+        if let Some(first) = views.first_mut() {
+            first.index = self.hints.index_of(first.base);
         }
         views
     }
@@ -337,7 +230,7 @@ impl Log {
         if segment.file.is_none() {
             segment.file = Some(range.file.clone());
             if index != last {
-                let before = self.hints.reading.replace(plan.segment);
+                let before = self.hints.replace_reading(plan.segment);
                 let before = before.filter(|b| *b != plan.segment && *b != self.active().base);
                 if let Some(old) = before.and_then(|b| self.segments.iter_mut().find(|s| s.base == b)) {
                     old.file = None;
@@ -345,11 +238,13 @@ impl Log {
             }
         }
         if let Some(index) = &plan.index {
-            self.hints.index = Some((plan.segment, index.clone()));
+            self.hints.keep_index(plan.segment, index.clone());
         }
         if let (Some(next), Ok(end)) = (plan.next_offset, u32::try_from(range.position + u64::from(range.len))) {
             self.hints.note(plan.segment, next, end);
-        } else if let Some((next, position)) = plan.resumes_at {
+        } else if let Some(batch) = plan.next_batch {
+            self.hints.note_batch(plan.segment, batch);
+        } else if let Some((next, position)) = plan.after_first {
             self.hints.note(plan.segment, next, position);
         }
     }
@@ -365,7 +260,15 @@ impl Log {
 
 impl ReadPlan {
     fn empty(at: Offset) -> Self {
-        Self { range: None, first_offset: at, segment: at, next_offset: None, index: None, resumes_at: None }
+        Self {
+            range: None,
+            first_offset: at,
+            segment: at,
+            next_offset: None,
+            index: None,
+            next_batch: None,
+            after_first: None,
+        }
     }
 
     /// Bytes in the plan.
@@ -388,6 +291,8 @@ pub struct ReadLookup {
     upto: Offset,
     max_bytes: u32,
     at_least_one: bool,
+    /// The batch that begins with `from`, if an earlier read stopped at it.
+    first: Option<BatchPlace>,
     position: Option<u32>,
     limit: Option<(u32, Offset)>,
     from_tail: Option<OffsetEntry>,
@@ -399,6 +304,9 @@ impl ReadLookup {
     pub async fn run(mut self) -> Result<ReadPlan, ReadError> {
         let segments = std::mem::take(&mut self.segments);
         for (i, mut view) in segments.into_iter().enumerate() {
+            if let Some(first) = self.first {
+                return self.plan(view, first, true).await;
+            }
             // Compaction may have taken everything from `from` on out of its segment: the next one answers then.
             let start = match self.position {
                 Some(position) if i == 0 => position,
@@ -430,10 +338,27 @@ impl ReadLookup {
         let available = limit.saturating_sub(first.position);
         let len = available.min(max);
         let file = view.file().await?;
-        let range = (len > 0).then_some(FileRange { file, position: u64::from(first.position), len });
         let next_offset = next.filter(|_| len == available);
+        let next_batch = if len < available { first_beyond(&file, first, len, limit).await } else { None };
+        let whole_len = next_batch.map(|batch| batch.position - first.position);
+        let range = (len > 0).then(|| FileRange::new(file, u64::from(first.position), len).with_whole_len(whole_len));
         let holds_one_batch = first.size <= len && len / 2 < first.size;
-        let resumes_at = holds_one_batch.then(|| (first.last.plus(1), first.position + first.size));
-        Ok(ReadPlan { range, first_offset: first.base, segment: view.base, next_offset, index: view.index, resumes_at })
+        let after_first = holds_one_batch.then(|| (first.last.plus(1), first.position + first.size));
+        let (first_offset, segment, index) = (first.base, view.base, view.index);
+        Ok(ReadPlan { range, first_offset, segment, next_offset, index, next_batch, after_first })
     }
+}
+
+/// The first batch that does not fit into the `len` bytes from `first` on, if that is cheap to find. Batches end at `limit`.
+async fn first_beyond(file: &File, first: BatchPlace, len: u32, limit: u32) -> Option<BatchPlace> {
+    let mut walk = Walk::new(file.clone(), first.position.saturating_add(first.size), limit);
+    let mut batch = first;
+    while batch.size <= first.position + len - batch.position {
+        if batch.size < len / WALKED_BATCHES_MAX || file.is_known_cold(u64::from(batch.position)) {
+            return None;
+        }
+        // A damaged header is reported to the read that begins there.
+        batch = walk.next().await.ok()??;
+    }
+    Some(batch)
 }

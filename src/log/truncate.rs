@@ -3,7 +3,7 @@
 use super::backup::unshare;
 use super::core::Log;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
-use super::read::Hints;
+use super::hints::Hints;
 use super::rebuild::replay_producers;
 use super::recover::{create_segment_file, delete_segment};
 use super::replace::SEGMENT_FILES;

@@ -55,6 +55,11 @@ impl ColdRange {
 impl File {
     /// Whether a range can be sent from the page cache without touching the disk.
     pub(crate) fn is_hot(&self, pos: u64, len: usize) -> bool {
+        !self.is_known_cold(pos) && self.is_resident(pos, len)
+    }
+
+    /// Whether `pos` lies in the part that was found not to be cached. Only the first call asks the kernel.
+    pub fn is_known_cold(&self, pos: u64) -> bool {
         let cold = self.cold_range();
         if !cold.probed.load(Relaxed) {
             cold.probed.store(true, Relaxed);
@@ -64,7 +69,7 @@ impl File {
                 cold.add(pos..far);
             }
         }
-        !cold.get().contains(&pos) && self.is_resident(pos, len)
+        cold.get().contains(&pos)
     }
 
     /// Extends the cold range from `pos` to the first cached chunk, as far as a read at `pos` can affect the file.

@@ -177,6 +177,24 @@ fn the_first_partition_with_data_gives_a_whole_batch_and_the_others_keep_to_the_
 }
 
 #[test]
+fn a_large_partial_batch_is_not_sent_but_counts_towards_min_bytes() {
+    in_versions("fetch-partial", FORMS, |_, client| {
+        (0..3).for_each(|_| _ = client.produce(0, &[b'x'; 5000]));
+        let batch_bytes = bytes(&client.fetch_one(from(0, 4))).len();
+        let max_bytes = batch_bytes as i32 * 3 / 2;
+        let on_kafka = std::env::var_os("CORELOG_TEST_BROKER").is_some();
+        let expected = if on_kafka { max_bytes as usize } else { batch_bytes };
+        for offset in [0, 2] {
+            let mut request =
+                client.request(vec![FetchPartition { partition_max_bytes: max_bytes, ..from(0, offset) }]);
+            request.min_bytes = max_bytes;
+            let records = bytes(&client.fetch(&request).responses[0].partitions[0]);
+            assert_eq!((base_offset(&records), records.len()), (offset, expected));
+        }
+    });
+}
+
+#[test]
 fn a_waiting_fetch_is_answered_when_a_record_comes() {
     in_versions("fetch-wait", FORMS, |broker, client| {
         let mut waiting = broker.connect();

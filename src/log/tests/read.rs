@@ -77,6 +77,25 @@ fn a_catch_up_reader_gets_every_batch_once_across_index_pages_and_segments() {
 }
 
 #[test]
+fn a_large_partial_batch_is_known_and_a_small_one_is_not_looked_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = filled(dir.path(), &LogConfig::default());
+    let size = batch(5, 100, 0).len() as u32;
+    let mut sent = |from, max_bytes, at_least_one| {
+        let mut range = wait(plan(&mut log, from, max_bytes, 100, at_least_one)).unwrap().range.unwrap();
+        range.drop_known_partial_batch();
+        range.len
+    };
+    assert_eq!(sent(0, 2 * size + 10, true), 2 * size);
+    assert_eq!(sent(10, 3 * size - 1, true), 2 * size, "from the batch at which the last read stopped");
+    assert_eq!(sent(20, 3 * size, true), 3 * size);
+    assert_eq!(sent(35, 10, true), size);
+    assert_eq!(sent(40, 10, false), 0);
+    assert_eq!(sent(0, 8 * size + 7, true), 8 * size);
+    assert_eq!(sent(0, 8 * size + 8, true), 8 * size + 8);
+}
+
+#[test]
 fn a_segment_can_be_read_after_the_log_was_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = filled(dir.path(), &LogConfig::default());

@@ -236,5 +236,5 @@ fn around(range: FileRange, placed: &[Placed], acquired: &[Acquired]) -> Option<
     let begin = placed.iter().find(|p| p.batch.last >= first)?.at;
     let end = placed.iter().rev().find(|p| p.batch.base <= last)?.end;
     let len = end.checked_sub(begin)?;
-    Some(FileRange { file: range.file, position: range.position + u64::from(begin), len })
+    Some(FileRange::new(range.file, range.position + u64::from(begin), len))
 }

@@ -50,7 +50,9 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 pub fn answer(ctx: &RequestContext, plan: Plan, mut answers: Vec<Fetched>, max_bytes: u32) -> Reply {
     trim(&plan, &mut answers, max_bytes);
     let mut builder = ResponseBuilder::new(plan.session_id);
-    for ((key, _), fetched) in plan.partitions.iter().zip(answers) {
+    for ((key, _), mut fetched) in plan.partitions.iter().zip(answers) {
+        // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
+        fetched.records.iter_mut().for_each(FileRange::drop_known_partial_batch);
         if must_answer(ctx, &plan, key, &fetched) {
             count(ctx, key, &fetched);
             builder.add(ctx, key, fetched);

@@ -46,9 +46,9 @@ async fn attempt(
     let owners = router::split(shard, items);
     let at_once = shard.now().mono >= limits.deadline || limits.min_bytes == 0;
     let all_local = owners.iter().all(|share| share.owner == shard.index);
-    let look_first = at_once || all_local;
+    // Local reads cost no hop, so a fetch that will probably not wait reads before it registers a watch.
+    let look_first = at_once || all_local && !owners.iter().all(|share| is_caught_up(shard, &share.items));
     if look_first {
-        // Local reads cost no hop, so whether to wait is decided after looking.
         let asking = Asking { home: shard.index, wait: None, is_first };
         let found = round(shard, &owners, limits, asking, answers).await;
         if found == Found::Elsewhere {
@@ -82,6 +82,11 @@ async fn attempt(
         let again: Vec<_> = owners.iter().filter(|share| changed.contains(&share.owner)).map(copy_share).collect();
         found = round(shard, &again, limits, Asking { is_first: false, ..asking }, answers).await;
     }
+}
+
+/// Whether all `items`, which are on this core, begin at their partition's high watermark.
+fn is_caught_up(shard: &Shard, items: &[Item<ConsumerAsk>]) -> bool {
+    items.iter().all(|item| shard.partition(&item.id).is_some_and(|it| it.high_watermark() == item.ask.read.offset))
 }
 
 /// Whose round it is.
