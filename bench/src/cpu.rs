@@ -30,10 +30,11 @@ fn of_tasks(pid: u32, file: &str) -> io::Result<Vec<String>> {
     Ok(tasks.iter().filter_map(|task| fs::read_to_string(task.path().join(file)).ok()).collect())
 }
 
-/// CPU time of the JIT compiler threads of `pid`; zero if it is not a JVM.
-pub fn of_jit(pid: u32) -> io::Result<Duration> {
+/// CPU time of the JIT compiler threads of `pid`; `None` if it is not a JVM.
+pub fn of_jit(pid: u32) -> io::Result<Option<Duration>> {
     let stats = of_tasks(pid, "stat")?;
-    Ok(stats.iter().filter(|stat| stat.contains(" CompilerThre)")).map(|stat| times_in(stat)).map(|(u, s)| u + s).sum())
+    let compilers = stats.iter().filter(|stat| stat.contains(" CompilerThre)"));
+    Ok(compilers.map(|stat| times_in(stat)).map(|(user, system)| user + system).reduce(|a, b| a + b))
 }
 
 /// User and system CPU time of `pid`, in clock ticks' precision (10 ms).
@@ -77,7 +78,11 @@ pub fn written_back_bytes() -> Option<u64> {
 /// Fills a file and removes it, so that the page cache a run fills at once afterwards is made of pages that the host of
 /// a virtual machine backs already: a first touch costs more than everything that is measured. A host that takes back
 /// free pages does so after two seconds, hence small runs.
+///
+/// What earlier runs left dirty is written first. Otherwise the kernel writes it during whichever run crosses its threshold,
+/// and with brokers in turn that can be the same broker's each time.
 pub fn warm_page_cache(dir: &std::path::Path, bytes: usize) -> io::Result<()> {
+    nix::unistd::syncfs(fs::File::open(dir)?)?;
     let path = dir.join(format!("bench-warm-{}", std::process::id()));
     let mut file = fs::File::create(&path)?;
     fs::remove_file(&path)?;

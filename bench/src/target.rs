@@ -70,7 +70,7 @@ impl Gauge {
                     cpu: Some(cpu::of_process(*pid)?.as_secs_f64()),
                     user: Some(user.as_secs_f64()),
                     system: Some(system.as_secs_f64()),
-                    jit: Some(cpu::of_jit(*pid)?.as_secs_f64()),
+                    jit: cpu::of_jit(*pid)?.map(|time| time.as_secs_f64()),
                     rss_bytes: Some(cpu::resident_bytes(*pid)?),
                     context_switches: Some(cpu::context_switches(*pid)?),
                     dirtied_bytes: Some(cpu::written_bytes(*pid)?),

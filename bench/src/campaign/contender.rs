@@ -54,8 +54,10 @@ pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Cont
         return Ok(all);
     }
     let mut kept = kept.into_iter();
-    let is_plain = setting.security == Security::Plaintext && setting.properties.is_empty();
-    for kind in once.servers.kinds().into_iter().filter(|kind| is_plain || !matches!(kind, Kind::Kfake(_))) {
+    let suits_kfake = setting.security == Security::Plaintext
+        && setting.properties.is_empty()
+        && !item.workload.work().needs_initial_rebalance_delay();
+    for kind in once.servers.kinds().into_iter().filter(|kind| suits_kfake || !matches!(kind, Kind::Kfake(_))) {
         all.push(kept.next().map_or_else(|| own(&kind, once, setting, item.workload.work().properties()), Ok)?);
     }
     // The floors are bare loops on one core, without TLS.

@@ -210,8 +210,7 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once) -> io::Result<(
 }
 
 fn figures(item: &Item, server: &str, measured: Measured, used: Used, machine: &Machine) -> Run {
-    let measured =
-        if used.jit_share() > 0.0 { measured.with("JIT % of CPU", used.jit_share() * 100.0) } else { measured };
+    let measured = if used.jit.is_some() { measured.with("JIT % of CPU", used.jit_share() * 100.0) } else { measured };
     Run {
         workload: item.name.clone(),
         family: item.family.clone(),

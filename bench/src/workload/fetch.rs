@@ -119,7 +119,8 @@ impl Work for Fetch {
             rate: pace.rate,
         };
         let outcome = load.run(gate)?;
-        let bytes = outcome.bytes_in;
+        // A partial batch at the end of a response is of no use to a consumer.
+        let bytes = outcome.bytes_in.min(outcome.replies * step * batch.len() as u64);
         Ok(Measured { bytes, ..Measured::of(outcome, 0, records * step) })
     }
 

@@ -75,6 +75,10 @@ impl Work for Heartbeats {
         Ok(measured)
     }
 
+    fn needs_initial_rebalance_delay(&self) -> bool {
+        self.protocol == Protocol::Classic
+    }
+
     fn unit(&self) -> Unit {
         Unit::Time
     }

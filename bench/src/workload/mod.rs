@@ -62,6 +62,11 @@ pub trait Work: Sync {
         Vec::new()
     }
 
+    /// Whether it counts on `group.initial.rebalance.delay.ms` to form a classic group in one generation.
+    fn needs_initial_rebalance_delay(&self) -> bool {
+        false
+    }
+
     /// Whether several nodes can share it.
     fn divides(&self) -> bool {
         false

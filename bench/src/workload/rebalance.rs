@@ -74,6 +74,10 @@ impl Work for Rebalance {
         Ok(Measured { requests: u64::from(self.members), records: 0, bytes: 0, seconds, latency, figures })
     }
 
+    fn needs_initial_rebalance_delay(&self) -> bool {
+        self.protocol == Protocol::Classic
+    }
+
     fn unit(&self) -> Unit {
         Unit::Whole
     }
