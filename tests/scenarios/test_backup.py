@@ -137,6 +137,18 @@ def test_a_backup_on_the_same_disk_shares_blocks_and_never_changes(make_broker, 
         disk.remove()
 
 
+def test_partitions_that_were_never_written_are_no_damage(make_broker):
+    broker = make_broker().start()
+    create_topic(broker, "unused", 3)
+    for name, before in [("running", lambda: None), ("stopped", broker.stop)]:
+        before()
+        corelog("backup", broker, broker.directory / name)
+        restored = make_broker()
+        corelog("restore", restored, broker.directory / name)
+        assert read_committed(restored.start(), "unused") == []
+    run([CORELOG, "verify", broker.data])
+
+
 def test_damage_is_found_and_not_restored(make_broker):
     broker, restored = make_broker(), make_broker()
     backup = filled(broker)

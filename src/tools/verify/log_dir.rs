@@ -13,8 +13,8 @@ use crate::tools::FileError;
 use std::collections::HashMap;
 use std::path::Path;
 
-/// Where a log begins and ends.
-type Ends = HashMap<TopicPartition, (Offset, Offset)>;
+/// The log end offset of each partition.
+type Ends = HashMap<TopicPartition, Offset>;
 
 /// Looks at everything in `dir`.
 pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
@@ -44,9 +44,9 @@ pub fn verify_log_dir(dir: &Path, report: &mut Report<'_>) -> Result<(), FileErr
         }
         if kind != DirKind::Delete {
             let gaps = partition::may_have_gaps(dir, &partition);
-            let found = partition::verify(&path, &partition, gaps, report)?;
+            let end = partition::verify(&path, &partition, gaps, report)?;
             if kind == DirKind::Live {
-                ends.extend(found.map(|found| (partition, found)));
+                ends.insert(partition, end);
             }
         }
     }
@@ -96,7 +96,7 @@ fn checkpoints(dir: &Path, ends: &Ends, report: &mut Report<'_>) -> Result<(), F
             }
             match ends.get(partition) {
                 None => report.finding(&path, format_args!("names {partition}, which is not in this directory")),
-                Some((_, end)) if offset > *end => {
+                Some(end) if offset > *end => {
                     report.finding(
                         &path,
                         format_args!("{partition} is checkpointed at offset {offset}, beyond its log end offset {end}"),

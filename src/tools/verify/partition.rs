@@ -25,13 +25,13 @@ pub fn may_have_gaps(log_dir: &Path, partition: &TopicPartition) -> bool {
             .is_some_and(|cleaned| cleaned.get(partition).is_some())
 }
 
-/// Looks at a partition; gives where its log begins and ends, if it has segments.
+/// Looks at a partition; returns its log end offset.
 pub fn verify(
     dir: &Path,
     partition: &TopicPartition,
     gaps: bool,
     report: &mut Report<'_>,
-) -> Result<Option<(Offset, Offset)>, FileError> {
+) -> Result<Offset, FileError> {
     report.summary.partitions += 1;
     let entries = fs::read_dir(dir).map_err(FileError::of(dir))?;
     let of_kind = |wanted: FileKind| -> Vec<Offset> {
@@ -53,7 +53,8 @@ pub fn verify(
     if &*partition.topic == CLUSTER_METADATA_TOPIC {
         metadata_files(dir, &entries, report)?;
     }
-    Ok(segments.first().map(|first| (*first, end.unwrap_or(*first))))
+    // A partition gets its first segment with its first record.
+    Ok(end.or(segments.first().copied()).unwrap_or(Offset::ZERO))
 }
 
 fn leftovers(dir: &Path, entries: &[DirEntry], segments: &[Offset], report: &mut Report<'_>) {

@@ -50,6 +50,17 @@ fn what_kafka_wrote_is_whole() {
     assert_eq!((summary.partitions, summary.findings), (1, 0), "{text}");
 }
 
+#[test]
+fn a_partition_without_segments_is_whole_unless_a_checkpoint_says_that_it_had_records() {
+    let dir = kafka();
+    std::fs::create_dir(dir.path().join("unused-0")).unwrap();
+    for (offset, findings) in [(0, 0), (7, 1)] {
+        std::fs::write(dir.path().join("replication-offset-checkpoint"), format!("0\n1\nunused 0 {offset}\n")).unwrap();
+        let (summary, text) = look(dir.path());
+        assert_eq!(summary.findings, findings, "{text}");
+    }
+}
+
 /// Changes one file of a fresh copy; what is told must name the file and say `what`.
 fn damage(file: &str, what: &str, change: impl Fn(&mut Vec<u8>)) {
     let dir = kafka();
