@@ -133,7 +133,7 @@ fn serve(config: Config) -> ExitCode {
 }
 
 fn restart(arguments: RestartArguments) -> ExitCode {
-    let outcome = match (load(arguments.file, arguments.overrides), arguments.trial) {
+    let outcome = match (load(arguments.file.or(arguments.config), arguments.overrides), arguments.trial) {
         (Err(error), _) => Err(error.to_string()),
         (Ok(config), Some(running)) => broker::restart::try_start(&config, &running),
         (Ok(config), None) => broker::restart::request(&config),

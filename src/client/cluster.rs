@@ -129,8 +129,8 @@ impl Cluster {
                         return Err(ClientError::Timeout(format!("Timed out after {ms} ms: {error}")));
                     }
                     if let ClientError::Network(why) = &error {
-                        let left = self.until.map_or(self.options.api_timeout, |until| until.since(clock::mono()));
-                        let seconds = left.as_secs_f32().ceil();
+                        // Not the time that is left: a text that changes would be printed again each second.
+                        let seconds = self.options.api_timeout.as_secs_f32().ceil();
                         self.warn(&format!("{why}; retrying for up to {seconds} s"));
                     }
                     self.forget(&error);

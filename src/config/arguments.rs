@@ -72,6 +72,9 @@ pub struct RestartArguments {
     /// The running broker's properties file; the broker is found by its metadata log directory
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
+    /// The same file, given as for status, doctor and backup
+    #[arg(long, short, value_name = "server.properties", conflicts_with = "file")]
+    pub config: Option<PathBuf>,
     /// An override that the broker was started with, such as log.dirs; used only to find the broker
     #[arg(long = "override", value_name = "key=value", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,

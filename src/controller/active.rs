@@ -129,7 +129,7 @@ fn first_records(image: &MetadataImage, node: LocalNode, bootstrap: Vec<Metadata
         draft.extend(features::one_min_isr(draft.image(), node.min_isr));
     }
     let version = draft.image().metadata_version();
-    tracing::info!("the metadata log is empty: writing the bootstrap records with metadata.version {version}");
+    tracing::info!("the metadata log is empty: writing the bootstrap records with metadata.version level {version}");
     let mut records = draft.finish(()).records;
     if version >= METADATA_VERSION_TRANSACTIONS {
         records.insert(0, BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into());

@@ -130,7 +130,7 @@ def test_a_restart_takes_the_new_program_and_refuses_what_would_not_start(make_c
     assert "stopping" not in node.log.read_text()
 
     install(f'echo "the new program holds" $(readlink /proc/$$/fd/* | grep -c -e : -e /data/); exec {paths.CORELOG} "$@"')
-    corelog("restart", node.file)
+    corelog("restart", "--config", node.file)
     # No socket, ring or log is inherited; the shell has a pipe of its own.
     assert re.search(r"the new program holds [012]\n", node.log.read_text()), node.tail()
     assert node.cluster.high_watermark("alone") == 1
