@@ -12,7 +12,7 @@ exec </dev/null
 export LC_ALL=C.UTF-8 CARGO_TERM_COLOR=never PYTHONDONTWRITEBYTECODE=1 DEBIAN_FRONTEND=noninteractive
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target
 tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$tools" "$logs"
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_LTO=off # builds sooner
 only=${1:-all}; [ $# -eq 0 ] || shift
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
@@ -73,6 +73,9 @@ kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which 
   mvn -q -B -f tests/pom.xml -Dkafka.version=3.9.1 dependency:copy-dependencies -DincludeScope=runtime \
     -DexcludeArtifactIds=kafka-streams,rocksdbjni -DoutputDirectory="$tools/kafka-3.9.1" || return
   cp tests/pom.xml "$tools/kafka/pom.xml"
+}
+librdkafka() { # its C code is not optimized, which takes a third of the time; CFLAGS must not reach the broker's build
+  CFLAGS="-O0 -g0" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 cargo build --release -p corelog-clients --target-dir "$tools/librdkafka"
 }
 franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
   (cd tests/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
@@ -141,27 +144,32 @@ step "Debian packages" packages
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
 # Always both packages: each alone gives dependencies other features, and the broker would be compiled again.
 both=(-p corelog -p bench)
-# Beside the release build, since the compiler uses one core for minutes of each.
-([ "$only" != all ] || cargo build "${both[@]}" --bins --tests) >"$logs/debug-build.log" 2>&1 & debug=$!
-step "release build" cargo build --release "${both[@]}" -p simulation -p quorum-simulation \
-  --bin corelog --bin simulation --bin quorum-simulation
-step "librdkafka" cargo build --release -p corelog-clients
+# At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
+nice cargo build --release "${both[@]}" -p simulation -p quorum-simulation --bin corelog --bin simulation --bin quorum-simulation \
+  >"$logs/release-build.log" 2>&1 & release=$!
+if [ "$only" = packages ]; then
+  step "release build" wait "$release"; step "python packages" wait "$python"
+  start_packaging; collect packaging; scenarios packages packages "$@"; finish
+fi
+if [ "$only" = all ]; then
+  step "debug build" cargo build "${both[@]}" --bins --tests
+  rust_tests rust "${both[@]}"
+fi
+step "librdkafka" librdkafka
 step "franz-go" franz_go
 step "python packages" wait "$python"
 step "Apache Kafka tools" wait "$maven"
-if [ "$only" = packages ]; then start_packaging; collect packaging; scenarios packages packages "$@"; finish; fi
 { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
 step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
-step "debug build" wait "$debug"
+step "old clients" wait "$old"
+step "release build" wait "$release"
 if [ "$only" = all ]; then
-  rust_tests rust "${both[@]}"
   short_campaign # measures, so nothing runs beside it
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
-step "old clients" wait "$old"
 scenarios clients "$@"
 if [ "$only" = all ]; then collect simulation quorum rustfmt clippy packaging; scenarios packages packages; fi
 finish

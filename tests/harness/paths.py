@@ -11,7 +11,7 @@ SCRATCH = TARGET / "test-scratch"
 #: the broker under test: `corelog`, or `apache-kafka` to prove a scenario on the original
 BROKER = os.environ.get("BROKER", "corelog")
 CORELOG = Path(os.environ.get("CORELOG_BIN", TARGET / "release" / "corelog"))
-RDK = Path(os.environ.get("RDK_BIN", TARGET / "release" / "rdk"))
+RDK = Path(os.environ.get("RDK_BIN", TOOLS / "librdkafka" / "release" / "rdk"))
 FRANZ_GO = TOOLS / "franz-go"
 KAFKA_JARS = TOOLS / "kafka"
 LOG4J = ROOT / "tests" / "log4j2.xml"
