@@ -140,7 +140,7 @@ impl UnrecoveredLog {
             queue: VecDeque::new(),
             writing: false,
             flushing: false,
-            epochs_unwritten: says_otherwise(on_disk.unwrap_or_default(), &epochs, end),
+            epochs_unwritten: on_disk.is_none_or(|on_disk| says_otherwise(on_disk, &epochs, end)),
             epoch_begun: false,
             replacing: false,
             generation: 0,

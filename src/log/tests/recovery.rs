@@ -251,3 +251,12 @@ fn what_follows_the_lost_end_of_a_segment_is_deleted_and_no_hole_is_left() {
         assert_eq!((log.end_offset(), log.segment_count()), (end, 1), "{left}");
     }
 }
+
+#[test]
+fn a_malformed_epoch_file_is_replaced_also_where_no_record_is_left() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = open(dir.path(), &small(), CLEAN).dir().join("leader-epoch-checkpoint");
+    fs::write(&path, [0; 8]).unwrap();
+    open(dir.path(), &small(), UNCLEAN).close().unwrap();
+    assert_eq!(Epochs::decode(&fs::read_to_string(path).unwrap()), Some(Epochs::default()));
+}

@@ -89,7 +89,8 @@ fn topic_id(dir: &Path, report: &mut Report<'_>) {
 
 fn epochs(dir: &Path, report: &mut Report<'_>) -> Option<Epochs> {
     let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-    let bytes = fs::read(&path).ok()?;
+    // Kafka creates it empty.
+    let bytes = fs::read(&path).ok().filter(|bytes| !bytes.is_empty())?;
     let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
     if epochs.is_none() {
         report.finding(

@@ -54,6 +54,7 @@ fn what_kafka_wrote_is_whole() {
 fn a_partition_without_segments_is_whole_unless_a_checkpoint_says_that_it_had_records() {
     let dir = kafka();
     std::fs::create_dir(dir.path().join("unused-0")).unwrap();
+    std::fs::write(dir.path().join("unused-0/leader-epoch-checkpoint"), "").unwrap();
     for (offset, findings) in [(0, 0), (7, 1)] {
         std::fs::write(dir.path().join("replication-offset-checkpoint"), format!("0\n1\nunused 0 {offset}\n")).unwrap();
         let (summary, text) = look(dir.path());
