@@ -14,6 +14,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 const BUFFERS: u16 = 1024;
 const BUFFER_BYTES: usize = 4096;
 const REPLY_BYTES: usize = 64;
+/// The size of a request for a range.
+pub const FETCH_REQUEST_BYTES: usize = 100;
+/// The bytes in front of a range.
+const HEAD_BYTES: usize = 64;
 /// A file is given up for a new one at this size, so that appends go to new blocks and memory is not filled.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// ext4 gains from blocks reserved ahead.
@@ -25,11 +29,26 @@ const SEND: u64 = 3;
 const WRITE: u64 = 4;
 const WRITABLE: u64 = 5;
 
+#[derive(Default)]
 struct Connection {
     /// The frame being received, or the range being sent.
     buffer: Vec<u8>,
     position: u64,
+    /// Unsent bytes of the current range and its head.
     left: usize,
+    /// Received bytes of a request that is not complete yet.
+    partial_request: usize,
+    /// Ranges that were requested and are not completely sent.
+    pending_ranges: usize,
+}
+
+impl Connection {
+    /// How many requests `len` more bytes complete. An open loop sends the next request without waiting for the reply.
+    fn count_requests(&mut self, len: usize, request_bytes: usize) -> usize {
+        let received = self.partial_request + len;
+        self.partial_request = received % request_bytes;
+        received / request_bytes
+    }
 }
 
 struct Server {
@@ -66,6 +85,10 @@ pub fn serve(args: &ServeArgs) -> io::Result<()> {
         libc::listen(listener.as_raw_fd(), 1024);
     }
     println!("{}", listener.local_addr()?);
+    serve_on(&listener, args)
+}
+
+fn serve_on(listener: &TcpListener, args: &ServeArgs) -> io::Result<()> {
     let mut server = Server::new(args)?;
     server.push(
         &opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).flags(libc::SOCK_NONBLOCK).build().user_data(ACCEPT << 56),
@@ -169,8 +192,8 @@ impl Server {
             RECEIVE if self.kind == Kind::Produce => return self.frame_received(fd, result as usize),
             RECEIVE => self.chunk_received(fd, cqueue::buffer_select(flags).unwrap_or(0), result as usize, flags),
             SEND if self.kind == Kind::BareEcho => self.provide(id),
-            SEND if self.kind == Kind::ReadSend => return self.range_goes_on(fd),
-            WRITABLE => return self.range_goes_on(fd),
+            SEND if self.kind == Kind::ReadSend => self.range_sent(fd),
+            WRITABLE => self.continue_range(fd),
             WRITE if result < 0 => return Err(io::Error::from_raw_os_error(-result)),
             WRITE => self.frame_written(fd),
             _ => {}
@@ -188,7 +211,7 @@ impl Server {
         }
         let buffer =
             if matches!(self.kind, Kind::Produce | Kind::ReadSend) { vec![0; self.size + 4096] } else { Vec::new() };
-        self.connections[index] = Some(Connection { buffer, position: 0, left: 0 });
+        self.connections[index] = Some(Connection { buffer, ..Connection::default() });
         self.receive(fd);
     }
 
@@ -212,7 +235,7 @@ impl Server {
             }
             Kind::Sendfile | Kind::ReadSend => {
                 self.provide(id);
-                self.range_begins(fd);
+                self.ranges_requested(fd, len);
             }
             _ => self.turn.push((fd, id, len)),
         }
@@ -245,7 +268,8 @@ impl Server {
                 self.advance(len as u64)?;
             }
             self.provide(id);
-            self.send_reply(fd);
+            let requests = self.connections[fd as usize].as_mut().map_or(0, |c| c.count_requests(len, self.size));
+            (0..requests).for_each(|_| self.send_reply(fd));
         }
         Ok(())
     }
@@ -290,45 +314,90 @@ impl Server {
         Ok(())
     }
 
-    /// A request for a range: its size goes first, then the bytes.
-    fn range_begins(&mut self, fd: RawFd) {
+    fn ranges_requested(&mut self, fd: RawFd, len: usize) {
+        let Some(connection) = &mut self.connections[fd as usize] else { return };
+        let was_idle = connection.pending_ranges == 0;
+        connection.pending_ranges += connection.count_requests(len, FETCH_REQUEST_BYTES);
+        if was_idle && connection.pending_ranges > 0 {
+            self.begin_range(fd);
+        }
+    }
+
+    fn range_sent(&mut self, fd: RawFd) {
+        let Some(connection) = &mut self.connections[fd as usize] else { return };
+        connection.pending_ranges = connection.pending_ranges.saturating_sub(1);
+        if connection.pending_ranges > 0 {
+            self.begin_range(fd);
+        }
+    }
+
+    /// The head with the size goes first, then the bytes.
+    fn begin_range(&mut self, fd: RawFd) {
         let size = self.size;
-        let kind = self.kind;
         let position = self.file_position;
         self.file_position = (self.file_position + size as u64) % (64 << 20);
         let Some(connection) = &mut self.connections[fd as usize] else { return };
         connection.position = if position + size as u64 > 64 << 20 { 0 } else { position };
-        connection.left = size;
-        let mut head = [0_u8; 64];
-        head[..4].copy_from_slice(&(60 + size as u32).to_be_bytes());
-        if kind == Kind::ReadSend {
-            connection.buffer[..64].copy_from_slice(&head);
-            let read = self.file.read_at(&mut connection.buffer[64..64 + size], connection.position).unwrap_or(0);
-            connection.left = 0;
-            let entry =
-                opcode::Send::new(Fd(fd), connection.buffer.as_ptr(), 64 + read as u32).flags(libc::MSG_WAITALL);
-            self.push(&entry.build().user_data(SEND << 56 | fd as u64));
-            return;
+        if self.kind == Kind::Sendfile {
+            connection.left = HEAD_BYTES + size;
+            return self.continue_range(fd);
         }
-        // SAFETY: the head's 64 bytes fit into an empty socket buffer.
-        unsafe { libc::send(fd, head.as_ptr().cast(), 64, libc::MSG_MORE) };
-        let _ = self.range_goes_on(fd);
+        connection.buffer[..HEAD_BYTES].copy_from_slice(&head_of(size));
+        let read = self.file.read_at(&mut connection.buffer[HEAD_BYTES..][..size], connection.position).unwrap_or(0);
+        let entry = opcode::Send::new(Fd(fd), connection.buffer.as_ptr(), (HEAD_BYTES + read) as u32);
+        self.push(&entry.flags(libc::MSG_WAITALL).build().user_data(SEND << 56 | fd as u64));
     }
 
-    fn range_goes_on(&mut self, fd: RawFd) -> io::Result<()> {
-        let Some(connection) = &mut self.connections[fd as usize] else { return Ok(()) };
+    fn continue_range(&mut self, fd: RawFd) {
+        let Some(connection) = &mut self.connections[fd as usize] else { return };
         while connection.left > 0 {
-            let mut offset = connection.position as i64;
-            // SAFETY: both descriptors are open, the offset is ours.
-            let sent = unsafe { libc::sendfile(fd, self.file.as_raw_fd(), &raw mut offset, connection.left) };
+            let sent = if connection.left > self.size {
+                let head = &head_of(self.size)[HEAD_BYTES + self.size - connection.left..];
+                // SAFETY: the descriptor is open, and the kernel reads `head` during the call only.
+                unsafe { libc::send(fd, head.as_ptr().cast(), head.len(), libc::MSG_MORE) }
+            } else {
+                let mut offset = (connection.position + (self.size - connection.left) as u64) as i64;
+                // SAFETY: both descriptors are open, the offset is ours.
+                unsafe { libc::sendfile(fd, self.file.as_raw_fd(), &raw mut offset, connection.left) }
+            };
             if sent <= 0 {
                 let entry = opcode::PollAdd::new(Fd(fd), libc::POLLOUT as u32).build();
-                self.push(&entry.user_data(WRITABLE << 56 | fd as u64));
-                return Ok(());
+                return self.push(&entry.user_data(WRITABLE << 56 | fd as u64));
             }
-            connection.position += sent as u64;
             connection.left -= sent as usize;
         }
-        Ok(())
+        self.range_sent(fd);
+    }
+}
+
+fn head_of(range_bytes: usize) -> [u8; HEAD_BYTES] {
+    let mut head = [0; HEAD_BYTES];
+    head[..4].copy_from_slice(&((HEAD_BYTES - 4 + range_bytes) as u32).to_be_bytes());
+    head
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
+    use std::time::Duration;
+
+    #[test]
+    fn requests_that_arrive_together_each_get_a_reply() {
+        const REQUESTS: usize = 50;
+        for (kind, size) in [(Kind::SmallAppend, 100), (Kind::Sendfile, 1 << 20), (Kind::ReadSend, 1 << 20)] {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let args = ServeArgs { kind, core: 0, size, dir: std::env::temp_dir() };
+            std::thread::spawn(move || serve_on(&listener, &args));
+            client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            client.write_all(&[0; FETCH_REQUEST_BYTES * REQUESTS]).unwrap();
+            let mut reply = vec![0; if kind == Kind::SmallAppend { REPLY_BYTES } else { HEAD_BYTES + size }];
+            for number in 0..REQUESTS {
+                client.read_exact(&mut reply).unwrap();
+                assert_eq!(reply[..4], (reply.len() as u32 - 4).to_be_bytes(), "{kind:?}, reply {number}");
+            }
+        }
     }
 }

@@ -56,7 +56,7 @@ pub const fn fetch(kind: Kind, size: usize) -> Floor {
     Floor {
         kind,
         size,
-        request_bytes: 100,
+        request_bytes: crate::bare::FETCH_REQUEST_BYTES,
         connections: 4,
         in_flight: 1,
         length: Length::Requests(requests),
