@@ -13,6 +13,8 @@ use std::io;
 const COPIED_TOGETHER_BYTES_MAX: usize = 2048;
 /// Small file ranges and the bytes between them leave in sends of up to this size.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
+/// Up to this size, a part shares a packet with the bytes before it. Larger ones measured cheaper when they start a packet.
+const SHARED_PACKET_BYTES_MAX: usize = 128 << 10;
 /// A response of many parts lets the other tasks of the core run after so many bytes.
 const YIELD_AFTER_BYTES: usize = 256 << 10;
 
@@ -92,8 +94,7 @@ impl Batch {
     }
 }
 
-/// Sends in as few packets as possible. A fetch response has bytes behind each file range, and a packet of their own would cost
-/// as much as tens of kilobytes.
+/// Sends in few packets: one costs as much as tens of kilobytes, and a fetch response has bytes between its file ranges.
 async fn send_parts(stream: &Stream, parts: Vec<Part>, path: FetchPath) -> io::Result<()> {
     let in_memory = |part: &Part| if let Part::Bytes(bytes) = part { Some(bytes.clone()) } else { None };
     if parts.iter().all(|part| matches!(part, Part::Bytes(_))) {
@@ -111,33 +112,34 @@ async fn send_parts(stream: &Stream, parts: Vec<Part>, path: FetchPath) -> io::R
             since_yield = 0;
             runtime::let_others_run().await;
         }
-        since_yield += part.len();
-        let gathers = is_gathered(&part);
-        if gathers && gathered.len() + part.len() > capacity {
-            send_corked(stream, &mut gathered).await?;
+        let (part_bytes, gathers) = (part.len(), is_gathered(&part));
+        since_yield += part_bytes;
+        if gathers && gathered.len() + part_bytes > capacity {
+            send_gathered(stream, &mut gathered, part_bytes).await?;
         }
         match part {
             Part::Bytes(bytes) if gathers => gathered.extend(&bytes),
             Part::Bytes(bytes) => {
-                send_corked(stream, &mut gathered).await?;
+                send_gathered(stream, &mut gathered, part_bytes).await?;
                 stream.send_one(bytes).await?;
             }
             Part::File { file, position, len } => {
                 if !(gathers && file.read_if_cached(&mut gathered, position, len as usize)) {
-                    send_corked(stream, &mut gathered).await?;
+                    send_gathered(stream, &mut gathered, part_bytes).await?;
                     stream.send_file(&file, position, u64::from(len), path).await?;
                 }
             }
         }
     }
-    stream.send_slice(gathered.as_ref()).await?;
-    stream.set_corked(false);
-    Ok(())
+    stream.send_slice(gathered.as_ref()).await
 }
 
-async fn send_corked(stream: &Stream, gathered: &mut Buffer) -> io::Result<()> {
-    stream.set_corked(true);
-    stream.send_slice(gathered.as_ref()).await?;
+async fn send_gathered(stream: &Stream, gathered: &mut Buffer, next_part_bytes: usize) -> io::Result<()> {
+    if next_part_bytes <= SHARED_PACKET_BYTES_MAX {
+        stream.send_prefix(gathered.as_ref()).await?;
+    } else {
+        stream.send_slice(gathered.as_ref()).await?;
+    }
     gathered.truncate(0);
     Ok(())
 }

@@ -7,6 +7,10 @@ use bytes::Bytes;
 use nix::sys::socket::{MsgFlags, sendmsg};
 use std::io;
 
+/// The most that [`Stream::send_prefix`] holds back. More could fill the smallest socket buffer, and the rest would wait for
+/// room that nothing frees.
+const HELD_BYTES_MAX: usize = 2048;
+
 impl Stream {
     /// Sends all of `parts`, one behind the other, straight from their memory. One send at a time per connection.
     ///
@@ -37,7 +41,22 @@ impl Stream {
     /// # Errors
     /// As [`Self::send`].
     pub async fn send_slice(&self, bytes: &[u8]) -> io::Result<()> {
-        let sent = if bytes.is_empty() { 0 } else { self.send_now(bytes)? };
+        self.send_slice_with(bytes, 0).await
+    }
+
+    /// [`Self::send_slice`] of bytes that share a packet with the next send, which must follow.
+    ///
+    /// This is `MSG_MORE` and not `TCP_CORK`: under BBR, a cork around 192 KiB or more made the kernel pace responses at a
+    /// hundredth of the bandwidth.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub async fn send_prefix(&self, bytes: &[u8]) -> io::Result<()> {
+        self.send_slice_with(bytes, if bytes.len() <= HELD_BYTES_MAX { libc::MSG_MORE } else { 0 }).await
+    }
+
+    async fn send_slice_with(&self, bytes: &[u8], flags: i32) -> io::Result<()> {
+        let sent = if bytes.is_empty() { 0 } else { self.send_now(bytes, flags)? };
         if sent == bytes.len() { Ok(()) } else { self.send_one(Bytes::copy_from_slice(&bytes[sent..])).await }
     }
 
@@ -61,11 +80,11 @@ impl Stream {
     }
 
     /// What the socket takes of `bytes` at once.
-    fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
+    fn send_now(&self, bytes: &[u8], flags: i32) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
             return socket.send_now(Bytes::copy_from_slice(bytes));
         }
-        let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
+        let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
         // SAFETY: the kernel reads `bytes` during the call only; the socket is open as long as `self`.
         let sent = unsafe { libc::send(self.socket().fd(), bytes.as_ptr().cast(), bytes.len(), flags) };
         unless_passing(errno::of_call(sent))
@@ -76,7 +95,6 @@ impl Stream {
         if let Some(socket) = self.simulated() {
             return socket.send(part).await;
         }
-        self.set_corked(false);
         let core = Core::with(Clone::clone);
         loop {
             let send =
@@ -98,7 +116,6 @@ impl Stream {
         if let Some(socket) = self.simulated() {
             return socket.send(parts.concat().into()).await;
         }
-        self.set_corked(false);
         let core = Core::with(Clone::clone);
         while !parts.is_empty() {
             let vectors = SendParts::new(parts);
@@ -117,7 +134,7 @@ struct Direct<'a>(&'a Stream);
 
 impl io::Write for Direct<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.send_now(bytes)
+        self.0.send_now(bytes, 0)
     }
 
     fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {

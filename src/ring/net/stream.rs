@@ -4,7 +4,6 @@ use super::receive::Receive;
 use crate::ring::reactor::{Core, Op};
 use crate::ring::sim;
 use bytes::Bytes;
-use std::cell::Cell;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -68,13 +67,12 @@ pub struct Stream(Rc<Inner>);
 struct Inner {
     socket: Rc<Socket>,
     receive: Rc<Receive>,
-    corked: Cell<bool>,
 }
 
 impl Stream {
     pub(super) fn new(socket: Rc<Socket>) -> Self {
         let receive = Receive::new(socket.clone());
-        Self(Rc::new(Inner { socket, receive, corked: Cell::new(false) }))
+        Self(Rc::new(Inner { socket, receive }))
     }
 
     pub(super) fn socket(&self) -> &Rc<Socket> {
@@ -90,14 +88,6 @@ impl Stream {
 
     pub(super) fn receive(&self) -> &Rc<Receive> {
         &self.0.receive
-    }
-
-    /// While corked, only full packets leave (`TCP_CORK`). Every send that may wait uncorks: the bytes held back could be
-    /// those that fill a small socket buffer.
-    pub fn set_corked(&self, corked: bool) {
-        if self.0.corked.replace(corked) != corked && self.simulated().is_none() {
-            self.0.socket.set_option(libc::IPPROTO_TCP, libc::TCP_CORK, corked.into());
-        }
     }
 
     /// Who is at the other end.

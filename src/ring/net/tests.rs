@@ -277,10 +277,8 @@ fn a_file_leaves_with_equal_bytes_on_each_path() {
                 })
                 .await;
                 let head = vec![0xA5; head];
-                stream.set_corked(true);
-                stream.send_slice(&head).await.unwrap();
+                stream.send_prefix(&head).await.unwrap();
                 stream.send_file(&file, position as u64, len as u64, path).await.unwrap();
-                stream.set_corked(false);
                 stream.shutdown();
                 client.await;
                 let expected = [&head, &content[position..position + len]].concat();
@@ -291,34 +289,31 @@ fn a_file_leaves_with_equal_bytes_on_each_path() {
 }
 
 #[test]
-fn a_socket_is_uncorked_before_a_sender_waits() {
+fn a_short_prefix_waits_for_the_next_send_and_a_long_one_does_not() {
     on_each_backend(async || {
-        let (stream, client) = accept_from(|mut socket| socket.read_exact(&mut [0; 3]).unwrap()).await;
-        let is_corked = || {
-            let (mut value, mut len) = (0, size_of::<libc::c_int>() as libc::socklen_t);
-            // SAFETY: the kernel writes one integer.
-            unsafe {
-                libc::getsockopt(
-                    stream.socket().fd(),
-                    libc::IPPROTO_TCP,
-                    libc::TCP_CORK,
-                    (&raw mut value).cast(),
-                    &raw mut len,
-                )
+        let dir = tempfile::tempdir().unwrap();
+        let file = File::open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
+        file.write_at(&pattern(10), 0).unwrap();
+        let mut was_held = false;
+        for (prefix, path) in [(2048, FetchPath::Sendfile), (88, FetchPath::ReadSend), (2049, FetchPath::Sendfile)] {
+            let (listener, address) = listener();
+            let _client = TcpStream::connect(address).unwrap();
+            let (stream, _) = listener.accept().await.unwrap();
+            let unsent_bytes = || {
+                let mut bytes: libc::c_int = 0;
+                // SAFETY: the kernel writes one integer.
+                assert_eq!(unsafe { libc::ioctl(stream.socket().fd(), libc::SIOCOUTQNSD, &raw mut bytes) }, 0);
+                bytes as usize
             };
-            value != 0
-        };
-        for way in 0..3 {
-            stream.set_corked(true);
-            assert!(is_corked());
-            match way {
-                0 => stream.writable().await.unwrap(),
-                1 => stream.send_one("a".into()).await.unwrap(),
-                _ => stream.send(vec!["b".into(), "c".into()]).await.unwrap(),
-            }
-            assert!(!is_corked(), "way {way}");
+            stream.send_prefix(&pattern(prefix)).await.unwrap();
+            let held = unsent_bytes();
+            assert!(held <= 2048, "{held} bytes are held back");
+            // The kernel sends held bytes after 200 ms, so a stalled test may miss one.
+            was_held |= held == prefix;
+            stream.send_file(&file, 0, 10, path).await.unwrap();
+            assert_eq!(unsent_bytes(), 0, "{path:?}");
         }
-        client.await;
+        assert!(was_held);
     });
 }
 

@@ -194,7 +194,6 @@ impl Stream {
 
     /// Waits until the socket takes more.
     pub async fn writable(&self) -> io::Result<()> {
-        self.set_corked(false);
         let core = Core::with(Clone::clone);
         let request = Request::Socket(self.socket().fd(), SocketCall::Writable);
         let owner = Owner::socket(self.socket().clone());
