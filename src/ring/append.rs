@@ -7,6 +7,7 @@
 
 use super::fs::FsKind;
 use super::process::{KernelVersion, kernel_version};
+use super::read_failures::ReadFailures;
 use super::residency::{KnownResidency, Residency};
 use crate::base::Instant;
 use std::collections::HashMap;
@@ -67,6 +68,7 @@ pub(crate) struct Device {
     uncached_reads: AtomicBool,
     /// How the kernel tells what is in the page cache.
     pub(super) residency: KnownResidency,
+    pub(super) read_failures: ReadFailures,
 }
 
 impl Device {
@@ -103,6 +105,7 @@ impl Device {
             watched_until: AtomicU64::new(0),
             uncached_reads: AtomicBool::new(uncached),
             residency: KnownResidency::new(),
+            read_failures: ReadFailures::default(),
         }
     }
 

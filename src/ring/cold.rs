@@ -111,14 +111,17 @@ impl File {
         Ok(buffer.freeze())
     }
 
-    /// Whether a range can be read; looked at only where reading this file failed before. Who begins to send a range that
-    /// cannot be read has to close the connection, with the other answers in it.
+    /// Whether a range can be read; checked only for a file that has failed a read. A read that fails during a send
+    /// closes the connection, and the other partitions of the response are lost with it.
     ///
     /// # Errors
     /// Of the read.
     pub(crate) async fn check_readable(&self, pos: u64, len: usize) -> io::Result<()> {
+        if !self.has_failed_a_read() {
+            return Ok(());
+        }
         let mut done = 0;
-        while self.is_distrusted() && done < len {
+        while done < len {
             let read = Box::pin(self.read_cold(pos + done as u64, CHUNK_BYTES.min(len - done))).await?;
             if read.is_empty() {
                 break;

@@ -37,6 +37,7 @@ mod pool;
 pub mod probe;
 pub mod process;
 mod reactor;
+mod read_failures;
 mod residency;
 mod retry;
 pub mod rotating_file;

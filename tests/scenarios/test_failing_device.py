@@ -175,7 +175,7 @@ def unreadable(request):
 
 def test_what_cannot_be_read_is_answered_as_such_and_fences_nothing(unreadable, make_broker):
     """Where a batch begins can be read, the batch cannot: the answer has begun when that is found. Then the connection is
-    closed, once for each log; from then on the answer is an error for what cannot be read, and the records for the rest."""
+    closed, once for each segment; from then on the answer is an error for what cannot be read, and the records for the rest."""
     disk, topic, count = unreadable, "cold", 150
     broker = make_broker()
     start_on_both(broker, disk)
@@ -202,3 +202,26 @@ def test_what_cannot_be_read_is_answered_as_such_and_fences_nothing(unreadable, 
         assert producer.send(topic, value=VALUE, partition=p).get(30).offset == count
     producer.close()
     assert "log dir failed" not in broker.log.read_text()
+
+
+def test_a_segment_that_failed_a_read_is_remembered_when_its_file_is_reopened(unreadable, make_broker):
+    """A log keeps one closed segment open, so readers of two segments reopen both in turn."""
+    disk, topic = unreadable, "cold"
+    broker = make_broker()
+    broker.dirs = [str(disk.path / "data")]
+    broker.properties["log.dirs"] = broker.dirs[0]
+    broker.start()
+    create(broker, {topic: {"segment.bytes": str(1 << 20)}}, 1)
+    producer = KafkaProducer(bootstrap_servers=broker.address, acks="all", retries=0, batch_size=100_000)
+    for future in [producer.send(topic, value=VALUE, partition=0) for _ in range(250)]:
+        future.get(30)
+    producer.close()
+    broker.stop()  # no flush of a rolled segment is under way when the device fails
+    broker.start()
+    closed = sorted(int(path.stem) for path in (disk.path / "data" / f"{topic}-0").glob("*.log"))[:2]
+    assert [fetch(broker, topic, [0], base) for base in closed] == [{0: (0, True)}] * 2
+    forget_cached(disk)
+    disk.fail()
+    answers = [fetch(broker, topic, [0], base) for base in closed * 3]
+    assert answers == [None] * 2 + [{0: (56, False)}] * 4
+    disk.heal()

@@ -7,6 +7,7 @@ use super::append::Device;
 use super::cold::ColdRange;
 use super::descriptor::Descriptor;
 use super::errno;
+use super::file_identity::{FileIdentity, identity_of};
 use super::fs::FsKind;
 use super::reactor::{Core, FileCall, Keep, Owner, Request};
 use nix::sys::statfs;
@@ -16,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// `RWF_DONTCACHE` (Linux 6.14): what had to be read from the disk does not stay in the page cache; what is written goes
 /// to the device at once.
@@ -76,8 +77,6 @@ struct Inner {
     reserved_to: AtomicU64,
     /// See [`File::cuts`].
     cuts: AtomicU64,
-    /// See [`File::distrust`].
-    distrusted: AtomicBool,
     cold: ColdRange,
     /// For faults.
     #[cfg(test)]
@@ -92,7 +91,6 @@ impl Inner {
             device,
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
-            distrusted: AtomicBool::new(false),
             cold: ColdRange::new(),
             #[cfg(test)]
             path: path.to_owned(),
@@ -170,14 +168,12 @@ impl File {
         self.0.cuts.load(Ordering::Acquire)
     }
 
-    /// A range of it could not be read while it was sent.
-    pub(super) fn distrust(&self) {
-        self.0.distrusted.store(true, Ordering::Release);
-    }
-
-    /// Whether that ever happened.
-    pub(super) fn is_distrusted(&self) -> bool {
-        self.0.distrusted.load(Ordering::Acquire)
+    /// `None` for a simulated file, and where the kernel does not answer. Blocking, but never for long.
+    pub(super) fn identity(&self) -> Option<FileIdentity> {
+        match &self.0.file {
+            Descriptor::Real(file) => file.metadata().ok().as_ref().map(identity_of),
+            Descriptor::Simulated(_) => None,
+        }
     }
 
     /// Whether both are the same open file.

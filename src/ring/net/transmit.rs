@@ -216,7 +216,7 @@ impl Stream {
             let into_pipe = core.run_on_worker(from_file, Keep::File(file.clone()), owner).await.0;
             let mut in_pipe = match errno::of(into_pipe) {
                 Err(e) if errno::is_without_worker(&e) => return self.read_and_send(file, position, left).await,
-                in_pipe => in_pipe?,
+                in_pipe => in_pipe.map_err(|e| unreadable(file, &e))?,
             };
             if in_pipe == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -255,6 +255,6 @@ impl Stream {
 }
 
 fn unreadable(file: &File, why: &io::Error) -> io::Error {
-    file.distrust();
+    file.record_read_failure();
     io::Error::other(format!("cannot read the records to send: {why}"))
 }
