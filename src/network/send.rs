@@ -277,6 +277,27 @@ mod tests {
     }
 
     #[test]
+    fn a_header_shares_a_packet_with_a_part_up_to_the_limit_only() {
+        block_on_test(async {
+            let port = reserve("127.0.0.1:0".parse().unwrap()).unwrap();
+            let listener = Listener::bind(port.address(), ListenerOptions::default()).unwrap();
+            for (next_part_bytes, expected) in [(SHARED_PACKET_BYTES_MAX, true), (SHARED_PACKET_BYTES_MAX + 1, false)] {
+                // The kernel sends held bytes after 200 ms, so a stalled test may miss one attempt.
+                let mut was_held = false;
+                for _ in 0..3 {
+                    let _client = std::net::TcpStream::connect(port.address()).unwrap();
+                    let (stream, _) = listener.accept().await.unwrap();
+                    let mut header = Buffer::with_capacity(80);
+                    header.extend(&memory(80));
+                    send_gathered(&stream, &mut header, next_part_bytes).await.unwrap();
+                    was_held |= stream.unsent_bytes() == 80;
+                }
+                assert_eq!(was_held, expected, "before {next_part_bytes} bytes");
+            }
+        });
+    }
+
+    #[test]
     fn small_answers_leave_in_one_piece_and_large_bodies_are_not_copied() {
         let mut batch = Batch::default();
         (0..20).for_each(|id| batch.push(ResponseHeader::new(id, true), Response::Memory(memory(90))));

@@ -288,6 +288,16 @@ fn a_file_leaves_with_equal_bytes_on_each_path() {
     });
 }
 
+impl Stream {
+    /// Bytes that the socket has accepted and not yet sent.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the kernel writes one integer.
+        assert_eq!(unsafe { libc::ioctl(self.socket().fd(), libc::SIOCOUTQNSD, &raw mut bytes) }, 0);
+        bytes as usize
+    }
+}
+
 #[test]
 fn a_short_prefix_waits_for_the_next_send_and_a_long_one_does_not() {
     on_each_backend(async || {
@@ -299,19 +309,13 @@ fn a_short_prefix_waits_for_the_next_send_and_a_long_one_does_not() {
             let (listener, address) = listener();
             let _client = TcpStream::connect(address).unwrap();
             let (stream, _) = listener.accept().await.unwrap();
-            let unsent_bytes = || {
-                let mut bytes: libc::c_int = 0;
-                // SAFETY: the kernel writes one integer.
-                assert_eq!(unsafe { libc::ioctl(stream.socket().fd(), libc::SIOCOUTQNSD, &raw mut bytes) }, 0);
-                bytes as usize
-            };
             stream.send_prefix(&pattern(prefix)).await.unwrap();
-            let held = unsent_bytes();
+            let held = stream.unsent_bytes();
             assert!(held <= 2048, "{held} bytes are held back");
             // The kernel sends held bytes after 200 ms, so a stalled test may miss one.
             was_held |= held == prefix;
             stream.send_file(&file, 0, 10, path).await.unwrap();
-            assert_eq!(unsent_bytes(), 0, "{path:?}");
+            assert_eq!(stream.unsent_bytes(), 0, "{path:?}");
         }
         assert!(was_held);
     });
