@@ -324,15 +324,19 @@ impl Server {
     }
 
     fn range_sent(&mut self, fd: RawFd) {
-        let Some(connection) = &mut self.connections[fd as usize] else { return };
-        connection.pending_ranges = connection.pending_ranges.saturating_sub(1);
-        if connection.pending_ranges > 0 {
+        if self.finish_range(fd) {
             self.begin_range(fd);
         }
     }
 
-    /// The head with the size goes first, then the bytes.
-    fn begin_range(&mut self, fd: RawFd) {
+    /// Counts a range as sent. True if another one is pending.
+    fn finish_range(&mut self, fd: RawFd) -> bool {
+        let Some(connection) = &mut self.connections[fd as usize] else { return false };
+        connection.pending_ranges = connection.pending_ranges.saturating_sub(1);
+        connection.pending_ranges > 0
+    }
+
+    fn select_range(&mut self, fd: RawFd) {
         let size = self.size;
         let position = self.file_position;
         self.file_position = (self.file_position + size as u64) % (64 << 20);
@@ -340,8 +344,17 @@ impl Server {
         connection.position = if position + size as u64 > 64 << 20 { 0 } else { position };
         if self.kind == Kind::Sendfile {
             connection.left = HEAD_BYTES + size;
+        }
+    }
+
+    /// The head with the size goes first, then the bytes.
+    fn begin_range(&mut self, fd: RawFd) {
+        self.select_range(fd);
+        if self.kind == Kind::Sendfile {
             return self.continue_range(fd);
         }
+        let size = self.size;
+        let Some(connection) = &mut self.connections[fd as usize] else { return };
         connection.buffer[..HEAD_BYTES].copy_from_slice(&head_of(size));
         let read = self.file.read_at(&mut connection.buffer[HEAD_BYTES..][..size], connection.position).unwrap_or(0);
         let entry = opcode::Send::new(Fd(fd), connection.buffer.as_ptr(), (HEAD_BYTES + read) as u32);
@@ -349,7 +362,14 @@ impl Server {
     }
 
     fn continue_range(&mut self, fd: RawFd) {
-        let Some(connection) = &mut self.connections[fd as usize] else { return };
+        while self.send_range(fd) && self.finish_range(fd) {
+            self.select_range(fd);
+        }
+    }
+
+    /// True when the range is out; false when the socket is full and will be polled.
+    fn send_range(&mut self, fd: RawFd) -> bool {
+        let Some(connection) = &mut self.connections[fd as usize] else { return false };
         while connection.left > 0 {
             let sent = if connection.left > self.size {
                 let head = &head_of(self.size)[HEAD_BYTES + self.size - connection.left..];
@@ -362,11 +382,12 @@ impl Server {
             };
             if sent <= 0 {
                 let entry = opcode::PollAdd::new(Fd(fd), libc::POLLOUT as u32).build();
-                return self.push(&entry.user_data(WRITABLE << 56 | fd as u64));
+                self.push(&entry.user_data(WRITABLE << 56 | fd as u64));
+                return false;
             }
             connection.left -= sent as usize;
         }
-        self.range_sent(fd);
+        true
     }
 }
 
