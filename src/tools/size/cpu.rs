@@ -12,14 +12,14 @@ struct Measured {
     large: f64,
 }
 
-const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.04, large: 0.54 };
-const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.83, large: 0.15 };
-const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 9.5, large: 1.65 };
-const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.3, large: 1.02 };
+const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.74, large: 0.57 };
+const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.45, large: 0.17 };
+const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.35, large: 1.05 };
+const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.03, large: 0.50 };
 
 /// With TLS, less the same in plaintext.
-const TLS_RECEIVE: f64 = 2.6 - 0.9;
-const TLS_SEND: f64 = 1.7 - 0.29;
+const TLS_RECEIVE: f64 = 0.93 - 0.46;
+const TLS_SEND: f64 = 0.81 - 0.16;
 
 impl Measured {
     /// Fits a cost per byte and a cost per request through the two measurements.
@@ -34,10 +34,10 @@ impl Measured {
 fn decompression(codec: ProducerCodec) -> f64 {
     match codec {
         ProducerCodec::None => 0.0,
-        ProducerCodec::Lz4 => (0.75 - 0.33) / 0.77,
-        ProducerCodec::Snappy => (1.04 - 0.34) / 0.75,
-        ProducerCodec::Zstd => (1.47 - 0.22) / 0.42,
-        ProducerCodec::Gzip => (5.43 - 0.23) / 0.43,
+        ProducerCodec::Lz4 => (1.03 - 0.41) / 0.77,
+        ProducerCodec::Snappy => (1.44 - 0.42) / 0.75,
+        ProducerCodec::Zstd => (1.84 - 0.30) / 0.42,
+        ProducerCodec::Gzip => (3.76 - 0.28) / 0.43,
     }
 }
 
