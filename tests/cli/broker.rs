@@ -1,6 +1,6 @@
 //! A broker that was started, for as long as the test needs it.
 
-use super::support::CORELOG;
+use super::support::{CORELOG, with_default_sighup};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{BufRead, BufReader};
@@ -37,7 +37,8 @@ impl Broker {
 
     /// Starts a prepared command. What it says after it listened is left to be read, or not.
     pub fn spawn_unread(mut command: Command) -> (Self, BufReader<ChildStdout>) {
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("it starts");
+        let mut child =
+            with_default_sighup(&mut command).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("it starts");
         let mut lines = BufReader::new(child.stdout.take().expect("a pipe"));
         let mut said = String::new();
         let address = loop {

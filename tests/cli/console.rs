@@ -2,13 +2,13 @@
 //! few milliseconds, by their own settings.
 
 use super::broker::Broker;
-use super::support::{CORELOG, run};
+use super::support::{CORELOG, run, with_default_sighup};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ struct Tool {
 
 impl Tool {
     fn start(broker: &str, tool: &str, arguments: &[&str]) -> Self {
-        let mut child = Command::new(CORELOG)
+        let mut child = with_default_sighup(&mut Command::new(CORELOG))
             .args([tool, "--bootstrap-server", broker, "--topic", "t"])
             .args(arguments)
             .stdin(Stdio::piped())
@@ -56,11 +56,8 @@ impl Tool {
     fn end(mut self) -> (Option<i32>, Vec<String>) {
         drop(self.input.take());
         // Both pipes end with the process.
-        while self.lines.recv_timeout(DEADLINE).is_ok() {}
-        let mut errors = Vec::new();
-        while let Ok(line) = self.errors.recv_timeout(DEADLINE) {
-            errors.push(line);
-        }
+        remaining_lines(&self.lines);
+        let errors = remaining_lines(&self.errors);
         (self.child.wait().expect("a child").code(), errors)
     }
 }
@@ -69,6 +66,17 @@ impl Drop for Tool {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+fn remaining_lines(pipe: &Receiver<String>) -> Vec<String> {
+    let mut lines = Vec::new();
+    loop {
+        match pipe.recv_timeout(DEADLINE) {
+            Ok(line) => lines.push(line),
+            Err(RecvTimeoutError::Disconnected) => return lines,
+            Err(RecvTimeoutError::Timeout) => panic!("the tool did not exit; its last lines: {lines:?}"),
+        }
     }
 }
 

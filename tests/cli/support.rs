@@ -1,5 +1,7 @@
 //! Running the binary and the scripts as a user would, each in a directory of its own.
 
+use nix::sys::signal::{SigHandler, Signal, signal};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -19,6 +21,12 @@ pub fn run(program: impl AsRef<Path>, arguments: &[&str], dir: &Path) -> Said {
     let mut command = Command::new(program.as_ref());
     command.args(arguments).current_dir(dir).env("CORELOG_BIN", CORELOG);
     said(command)
+}
+
+/// Lets the program see SIGHUP, which it would otherwise ignore when the tests run under `nohup`.
+pub fn with_default_sighup(command: &mut Command) -> &mut Command {
+    // SAFETY: signal(2) is async-signal-safe, and no handler is installed.
+    unsafe { command.pre_exec(|| Ok(signal(Signal::SIGHUP, SigHandler::SigDfl).map(drop)?)) }
 }
 
 /// Runs a prepared command to its end.
