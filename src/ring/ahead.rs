@@ -176,7 +176,7 @@ pub(super) fn peek(file: &File, pos: u64, len: usize) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::cold::tests::cold_file;
+    use crate::ring::cold::tests::{cold_file, retry_after_reclaim};
     use crate::ring::runtime::on_each_backend;
 
     fn readers() -> usize {
@@ -195,29 +195,35 @@ mod tests {
 
     #[test]
     fn a_range_is_read_one_chunk_ahead_and_the_next_range_finds_its_beginning_read() {
-        on_each_backend(async || {
-            let (_dir, file, content) = cold_file(3 << 20);
-            let mut pos = 0;
-            while pos < 2_000_000 {
-                let len = CHUNK_BYTES.min(2_000_000 - pos);
-                let bytes = read(&file, pos as u64, len, pos + len < 2_000_000).await.unwrap();
-                assert!(!bytes.is_empty() && bytes == content[pos..pos + bytes.len()], "{pos}");
-                pos += bytes.len();
-                if pos < 2_000_000 {
-                    arrived(&file, pos as u64).await;
+        retry_after_reclaim(|| {
+            on_each_backend(async || {
+                let (_dir, file, content) = cold_file(3 << 20);
+                let mut pos = 0;
+                while pos < 2_000_000 {
+                    let len = CHUNK_BYTES.min(2_000_000 - pos);
+                    let bytes = read(&file, pos as u64, len, pos + len < 2_000_000).await.unwrap();
+                    assert!(!bytes.is_empty() && bytes == content[pos..pos + bytes.len()], "{pos}");
+                    pos += bytes.len();
+                    if pos < 2_000_000 {
+                        arrived(&file, pos as u64).await;
+                    }
                 }
-            }
-            // The next range begins within the batch that was cut off. Nothing has to be read for it.
-            assert_eq!(peek(&file, 1_990_000, 8192).unwrap(), content[1_990_000..1_998_192]);
-            for at in [CHUNK_BYTES, CHUNK_BYTES + AHEAD_BYTES - 30] {
-                assert_eq!(peek(&file, at as u64, 61).unwrap(), content[at..at + 61], "in the read before the last");
-            }
-            arrived(&file, (CHUNK_BYTES + 2 * AHEAD_BYTES) as u64).await;
-            let before = file.resident_pages(0, 3 << 20);
-            let bytes = read(&file, 1_990_000, CHUNK_BYTES, true).await.unwrap();
-            assert!(!bytes.is_empty() && bytes == content[1_990_000..1_990_000 + bytes.len()]);
-            assert_eq!(file.resident_pages(0, 3 << 20), before);
-            assert_eq!(readers(), 1);
+                // The next range begins within the batch that was cut off. Nothing has to be read for it.
+                assert_eq!(peek(&file, 1_990_000, 8192).unwrap(), content[1_990_000..1_998_192]);
+                for at in [CHUNK_BYTES, CHUNK_BYTES + AHEAD_BYTES - 30] {
+                    assert_eq!(
+                        peek(&file, at as u64, 61).unwrap(),
+                        content[at..at + 61],
+                        "in the read before the last"
+                    );
+                }
+                arrived(&file, (CHUNK_BYTES + 2 * AHEAD_BYTES) as u64).await;
+                let before = file.resident_pages(0, 3 << 20);
+                let bytes = read(&file, 1_990_000, CHUNK_BYTES, true).await.unwrap();
+                assert!(!bytes.is_empty() && bytes == content[1_990_000..1_990_000 + bytes.len()]);
+                assert_eq!(file.resident_pages(0, 3 << 20), before);
+                assert_eq!(readers(), 1);
+            });
         });
     }
 
@@ -252,13 +258,15 @@ mod tests {
 
     #[test]
     fn what_is_in_the_page_cache_is_not_read_ahead() {
-        on_each_backend(async || {
-            let (_dir, file, content) = cold_file(1 << 20);
-            let hot = CHUNK_BYTES as u64;
-            assert_eq!(file.read(hot, content.len()).await.unwrap(), content[CHUNK_BYTES..]);
-            let _ = read(&file, 0, CHUNK_BYTES, true).await.unwrap();
-            runtime::sleep(Duration::from_millis(50)).await;
-            assert!(peek(&file, hot, 10).is_none());
+        retry_after_reclaim(|| {
+            on_each_backend(async || {
+                let (_dir, file, content) = cold_file(1 << 20);
+                let hot = CHUNK_BYTES as u64;
+                assert_eq!(file.read(hot, content.len()).await.unwrap(), content[CHUNK_BYTES..]);
+                let _ = read(&file, 0, CHUNK_BYTES, true).await.unwrap();
+                runtime::sleep(Duration::from_millis(50)).await;
+                assert!(peek(&file, hot, 10).is_none());
+            });
         });
     }
 }

@@ -162,61 +162,86 @@ pub(super) mod tests {
         (dir, file, content)
     }
 
+    /// Runs a test that expects clean pages to stay cached. The kernel may take them at any time, so a failure counts only if it
+    /// reclaimed nothing meanwhile, or on the last attempt.
+    pub(crate) fn retry_after_reclaim(test: fn()) {
+        let reclaimed_pages = || {
+            let counters = std::fs::read_to_string("/proc/vmstat").ok()?;
+            counters.lines().find_map(|line| line.strip_prefix("pgsteal_file ")?.parse::<u64>().ok())
+        };
+        for _ in 0..9 {
+            let before = reclaimed_pages();
+            match std::panic::catch_unwind(test) {
+                Ok(()) => return,
+                Err(panic) if reclaimed_pages() == before => std::panic::resume_unwind(panic),
+                Err(_) => println!("the kernel reclaimed page cache during the test; trying again"),
+            }
+        }
+        test();
+    }
+
     #[test]
     fn a_catch_up_reader_stays_off_the_core_and_leaves_the_page_cache_as_it_was() {
-        const OLD: usize = 24 << 20;
-        on_each_backend(async || {
-            for uncached in [true, false] {
-                let (_dir, file, mut content) = cold_file(OLD);
-                let file = file.on_device_of_its_own();
-                if !uncached {
-                    file.device().no_uncached_reads();
+        retry_after_reclaim(|| {
+            const OLD: usize = 24 << 20;
+            on_each_backend(async || {
+                for uncached in [true, false] {
+                    let (_dir, file, mut content) = cold_file(OLD);
+                    let file = file.on_device_of_its_own();
+                    if !uncached {
+                        file.device().no_uncached_reads();
+                    }
+                    // What producers just wrote.
+                    content.resize(OLD + 500_000, 7);
+                    file.write_at(&content[OLD..], OLD as u64).unwrap();
+                    file.sync_data().unwrap();
+                    // The look-up of the first batch, which starts the kernel's read-ahead.
+                    file.read(0, 61).await.unwrap();
+                    for at in (0..OLD).step_by(300_000) {
+                        assert!(!file.is_hot(at as u64, 300_000), "uncached {uncached}: at {at}");
+                        assert!(file.read_cold(at as u64, 300_000).await.unwrap() == content[at..at + 300_000], "{at}");
+                    }
+                    // The advice is taken by a kernel worker.
+                    let mut tries = 0;
+                    while file.resident_pages(0, OLD).unwrap() > pages_of(0, OLD) / 4 {
+                        tries += 1;
+                        assert!(tries < 1000, "uncached {uncached}: {:?} pages stay", file.resident_pages(0, OLD));
+                        runtime::sleep(Duration::from_millis(5)).await;
+                    }
+                    assert!(file.read_cold(OLD as u64, 1 << 20).await.unwrap() == content[OLD..], "short at the end");
+                    assert!(file.is_hot(OLD as u64, 500_000), "the tail stays, also when it is read");
+                    file.set_len(0).unwrap();
+                    file.write_at(b"after a truncation", 0).unwrap();
+                    assert!(file.is_hot(0, 10));
                 }
-                // What producers just wrote.
-                content.resize(OLD + 500_000, 7);
-                file.write_at(&content[OLD..], OLD as u64).unwrap();
-                file.sync_data().unwrap();
-                // The look-up of the first batch, which starts the kernel's read-ahead.
-                file.read(0, 61).await.unwrap();
-                for at in (0..OLD).step_by(300_000) {
-                    assert!(!file.is_hot(at as u64, 300_000), "uncached {uncached}: at {at}");
-                    assert!(file.read_cold(at as u64, 300_000).await.unwrap() == content[at..at + 300_000], "{at}");
-                }
-                // The advice is taken by a kernel worker.
-                let mut tries = 0;
-                while file.resident_pages(0, OLD).unwrap() > pages_of(0, OLD) / 4 {
-                    tries += 1;
-                    assert!(tries < 1000, "uncached {uncached}: {:?} pages stay", file.resident_pages(0, OLD));
-                    runtime::sleep(Duration::from_millis(5)).await;
-                }
-                assert!(file.read_cold(OLD as u64, 1 << 20).await.unwrap() == content[OLD..], "short at the end");
-                assert!(file.is_hot(OLD as u64, 500_000), "the tail stays, also when it is read");
-                file.set_len(0).unwrap();
-                file.write_at(b"after a truncation", 0).unwrap();
-                assert!(file.is_hot(0, 10));
-            }
+            });
         });
     }
 
     #[test]
     fn pages_that_were_read_ahead_before_a_file_was_opened_are_not_hot() {
-        let (dir, file, _) = cold_file(24 << 20);
-        file.read_at(&mut [0; 8192], 0).unwrap();
-        let again = File::open(&dir.path().join("f"), OpenMode::Read).unwrap();
-        assert!(again.is_resident(0, 8192) && !again.is_hot(0, 8192));
+        retry_after_reclaim(|| {
+            let (dir, file, _) = cold_file(24 << 20);
+            file.read_at(&mut [0; 8192], 0).unwrap();
+            let again = File::open(&dir.path().join("f"), OpenMode::Read).unwrap();
+            assert!(again.is_resident(0, 8192) && !again.is_hot(0, 8192));
+        });
     }
 
     #[test]
     fn a_small_read_that_finds_nothing_leaves_nothing() {
-        on_each_backend(async || {
-            let (_dir, file, content) = cold_file(1 << 20);
-            let read = file.read_into(Buffer::with_capacity(5000), 70_000, 5000, ColdBytes::PassThrough).await.unwrap();
-            assert_eq!(read.freeze(), content[70_000..75_000]);
-            if file.device().uncached_reads() {
-                assert!(file.resident_pages(0, 1 << 20).unwrap() < 40, "{:?}", file.resident_pages(0, 1 << 20));
-            }
-            assert_eq!(file.read(70_000, 5000).await.unwrap(), content[70_000..75_000]);
-            assert!(file.resident_pages(70_000, 5000).unwrap() > 0, "an ordinary read stays");
+        retry_after_reclaim(|| {
+            on_each_backend(async || {
+                let (_dir, file, content) = cold_file(1 << 20);
+                let read =
+                    file.read_into(Buffer::with_capacity(5000), 70_000, 5000, ColdBytes::PassThrough).await.unwrap();
+                assert_eq!(read.freeze(), content[70_000..75_000]);
+                if file.device().uncached_reads() {
+                    assert!(file.resident_pages(0, 1 << 20).unwrap() < 40, "{:?}", file.resident_pages(0, 1 << 20));
+                }
+                assert_eq!(file.read(70_000, 5000).await.unwrap(), content[70_000..75_000]);
+                assert!(file.resident_pages(70_000, 5000).unwrap() > 0, "an ordinary read stays");
+            });
         });
     }
 }

@@ -121,6 +121,7 @@ fn judge(cachestat: Option<u64>, mincore: impl FnOnce() -> Option<u64>) -> (Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ring::cold::tests::{cold_file, retry_after_reclaim};
 
     #[test]
     fn whoever_sees_pages_is_right_and_where_nobody_tells_all_is_taken_to_be_there() {
@@ -138,14 +139,16 @@ mod tests {
 
     #[test]
     fn both_ways_count_the_same_pages() {
-        let (_dir, file, _) = crate::ring::cold::tests::cold_file(1 << 20);
-        assert_eq!(file.mincore(0, 1 << 20), Some(0));
-        let mut some = [0; 100_000];
-        file.read_at(&mut some, 300_000).unwrap();
-        for (pos, len) in [(0, 1 << 20), (300_000, 100_000), (310_001, 5000), (0, 4096)] {
-            let pages = file.mincore(pos, len);
-            assert!(pages.is_some() && pages == file.cachestat(pos, len), "{pos} {len}: {pages:?}");
-        }
-        assert_eq!(file.residency(), Residency::Cachestat);
+        retry_after_reclaim(|| {
+            let (_dir, file, _) = cold_file(1 << 20);
+            assert_eq!(file.mincore(0, 1 << 20), Some(0));
+            let mut some = [0; 100_000];
+            file.read_at(&mut some, 300_000).unwrap();
+            for (pos, len) in [(0, 1 << 20), (300_000, 100_000), (310_001, 5000), (0, 4096)] {
+                let pages = file.mincore(pos, len);
+                assert!(pages.is_some() && pages == file.cachestat(pos, len), "{pos} {len}: {pages:?}");
+            }
+            assert_eq!(file.residency(), Residency::Cachestat);
+        });
     }
 }
