@@ -181,7 +181,10 @@ class ClusterNode(Broker):
         return self.start(kind, **properties)
 
     def freeze(self):
+        """Returns when every thread has stopped: on a busy machine some still answer requests after the signal is sent."""
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.frozen = True
 
     def thaw(self):
