@@ -48,7 +48,7 @@ pub fn page_bytes() -> u64 {
     *BYTES.get_or_init(|| u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096))
 }
 
-/// The memory that the process may count on: the machine's, or what its control group leaves it.
+/// The memory that the process may count on: the least of the machine's, its control group's, `ulimit -d` and `ulimit -v`.
 pub fn memory_bytes() -> u64 {
     static BYTES: OnceLock<u64> = OnceLock::new();
     if sim::is_active() {
@@ -58,7 +58,8 @@ pub fn memory_bytes() -> u64 {
         // SAFETY: takes a plain number.
         let pages = u64::try_from(unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) });
         let machine = pages.map_or(u64::MAX, |pages| pages * page_bytes());
-        Quotas::get().memory_bytes.map_or(machine, |quota| quota.min(machine))
+        let rlimits = [Resource::RLIMIT_DATA, Resource::RLIMIT_AS].map(|it| getrlimit(it).ok().map(|(soft, _)| soft));
+        rlimits.into_iter().chain([Quotas::get().memory_bytes]).flatten().fold(machine, u64::min)
     })
 }
 
