@@ -43,6 +43,15 @@ class Certificate:
         new.pem.write_text(new.key.read_text() + new.certificate.read_text())
         return new
 
+    def self_signed(self, name, extensions):
+        """A certificate in the same directory that signs itself, with only these extensions."""
+        new = self.issue(name, extensions=extensions)
+        new.is_root, file = True, self.directory / f"{name}.ext"
+        openssl("x509", "-req", "-in", self.directory / f"{name}.csr", "-signkey", new.key, "-days", 30, "-out", new.certificate,
+                *(["-extfile", file] if extensions else []))
+        new.pem.write_text(new.key.read_text() + new.certificate.read_text())
+        return new
+
     def pkcs12(self, *options):
         store = self.directory / f"{self.name}{''.join(options)}.p12"
         openssl("pkcs12", "-export", *options, "-name", self.name, "-inkey", self.key, "-in", self.certificate,

@@ -142,6 +142,26 @@ def test_stores_of_every_format_serve_and_certificates_name_their_principals(mak
     assert not any(text in shown for text in (PASSWORD, "key-secret", "PRIVATE KEY", "unknown keys"))
 
 
+@pytest.mark.corelog
+def test_a_trusted_certificate_that_is_no_authority_matches_only_itself(make_broker, ca, tmp_path):
+    clients = [
+        ca.self_signed("marked", ["basicConstraints=critical,CA:FALSE"]),
+        ca.self_signed("unmarked", ["subjectKeyIdentifier=hash"]),
+        ca.self_signed("signer", ["basicConstraints=critical,CA:TRUE", "keyUsage=digitalSignature"]),
+        ca.issue("version1", extensions=()),
+    ]
+    old_root, own = ca.self_signed("old-root", ()), ca.issue("broker").key_store()
+    (tmp_path / "clients").write_text("".join(client.certificate.read_text() for client in clients))
+    broker = with_listeners(make_broker(ssl_client_auth="required"), old=own | old_root.trust_store(),
+                            outer=own | {"ssl.truststore.type": "PEM", "ssl.truststore.location": tmp_path / "clients"}).start()
+    for client in clients:
+        assert principal(broker, "outer", ca, client) == f"CN={client.name}"
+        for extensions in ((), ["basicConstraints=CA:FALSE"]):
+            assert principal(broker, "outer", ca, client.issue("admin", extensions=extensions)) is None, (client.name, extensions)
+    assert principal(broker, "old", ca, old_root.issue("ada")) == "CN=ada"
+    assert broker.log.read_text().count("can issue certificates for any user") == 1
+
+
 def test_a_certificate_is_renewed_by_altering_the_configuration(make_broker, ca, tmp_path):
     first, second, third = (ca.issue(name, "/CN=broker") for name in ("first", "second", "third"))
     broker = with_listeners(make_broker(corelog_ssl_reload_interval_ms=0), outer=first.key_store()).start()

@@ -62,6 +62,7 @@ impl ServerTls {
                 }
                 let trusted = infos(store.as_deref().unwrap_or_default())?;
                 let mut trust = Trust::new(store, &provider)?;
+                warnings.extend(trust.warnings());
                 trust.requires_client_certificate = is_required;
                 (builder.with_client_cert_verifier(Arc::new(trust)), trusted)
             }

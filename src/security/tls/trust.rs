@@ -25,7 +25,9 @@ const AUTHORITY_NAMES_BYTES_MAX: usize = 30_000;
 pub struct Trust {
     trusted: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    /// `None` where no trusted certificate is an authority.
+    of_clients: Option<Arc<dyn ClientCertVerifier>>,
+    subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     /// A client without a certificate is refused.
     pub requires_client_certificate: bool,
@@ -37,16 +39,39 @@ impl Trust {
     /// Trusts `trusted`, or the system's authorities where there is no trust store.
     pub fn new(trusted: Option<Vec<CertificateDer<'static>>>, provider: &Arc<CryptoProvider>) -> Result<Self, String> {
         let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let roots = Arc::new(roots);
-        let mut builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        if roots.subjects().iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > AUTHORITY_NAMES_BYTES_MAX {
-            builder = builder.clear_root_hint_subjects();
+        let parsed = || trusted.iter().filter_map(|encoded| Some((encoded, parse(encoded).ok()?)));
+        let mut subjects: Vec<DistinguishedName> =
+            parsed().map(|(_, one)| one.subject().as_raw().to_vec().into()).collect();
+        if subjects.is_empty() {
+            return Err("no certificate is trusted: set ssl.truststore.location".into());
         }
-        let of_clients = builder.build().map_err(|_| "no certificate is trusted: set ssl.truststore.location")?;
-        let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { trusted, roots, of_clients, algorithms, requires_client_certificate: true, checks_host_name: true })
+        if subjects.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > AUTHORITY_NAMES_BYTES_MAX {
+            subjects.clear();
+        }
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(parsed().filter(|(_, one)| is_anchor(one)).map(|(one, _)| one.clone()));
+        let roots = Arc::new(roots);
+        Ok(Self {
+            of_clients: WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().ok(),
+            algorithms: provider.signature_verification_algorithms,
+            trusted,
+            roots,
+            subjects,
+            requires_client_certificate: true,
+            checks_host_name: true,
+        })
+    }
+
+    /// One warning for each trusted certificate that may issue others without being marked as an authority.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let unmarked = self.trusted.iter().filter(|one| parse(one).is_ok_and(|one| is_anchor(&one) && !one.is_ca()));
+        unmarked.filter_map(|one| certificate::CertificateInfo::of(one).ok()).map(|one| {
+            format!(
+                "the trusted certificate {:?} is self-signed and of X.509 version 1, so its key can issue \
+                 certificates for any user; if it belongs to a client, replace it by one with CA:FALSE",
+                one.subject
+            )
+        })
     }
 
     fn verify(
@@ -78,7 +103,7 @@ impl Trust {
                     && matches!(issuer.name_constraints(), Ok(None))
                     && self.has_signed(issuer, current)
             };
-            if self.trusted.iter().any(|anchor| parse(anchor).is_ok_and(|anchor| has_issued(&anchor))) {
+            if self.trusted.iter().any(|anchor| parse(anchor).is_ok_and(|it| is_anchor(&it) && has_issued(&it))) {
                 return Ok(());
             }
             let next = intermediates.iter().take(INTERMEDIATES_MAX).find(|issuer| {
@@ -124,6 +149,15 @@ fn check_validity(certificate: &X509Certificate, now: UnixTime) -> Result<(), Er
         now if now > certificate.validity().not_after.timestamp() => Err(CertificateError::Expired.into()),
         _ => Ok(()),
     }
+}
+
+/// Whether a trusted certificate may issue others. Before version 3 a certificate cannot say so, and Java lets each of
+/// them issue. Only a root does here: `openssl x509 -req` gives version 1 to ordinary clients.
+fn is_anchor(trusted: &X509Certificate) -> bool {
+    if trusted.version() != X509Version::V3 && trusted.extensions().is_empty() {
+        return trusted.subject().as_raw() == trusted.issuer().as_raw();
+    }
+    trusted.is_ca() && trusted.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 /// Whether it is an authority that may have `below` other authorities under it.
@@ -174,7 +208,7 @@ impl ClientCertVerifier for Trust {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.of_clients.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -183,7 +217,10 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(own, intermediates, now, || self.of_clients.verify_client_cert(own, intermediates, now).map(drop))?;
+        self.verify(own, intermediates, now, || {
+            let verifier = self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+            verifier.verify_client_cert(own, intermediates, now).map(drop)
+        })?;
         Ok(ClientCertVerified::assertion())
     }
 
