@@ -267,6 +267,11 @@ pub(super) fn java_trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 
+/// Whether Kafka reads the text of a boolean key as true. The metadata log keeps values as the client wrote them.
+pub fn is_true(text: &str) -> bool {
+    java_trim(text).eq_ignore_ascii_case("true")
+}
+
 /// `Double.parseDouble` without what is no number, and without hexadecimals.
 fn double(text: &str) -> Option<f64> {
     let decimal = text.trim_end_matches(['d', 'f', 'D', 'F']);

@@ -2,15 +2,16 @@
 
 use super::absent::replicas_of;
 use super::takeover;
+use super::tiered::{self, KEY};
 use crate::base::{BrokerId, Offset, TopicIdPartition, TopicPartition, Uuid};
 use crate::config::Config;
 use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::log::files::read_partition_metadata;
 use crate::log::names;
+use crate::metadata::MetadataImage;
 use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
 use crate::metadata::store::{METADATA_PARTITION_DIR, StoreError};
-use crate::metadata::{MetadataImage, ResourceType};
 use crate::ring::fs;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -106,11 +107,7 @@ pub(super) fn check_several_dirs(count: usize, image: &MetadataImage) -> Result<
 
 /// As leader of a tiered partition corelog would announce its local log start, below which Java brokers delete remote segments.
 pub fn check_no_remote_tier(node: BrokerId, image: &MetadataImage) -> Result<(), String> {
-    const KEY: &str = "remote.storage.enable";
-    let is_tiered =
-        |name: &&str| image.topic_overrides(name).any(|(key, on)| key == KEY && on.trim().eq_ignore_ascii_case("true"));
-    let mut tiered =
-        image.configured(ResourceType::Topic).filter(is_tiered).filter_map(|name| image.topic_by_name(name));
+    let mut tiered = tiered::topics(image);
     match tiered.find(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&node))) {
         Some(topic) => Err(format!(
             "topic {} has {KEY}=true and a replica on this broker, but corelog has no tiered storage: reassign it to Java brokers",

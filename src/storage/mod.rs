@@ -14,6 +14,7 @@ mod pasted;
 mod role;
 mod scram;
 pub mod takeover;
+mod tiered;
 
 pub use absent::MissingPartitions;
 pub use command::{Outcome, run};

@@ -3,6 +3,7 @@
 
 use super::{contains_all, to_wire, without};
 use crate::base::{BrokerId, TopicIdPartition, Uuid};
+use crate::config::value::is_true;
 use crate::controller::draft::Draft;
 use crate::controller::{MIN_ISR, Mode};
 use crate::metadata::features::{ELR_VERSION, METADATA_VERSION_DIRECTORIES};
@@ -81,7 +82,7 @@ impl Draft {
 
     pub(super) fn allows_unclean_election(&self, topic: &str) -> bool {
         let set = self.dynamic_config(topic, "unclean.leader.election.enable");
-        set.map_or(self.node.unclean_election, |value| value.eq_ignore_ascii_case("true"))
+        set.map_or(self.node.unclean_election, is_true)
     }
 
     fn min_isr(&self, topic: &str) -> usize {

@@ -11,7 +11,7 @@ use crate::config::{Config, Role};
 use crate::log::names::DirKind;
 use crate::metadata::PartitionRegistration;
 use crate::metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
-use crate::metadata::image::{MetadataImage, ResourceType};
+use crate::metadata::image::MetadataImage;
 use crate::metadata::store::{self, Peeked};
 use crate::ring::fs;
 use crate::storage::features::Release;
@@ -183,9 +183,7 @@ fn quorum(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report) 
 
 /// What lies in another system's store cannot be fetched.
 fn tiered(image: &MetadataImage, report: &mut Report) {
-    let on =
-        |name: &str| image.config(ResourceType::Topic, name).get("remote.storage.enable").is_some_and(|v| v == "true");
-    for topic in image.topics().filter(|topic| on(&topic.name)) {
+    for topic in crate::storage::tiered::topics(image) {
         report.against(format!("topic {} keeps its old data in a remote tier, which corelog cannot read", topic.name));
     }
 }

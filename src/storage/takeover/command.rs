@@ -7,8 +7,10 @@ use super::topic_configs::TopicConfigs;
 use super::zookeeper;
 use crate::base::TimestampMs;
 use crate::config::tool_arguments::TakeoverArguments;
+use crate::config::value::is_true;
 use crate::config::{Config, ConfigError};
 use crate::ring::fs;
+use crate::storage::tiered;
 use std::path::Path;
 
 /// What the command prints and whether nothing stands against it.
@@ -57,6 +59,12 @@ pub fn run(
     }
     if let Some(config) = &config {
         super::security::check(config, &mut report);
+    }
+    // A file that cannot be read is reported where it is needed.
+    if let Some(Ok(configs)) = arguments.topic_configs.as_deref().map(TopicConfigs::read) {
+        let is_tiered =
+            |topic: &&str| configs.of(topic).and_then(|own| own.get(tiered::KEY)).is_some_and(|it| is_true(it));
+        configs.topics().filter(is_tiered).for_each(|topic| report.against(tiered::refusal(topic)));
     }
     if arguments.check || !report.is_clear() {
         return Ok(ended(

@@ -1,11 +1,11 @@
-//! ACLs in the metadata need an authorizer. Without one the node does not start, because it would let in every client
-//! that they keep out.
+//! What in the metadata refuses a start: topics with tiered storage, and ACLs without an authorizer, which would let in
+//! every client that they keep out.
 
 use super::report::Report;
-use crate::config::{Config, STANDARD_AUTHORIZER};
+use crate::config::{Config, Role, STANDARD_AUTHORIZER};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::store::{self, Peeked};
-use crate::storage::member;
+use crate::storage::{member, resolve_role, tiered};
 
 /// Lets a node be looked into by this machine alone; the listeners are checked with the configuration.
 const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
@@ -34,6 +34,13 @@ pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), Str
         return Ok((Vec::new(), peeked.map_err(|error| member::unusable_metadata(config, &error))?));
     }
     let peeked = peeked.map_err(|error| error.to_string())?;
+    // The metadata may show that the node belongs to a cluster, where only its own replicas count.
+    let is_standalone = || resolve_role(config.clone(), peeked.as_ref()).is_ok_and(|it| it.role == Role::Standalone);
+    if let Some(Err(why)) = peeked.as_ref().map(|peeked| tiered::check_standalone(peeked.image()))
+        && is_standalone()
+    {
+        return Err(why);
+    }
     let warnings = peeked.as_ref().map(|peeked| check_acls(config, peeked.image())).transpose()?;
     Ok((warnings.unwrap_or_default(), peeked))
 }

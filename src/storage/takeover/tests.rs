@@ -7,7 +7,10 @@ use crate::config::{Config, ConfigError, Given, Outside};
 use crate::metadata::MetadataRecord;
 use crate::metadata::store;
 use crate::protocol::messages::client_quota_record::EntityData;
-use crate::protocol::messages::{AccessControlEntryRecord, ClientQuotaRecord, UserScramCredentialRecord};
+use crate::protocol::messages::{
+    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    UserScramCredentialRecord,
+};
 use crate::storage::features::Release;
 use crate::storage::{FormatRequest, Quorum, format, open};
 use std::path::Path;
@@ -80,6 +83,61 @@ fn acls_stop_a_start_before_anything_is_touched() {
     assert!(!done.clear && done.lines.iter().any(|line| line.starts_with("AGAINST: ") && line.contains("1 ACLs")));
     let loopback = [("corelog.takeover.unguarded.loopback", "true"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
     assert!(open(&load(dir.path(), &loopback).unwrap(), NOW).is_ok());
+}
+
+/// A topic whose only replica is on `broker`.
+fn topic_with_remote_storage(value: &str, broker: i32) -> Vec<MetadataRecord> {
+    let (topic_id, name) = (Uuid([7; 16]), "remote.storage.enable".into());
+    vec![
+        TopicRecord { name: "t".into(), topic_id }.into(),
+        PartitionRecord { topic_id, replicas: vec![broker], directories: vec![Uuid::ONE], ..Default::default() }.into(),
+        ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value: Some(value.into()) }.into(),
+    ]
+}
+
+#[test]
+fn a_tiered_topic_stops_a_start_a_restart_and_the_check_in_every_spelling() {
+    for (value, is_tiered) in
+        [("true", true), ("True", true), (" TRUE\t", true), ("\u{1}true\n", true), ("False", false)]
+    {
+        let dir = formatted(topic_with_remote_storage(value, 1));
+        let (config, clean) = (load(dir.path(), &[]).unwrap(), dir.path().join("data/.kafka_cleanshutdown"));
+        std::fs::write(&clean, "{\"version\":0,\"brokerEpoch\":7}").unwrap();
+        assert_eq!(takeover(dir.path(), &[], &["--check"]).unwrap().clear, !is_tiered, "{value:?}");
+        assert_eq!(check_restart(&config).is_err(), is_tiered, "{value:?}");
+        let refusal = open(&config, NOW).err();
+        assert_eq!(
+            refusal.is_some_and(|why| why.contains("topic t has remote.storage.enable")),
+            is_tiered,
+            "{value:?}"
+        );
+        assert_eq!(clean.exists(), is_tiered, "a refused start leaves the directory as it was");
+    }
+}
+
+#[test]
+fn a_tiered_topic_of_another_broker_does_not_stop_a_node_that_turns_out_to_be_a_member() {
+    let mut records = topic_with_remote_storage("true", 2);
+    records.push(RegisterBrokerRecord { broker_id: 2, ..Default::default() }.into());
+    let dir = formatted(records);
+    let mut keys = vec![
+        ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.voters", "1@127.0.0.1:9093"),
+    ];
+    assert!(check_start(&load(dir.path(), &keys).unwrap()).is_ok());
+    keys.push(("corelog.standalone", "true"));
+    assert!(check_start(&load(dir.path(), &keys).unwrap()).is_err());
+}
+
+#[test]
+fn a_zookeeper_era_node_with_a_tiered_topic_is_not_converted() {
+    let dir = of_zookeepers_time(&["a-0"]);
+    let file = dir.path().join("configs.txt");
+    std::fs::write(&file, "a remote.storage.enable=True\n").unwrap();
+    let done = takeover(dir.path(), &[], &["--topic-configs", file.to_str().unwrap()]).unwrap();
+    assert!(!done.clear && done.lines.iter().any(|line| line.contains("no tiered storage")), "{:?}", done.lines);
+    assert!(!dir.path().join("data/meta.properties.zookeeper").exists());
 }
 
 #[test]

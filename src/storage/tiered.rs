@@ -1,0 +1,27 @@
+//! Topics with tiered storage, which corelog must not open. It would raise a log's start offset to the first local segment,
+//! and Apache Kafka deletes the remote segments below that offset.
+
+use crate::config::value::is_true;
+use crate::metadata::{MetadataImage, ResourceType, TopicImage};
+
+pub(super) const KEY: &str = "remote.storage.enable";
+
+/// The topics that have tiered storage switched on.
+pub(super) fn topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
+    let is_tiered = |name: &&str| image.config_value(ResourceType::Topic, name, KEY).is_some_and(is_true);
+    image.configured(ResourceType::Topic).filter(is_tiered).filter_map(|name| Some(&**image.topic_by_name(name)?))
+}
+
+/// For a standalone node, which opens every partition.
+pub(super) fn check_standalone(image: &MetadataImage) -> Result<(), String> {
+    topics(image).next().map_or(Ok(()), |topic| Err(refusal(&topic.name)))
+}
+
+/// Why a standalone node cannot have `topic`.
+pub(super) fn refusal(topic: &str) -> String {
+    format!(
+        "topic {topic} has {KEY}=true, but corelog has no tiered storage, and a start would lose the records in the remote \
+         tier. Under Apache Kafka, delete the topic, or give up those records with {KEY}=false and \
+         remote.log.delete.on.disable=true. No log was changed"
+    )
+}
