@@ -65,6 +65,8 @@ pub struct ConnectionInfo {
     pub throttle: Throttle,
     /// Tells offset resets from a consumer's commits, for the audit log.
     pub recent_commit: RecentCommit,
+    /// On a controller: the log has said that this node's principal is missing in `super.users`.
+    pub reported_as_no_super_user: Cell<bool>,
     /// On a controller: this stands for the client of a broker, for one request.
     pub forwarded: Option<Forwarded>,
 }
@@ -100,6 +102,7 @@ impl ConnectionInfo {
             holds_up: Cell::default(),
             throttle: Throttle::default(),
             recent_commit: RecentCommit::default(),
+            reported_as_no_super_user: Cell::default(),
             forwarded: None,
         }
     }

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.corelog
 ACTIVE = "kafka_controller_kafkacontroller_activecontrollercount"
 FETCH, VOTE, BEGIN_EPOCH, END_EPOCH, ALTER_PARTITION, ENVELOPE, FETCH_SNAPSHOT = 1, 52, 53, 54, 56, 58, 59
 REGISTER, HEARTBEAT, PRODUCER_IDS, REGISTER_CONTROLLER, ASSIGN_DIRS, ADD_VOTER, REMOVE_VOTER, UPDATE_VOTER = 62, 63, 67, 70, 73, 80, 81, 82
-CLUSTER_DENIED, INVALID_REQUEST, BAD_PRINCIPAL = 31, 42, 97
+NOT_READY, CLUSTER_DENIED, INVALID_REQUEST, BAD_PRINCIPAL = -1, 31, 42, 97
 
 
 def tool(name, *argv):
@@ -184,5 +184,28 @@ def test_a_secured_quorum_forms_and_serves_only_nodes(make_cluster, tmp_path):
     between_nodes = dict.fromkeys([VOTE, BEGIN_EPOCH, END_EPOCH, ENVELOPE, FETCH_SNAPSHOT, REGISTER, HEARTBEAT, PRODUCER_IDS,
                                    REGISTER_CONTROLLER, ASSIGN_DIRS, ADD_VOTER, REMOVE_VOTER, UPDATE_VOTER], 0)
     with Session(cluster[100].address).plain("alice") as alice:
+        wait_for(lambda: alice.ask(VOTE, 0)["ErrorCode"] != NOT_READY, "the controller has caught up")
         for key, version in (between_nodes | {FETCH: 17, ALTER_PARTITION: 3}).items():
             assert alice.ask(key, version)["ErrorCode"] == CLUSTER_DENIED, key
+
+
+def test_a_controller_serves_only_super_users_until_it_has_caught_up(make_cluster):
+    cluster = make_cluster(controllers=[CORELOG] * 2, **AUTHORIZER, allow_everyone_if_no_acl_found="true", super_users="User:ANONYMOUS")
+    first, second = cluster.controllers
+    candidate = {"PartitionIndex": 0, "ReplicaEpoch": 1000, "ReplicaId": second.id}
+    vote = lambda: cluster.ask_controller(first, VOTE, 0, Topics=[{"TopicName": "__cluster_metadata", "Partitions": [candidate]}])
+    own = [{"ResourceType": 4, "ResourceName": str(first.id), "ConfigurationKeys": None}]
+    described = lambda: cluster.ask_controller(first, 32, 4, Resources=own)["Results"][0]["ErrorCode"]
+
+    first.start(super_users="User:other")
+    assert (vote()["ErrorCode"], described()) == (NOT_READY, NOT_READY)
+    assert metric(first, "kafka_server_raft_metrics_current_epoch") < 1000
+    wait_for(lambda: '"User:ANONYMOUS" takes part in elections but is not in super.users' in first.log.read_text(), "the advice")
+
+    first.restart(super_users="User:ANONYMOUS")
+    third = cluster.add_controller().configure(super_users="User:other", controller_quorum_voters=None, controller_quorum_bootstrap_servers=first.address)
+    third.format_flags = ("--no-initial-controllers",)
+    cluster.properties["controller.quorum.voters"] = f"{first.id}@{first.address},{second.id}@{second.address}"
+    cluster.start()
+    own[0]["ResourceName"] = str(third.id)
+    wait_for(lambda: cluster.ask_controller(third, 32, 4, Resources=own)["Results"][0]["ErrorCode"] == 0, "the ACLs decide")

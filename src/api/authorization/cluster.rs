@@ -1,6 +1,6 @@
 //! The guard of the APIs that need a permission on the cluster.
 
-use super::{Verdict, message, table};
+use super::{Verdict, catching_up, message, table};
 use crate::api::RequestContext;
 use crate::api::error_response::ErrorResponse;
 use crate::base::ErrorCode;
@@ -19,13 +19,16 @@ pub fn guard<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict
 
 /// For the requests that brokers and voters send to a controller.
 pub fn cluster_action<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict<Q::Response> {
-    verdict(ctx, request, ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME))
+    let allowed = ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    ctx.check_voter_is_super_user(allowed);
+    verdict(ctx, request, allowed)
 }
 
 fn verdict<Q: ErrorResponse>(ctx: &RequestContext, request: &Q, allowed: bool) -> Verdict<Q::Response> {
     if allowed {
         Verdict::Pass
     } else {
-        Verdict::Refuse(request.error_response(ctx.api_version, DENIED, message(DENIED)))
+        let error = if ctx.awaits_acls() { catching_up::NOT_READY } else { DENIED };
+        Verdict::Refuse(request.error_response(ctx.api_version, error, message(error)))
     }
 }

@@ -2,6 +2,7 @@
 //! runs before the handler, in the same poll and so under the same metadata image. It refuses the request, or takes out
 //! the items that are denied and adds their errors to the handler's response. Without an authorizer no guard runs.
 
+mod catching_up;
 mod cluster;
 mod configs;
 mod groups;
@@ -14,8 +15,11 @@ pub(super) use cluster::cluster_action;
 
 use super::RequestContext;
 use crate::base::ErrorCode;
+use crate::config::AuthorizerConfig;
 use crate::protocol::Str;
-use crate::security::acl::{Authorizer, CLUSTER_NAME, Operation, Requester, ResourceType, supported_operations};
+use crate::security::acl::{
+    AclsImage, Authorizer, CLUSTER_NAME, Operation, Requester, ResourceType, supported_operations,
+};
 
 /// Completes a handler's response.
 type Amendment<R> = Box<dyn FnOnce(&RequestContext, &mut R)>;
@@ -62,7 +66,11 @@ impl RequestContext {
 
     /// As [`Self::authorize`], with the error that Kafka has for the type of resource.
     pub fn require(&self, operation: Operation, resource_type: ResourceType, name: &str) -> Result<(), ErrorCode> {
-        self.authorize(operation, resource_type, name).then_some(()).ok_or(match resource_type {
+        if self.authorize(operation, resource_type, name) {
+            return Ok(());
+        }
+        Err(match resource_type {
+            _ if self.awaits_acls() => catching_up::NOT_READY,
             ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
             ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
             ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
@@ -113,6 +121,10 @@ impl RequestContext {
     fn with_authorizer<T>(&self, decide: impl FnOnce(Authorizer<'_>) -> T) -> Option<T> {
         let config = self.shard.shared.config.authorizer.as_deref()?;
         let (principal, host) = (&*self.connection.principal.borrow(), self.connection.peer.into());
+        if self.awaits_acls() {
+            let (config, acls) = (&AuthorizerConfig::default(), &AclsImage::default());
+            return Some(decide(Authorizer { config, acls, principal, host }));
+        }
         Some(self.shard.with_image(|image| decide(Authorizer { config, acls: image.acls(), principal, host })))
     }
 }
@@ -135,6 +147,10 @@ fn message(error: ErrorCode) -> Option<Str> {
         (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
         (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed."),
         (ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed."),
+        (
+            catching_up::NOT_READY,
+            "The controller serves only super users until it has caught up with the metadata log.",
+        ),
     ];
     messages.into_iter().find(|(code, _)| *code == error).map(|(_, text)| Str::from_static(text))
 }

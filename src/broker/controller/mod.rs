@@ -91,7 +91,7 @@ impl Controller {
     }
 }
 
-/// Voters log in and are authorized before anything is known to be committed: by the local log, or by what formatting left.
+/// Voters log in before anything is known to be committed: by the local log, or by what formatting left.
 fn image_at_start(peeked: Option<&Peeked>, bootstrap: &[MetadataRecord]) -> Result<MetadataImage, Failure> {
     if let Some(image) = peeked.map(Peeked::image).filter(|image| image.metadata_version() > 0) {
         return Ok(image.clone());

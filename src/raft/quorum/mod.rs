@@ -176,6 +176,11 @@ impl Quorum {
         state.replica.active_epoch().filter(|_| state.outcome.is_none()).map(|epoch| epoch.0)
     }
 
+    /// Whether this node has reached a leader's high watermark since it started, and the host has that image.
+    pub fn has_caught_up(&self) -> bool {
+        self.state.borrow().published.offset() >= Offset::ZERO
+    }
+
     /// The metadata at the log's end, including uncommitted records.
     pub fn latest_image(&self) -> Arc<MetadataImage> {
         let state = self.state.borrow();
