@@ -8,6 +8,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Epochs end at `i32::MAX`, and a quorum that gets there elects nobody. So beyond this one, a request may raise the epoch by
+/// only one. A voter that is further behind learns the epoch from the responses to its own requests.
+const EPOCH_JUMP_MAX: i32 = 1 << 30;
+
 /// The other voters that have agreed in one round of pre-votes or votes.
 #[derive(Debug, Default)]
 pub(super) struct Ballot {
@@ -209,9 +213,10 @@ impl Replica {
     }
 
     fn check_sender(&self, epoch: LeaderEpoch, sender: Option<BrokerId>) -> Result<(), ErrorCode> {
+        let highest = self.election.epoch.0.saturating_add(1).clamp(EPOCH_JUMP_MAX, i32::MAX - 1);
         if epoch < self.election.epoch {
             Err(ErrorCode::FencedLeaderEpoch)
-        } else if sender.is_none_or(|id| id.0 < 0 || id == self.key().id) || epoch.0 == i32::MAX {
+        } else if sender.is_none_or(|id| id.0 < 0 || id == self.key().id) || epoch.0 > highest {
             Err(ErrorCode::InvalidRequest)
         } else {
             Ok(())

@@ -155,6 +155,29 @@ fn invalid_votes_get_kafkas_errors() {
 }
 
 #[test]
+fn no_request_uses_up_the_epochs() {
+    let requests = |epoch| {
+        let leader = hint(epoch, Some(1));
+        [
+            Request::Vote(vote(epoch, at(3, 9))),
+            Request::BeginEpoch { leader: leader.clone(), voter: voter(0).key },
+            Request::EndEpoch { leader, successors: Vec::new() },
+        ]
+    };
+    let mut node = Node::new(3, at(3, 5), false);
+    for request in [i32::MAX, i32::MAX - 1, (1 << 30) + 1].into_iter().flat_map(requests) {
+        assert_eq!((node.ask(request), node.replica.election().epoch.0), (Some(ErrorCode::InvalidRequest), 3));
+    }
+    for epoch in [1 << 30, (1 << 30) + 1] {
+        assert_eq!(node.ask(Request::Vote(vote(epoch, at(3, 9)))), Some(ErrorCode::None));
+    }
+    assert_eq!(node.ask(Request::Vote(vote((1 << 30) + 3, at(3, 9)))), Some(ErrorCode::InvalidRequest));
+    node.wait(2 * SECOND);
+    node.answer(hint((1 << 30) + 3, None), Body::Empty);
+    assert_eq!(node.replica.election().epoch.0, (1 << 30) + 3, "a response tells any epoch");
+}
+
+#[test]
 fn a_voter_is_added_once_it_has_caught_up_and_one_at_a_time() {
     assert_eq!(Node::leader(3, 1).add(voter(3)), Some(ErrorCode::RequestTimedOut), "nothing is committed yet");
     let mut node = Node::leader(1, 1);
