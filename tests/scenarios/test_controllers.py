@@ -11,7 +11,7 @@ from harness.certificates import authority
 from harness.cluster import CORELOG, wait_for
 from harness.observe import get, metric
 from harness.process import free_port, run
-from harness.sasl import AUTHORIZER, PLAIN_USERS, Session, jaas
+from harness.sasl import AUTHORIZER, PLAIN_USERS, Session, allow, jaas
 from harness.tools import ours, until_success
 
 pytestmark = pytest.mark.corelog
@@ -20,6 +20,7 @@ ACTIVE = "kafka_controller_kafkacontroller_activecontrollercount"
 FETCH, VOTE, BEGIN_EPOCH, END_EPOCH, ALTER_PARTITION, ENVELOPE, FETCH_SNAPSHOT = 1, 52, 53, 54, 56, 58, 59
 REGISTER, HEARTBEAT, PRODUCER_IDS, REGISTER_CONTROLLER, ASSIGN_DIRS, ADD_VOTER, REMOVE_VOTER, UPDATE_VOTER = 62, 63, 67, 70, 73, 80, 81, 82
 NOT_READY, CLUSTER_DENIED, INVALID_REQUEST, BAD_PRINCIPAL = -1, 31, 42, 97
+CLUSTER, CLUSTER_ACTION, ALTER_CONFIGS = 4, 9, 11
 
 
 def tool(name, *argv):
@@ -187,6 +188,13 @@ def test_a_secured_quorum_forms_and_serves_only_nodes(make_cluster, tmp_path):
         wait_for(lambda: alice.ask(VOTE, 0)["ErrorCode"] != NOT_READY, "the controller has caught up")
         for key, version in (between_nodes | {FETCH: 17, ALTER_PARTITION: 3}).items():
             assert alice.ask(key, version)["ErrorCode"] == CLUSTER_DENIED, key
+        loggers = [{"ResourceType": 8, "ResourceName": "100", "Configs": [{"Name": "root", "ConfigOperation": 0, "Value": "INFO"}]}]
+        set_level = lambda: alice.ask(44, 1, Resources=loggers)["Responses"][0]["ErrorCode"]
+        allow(cluster[1], "alice", ALTER_CONFIGS, CLUSTER, "kafka-cluster")
+        wait_for(lambda: alice.ask(32, 4, Resources=loggers)["Results"][0]["ErrorCode"] == 0, "the ACL is in force")
+        assert set_level() == CLUSTER_DENIED
+        allow(cluster[1], "alice", CLUSTER_ACTION, CLUSTER, "kafka-cluster")
+        wait_for(lambda: set_level() == 0, "CLUSTER_ACTION changes a controller's log levels")
 
 
 def test_a_controller_serves_only_super_users_until_it_has_caught_up(make_cluster):

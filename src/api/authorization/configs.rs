@@ -42,10 +42,14 @@ pub fn incremental(
 ) -> Verdict<IncrementalAlterConfigsResponse> {
     use incremental_alter_configs_response::AlterConfigsResourceResponse;
     let refusals = Refusals::take(&mut request.resources, |resource| {
-        let error = require(ctx, Operation::AlterConfigs, resource.resource_type, &resource.resource_name).err()?;
+        let is_logger = resource.resource_type == ConfigType::BrokerLogger.id();
+        // As in Kafka's `ControllerApis`.
+        let operation =
+            if is_logger && ctx.shard.is_controller() { Operation::ClusterAction } else { Operation::AlterConfigs };
+        let error = require(ctx, operation, resource.resource_type, &resource.resource_name).err()?;
         Some(AlterConfigsResourceResponse {
             error_code: error.code(),
-            error_message: message(error).filter(|_| resource.resource_type != ConfigType::BrokerLogger.id()),
+            error_message: message(error).filter(|_| !is_logger),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
         })
