@@ -18,6 +18,7 @@
 //! quota        token buckets of users, client ids and addresses, pure
 //! audit        the audit log: refused requests and administrative changes
 //! transport    the bytes of a connection: frames, TLS
+//! http_server  HTTP/1.1 over the transport, with limits and without routes
 //! peer         connections to controllers and other brokers
 //! raft         following the metadata quorum as an observer
 //! client       asking any Kafka-compatible broker: for the tools, not for the broker
@@ -53,6 +54,7 @@ pub mod container;
 pub mod controller;
 pub mod coordinator;
 pub mod doctor;
+pub mod http_server;
 pub mod log;
 pub mod metadata;
 pub mod network;

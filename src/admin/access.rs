@@ -1,9 +1,10 @@
 //! Who may use the admin listener: a bearer token (RFC 6750), or a user and a password (RFC 7617).
 
-use super::http::Request;
 use crate::config::AdminAccess;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
@@ -26,10 +27,11 @@ impl Credential {
         )
     }
 
-    /// From the value of an `Authorization` header.
-    pub fn of_header(value: &str) -> Self {
+    /// From the `Authorization` header.
+    pub fn of_request(headers: &HeaderMap) -> Option<Self> {
+        let value = String::from_utf8_lossy(headers.get_all(AUTHORIZATION).iter().next_back()?.as_bytes());
         let (scheme, secret) = value.split_once(' ').unwrap_or_default();
-        Self::new(scheme, secret.trim())
+        Some(Self::new(scheme, secret.trim()))
     }
 }
 
@@ -75,11 +77,14 @@ impl Access {
         !self.accepted.is_empty()
     }
 
-    /// Whether `request` is answered.
-    pub fn admits(&self, request: &Request) -> bool {
-        self.accepted.is_empty()
-            || (self.health_is_public && request.path == "/health")
-            || request.credential.is_some_and(|given| self.accepted.contains(&given))
+    /// Whether a request for `path` is answered.
+    pub fn admits(&self, path: &str, given: Option<Credential>) -> bool {
+        self.accepted.is_empty() || (self.health_is_public && path == "/health") || self.accepts(given)
+    }
+
+    /// Whether `given` is the configured token or password.
+    pub fn accepts(&self, given: Option<Credential>) -> bool {
+        given.is_some_and(|given| self.accepted.contains(&given))
     }
 
     /// What a listener lacks that other machines can reach.

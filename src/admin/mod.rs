@@ -6,11 +6,12 @@
 //! counterpart, else they begin with `corelog_`.
 
 mod access;
+mod body;
 mod console;
 mod coordinators;
 mod groups;
 mod health;
-mod http;
+mod hosts;
 mod machine;
 mod member;
 mod render;

@@ -1,36 +1,54 @@
-//! The admin listener's HTTP server, with limits on connections, request size and time.
+//! The admin listener's socket, limits and routes.
 
-use super::access::LISTENER;
-use super::console::{Client, Console};
-use super::http::{self, Parsed, Request, Status};
+use super::access::{Credential, LISTENER};
+use super::console::{Client, Console, Head};
+use super::hosts::HostCheck;
 use super::{Admin, health, render};
 use crate::config::AdminListener;
+use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
 use crate::ring::net::{self, Listener, ListenerOptions, Stream};
 use crate::ring::runtime;
 use crate::transport::{TlsStream, Transport};
-use bytes::{Bytes, BytesMut};
 use futures_lite::future::or;
-use std::cell::Cell;
+use http::header::{ALLOW, WWW_AUTHENTICATE};
+use http::{HeaderValue, Method, StatusCode};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-use zeroize::{Zeroize, Zeroizing};
 
-/// Connections served at once; one more is told to come later.
-const CONNECTIONS_MAX: usize = 16;
-/// Connections to the console count separately: a browser keeps six open, and must not lock out scrapes and probes.
+const LIMITS: Limits = Limits {
+    connections_max: 32,
+    head_bytes_max: 8 << 10,
+    // Enough for an OAuth token or a configuration value.
+    body_bytes_max: 64 << 10,
+    // More than the usual time between two scrapes.
+    idle_timeout: Duration::from_secs(120),
+    head_timeout: Duration::from_secs(10),
+    body_timeout: Duration::from_secs(10),
+    send_timeout: Duration::from_secs(30),
+};
+const BACKLOG: i32 = 128;
+/// Connections to the console count separately: a browser keeps six open, and must not evict those of scrapers.
 const CONSOLE_CONNECTIONS_MAX: usize = 128;
-/// The rest of a request's head must come within this time.
-const HEAD_TIME: Duration = Duration::from_secs(10);
-/// A connection on which nothing is asked is kept this long: more than the usual time between two scrapes.
-const IDLE_TIME: Duration = Duration::from_secs(120);
-/// An answer must be taken within this time.
-const SEND_TIME: Duration = Duration::from_secs(30);
+/// Console requests in progress on further connections. They can queue for long, so they must leave room for probes.
+const CONSOLE_OVERFLOW_MAX: usize = LIMITS.connections_max / 2;
 /// A wrong credential is answered after this time, which slows guessing.
 pub(super) const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 /// What Prometheus expects.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
+const UNKNOWN_HOST: &str =
+    "The admin listener is not served under this host name. Add the name to corelog.admin.hosts.\n";
+
+struct Routes {
+    admin: Rc<Admin>,
+    hosts: HostCheck,
+    console: Rc<Console>,
+    console_connections: Rc<Pool>,
+    /// Each clone is a console request whose connection found no room in `console_connections`.
+    console_overflow: Rc<()>,
+}
 
 /// Serves the listener for as long as the process runs.
 pub(super) async fn run(admin: Rc<Admin>, wanted: AdminListener) {
@@ -46,48 +64,111 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
     let (host, port) = (wanted.host.clone(), wanted.port);
     // Held as long as we listen: another broker must not share the port with us.
     let held = runtime::blocking(move || net::reserve(net::resolve(&host, port)?)).await?;
-    let options = ListenerOptions { backlog: CONNECTIONS_MAX as i32, ..ListenerOptions::default() };
-    let listener = Listener::bind(held.address(), options)?;
+    let listener = Listener::bind(held.address(), ListenerOptions { backlog: BACKLOG, ..ListenerOptions::default() })?;
     if let Some(exposure) = admin.access.exposure().filter(|_| !held.address().ip().to_canonical().is_loopback()) {
         tracing::warn!("corelog.admin.listener={wanted} can be reached from other machines {exposure}");
     }
     let scheme = if admin.access.uses_tls { "https" } else { "http" };
     tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
-    let console = Console::start(&admin, held.address());
-    let (open, browsers) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
-    loop {
-        let (stream, peer) = listener.accept().await?;
-        if open.get() >= CONNECTIONS_MAX {
-            if !admin.access.uses_tls {
-                let _ = within(SEND_TIME, stream.send(http::plain(Status::Unavailable, None))).await;
-            }
-            stream.shutdown();
-            continue;
+    let routes = Routes {
+        hosts: HostCheck::new(&admin.shard.shared.config, held.address().ip()),
+        console: Console::start(&admin, held.address()),
+        console_connections: Pool::new(CONSOLE_CONNECTIONS_MAX),
+        console_overflow: Rc::default(),
+        admin,
+    };
+    http_server::serve(listener, LIMITS, Rc::new(routes)).await
+}
+
+impl Handler for Routes {
+    /// Until the listener's certificate is loaded, connections are closed.
+    async fn secure(&self, stream: Stream, peer: SocketAddr) -> Option<Transport> {
+        if !self.admin.access.uses_tls {
+            return Some(Transport::Plain(stream));
         }
-        let (admin, console, browsers) = (admin.clone(), console.clone(), browsers.clone());
-        let mut place = Place::take(&open);
-        runtime::spawn(async move {
-            if let Some(stream) = secure(&admin, stream, peer).await {
-                converse(&admin, &console, &stream, peer, || place.move_to(&browsers, CONSOLE_CONNECTIONS_MAX)).await;
-                stream.shutdown();
+        let tls = self.admin.shard.shared.tls.get(LISTENER)?;
+        let accepted = TlsStream::accept(stream, &tls, LIMITS.head_timeout).await;
+        if let Some(e) = accepted.as_ref().err().filter(|e| e.kind() == io::ErrorKind::InvalidData) {
+            refused(&self.admin, peer, "SSL", &e.to_string());
+        }
+        accepted.ok().map(Transport::Tls)
+    }
+
+    async fn respond(&self, connection: &Connection, request: Request) -> Response {
+        let is_console_post = request.method() == Method::POST && request.uri().path().starts_with("/console/api/");
+        if !is_console_post && !request.body().is_empty() {
+            return status_response(StatusCode::BAD_REQUEST);
+        }
+        if !is_console_post && !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let mut response = status_response(StatusCode::METHOD_NOT_ALLOWED);
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return closing(response);
+        }
+        // The console has a login and a check of Host of its own.
+        if self.console.serves(&request) {
+            return self
+                .respond_from_console(connection, request)
+                .await
+                .unwrap_or_else(|it| closing(status_response(it)));
+        }
+        let (path, credential) = (request.uri().path(), Credential::of_request(request.headers()));
+        if !self.admin.access.admits(path, credential) {
+            return self.challenge(connection.peer, credential).await;
+        }
+        // A page under a rebound name has neither the credentials nor a certificate for that name.
+        let is_verified = self.admin.access.uses_tls || self.admin.access.accepts(credential);
+        if !is_verified && !self.hosts.admits(&http_server::host_name(request.headers())) {
+            return http_server::response(StatusCode::FORBIDDEN, TEXT, UNKNOWN_HOST);
+        }
+        match path {
+            "/metrics" => {
+                let _turn = self.admin.scraping.lock().await;
+                let gzip = http_server::accepts_gzip(request.headers());
+                render::scrape(&self.admin, gzip).await.into_response(StatusCode::OK, METRICS_TYPE)
             }
-            drop(place);
-        })
-        .detach();
+            "/health" => {
+                let (healthy, body) = health::report(&self.admin).await;
+                let status = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+                http_server::response(status, "application/json", body)
+            }
+            "/" => http_server::response(StatusCode::OK, TEXT, "corelog\n/metrics\n/health\n"),
+            _ => status_response(StatusCode::NOT_FOUND),
+        }
     }
 }
 
-/// Does the handshake if the listener uses TLS. Until its certificate is loaded, connections are closed.
-async fn secure(admin: &Admin, stream: Stream, peer: SocketAddr) -> Option<Transport> {
-    if !admin.access.uses_tls {
-        return Some(Transport::Plain(stream));
+impl Routes {
+    async fn respond_from_console(&self, connection: &Connection, request: Request) -> Result<Response, StatusCode> {
+        let head = Head::of(&request)?;
+        let body = request.into_body().read().await?;
+        let client = self.client(connection);
+        if connection.move_to(&self.console_connections) {
+            return Ok(self.console.respond(&client, &head, &body).await);
+        }
+        if Rc::strong_count(&self.console_overflow) > CONSOLE_OVERFLOW_MAX {
+            return Err(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        let _in_progress = self.console_overflow.clone();
+        Ok(closing(self.console.respond(&client, &head, &body).await))
     }
-    let tls = admin.shard.shared.tls.get(LISTENER)?;
-    let accepted = TlsStream::accept(stream, &tls, HEAD_TIME).await;
-    if let Some(e) = accepted.as_ref().err().filter(|e| e.kind() == io::ErrorKind::InvalidData) {
-        refused(admin, peer, "SSL", &e.to_string());
+
+    fn client(&self, connection: &Connection) -> Client {
+        let certificate = match (&connection.transport, self.admin.shard.shared.tls.get(LISTENER)) {
+            (Transport::Tls(stream), Some(tls)) => stream.principal(&tls).ok().filter(|it| !it.is_anonymous()),
+            _ => None,
+        };
+        Client { address: connection.peer, certificate }
     }
-    accepted.ok().map(Transport::Tls)
+
+    async fn challenge(&self, peer: SocketAddr, given: Option<Credential>) -> Response {
+        refused(&self.admin, peer, "HTTP", if given.is_some() { "wrong credentials" } else { "no credentials" });
+        runtime::sleep(REFUSAL_DELAY).await;
+        let mut response = status_response(StatusCode::UNAUTHORIZED);
+        for scheme in ["Basic realm=\"corelog\"", "Bearer"] {
+            response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
+        }
+        closing(response)
+    }
 }
 
 pub(super) fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
@@ -95,132 +176,6 @@ pub(super) fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: 
     tracing::warn!(%peer, "admin listener: refused a request: {reason}");
     if let Some(audit) = &shared.audit {
         audit.login_failed(LISTENER, peer, mechanism, None, reason);
-    }
-}
-
-/// A place among the connections, given back when dropped.
-struct Place(Rc<Cell<usize>>);
-
-impl Place {
-    fn take(open: &Rc<Cell<usize>>) -> Self {
-        open.set(open.get() + 1);
-        Self(open.clone())
-    }
-
-    /// Gives this place up for one among `others`. False if there is no room.
-    fn move_to(&mut self, others: &Rc<Cell<usize>>, max: usize) -> bool {
-        if others.get() < max {
-            *self = Self::take(others);
-        }
-        Rc::ptr_eq(&self.0, others)
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
-    }
-}
-
-/// Answers the requests of one connection until either side has had enough.
-async fn converse(
-    admin: &Rc<Admin>,
-    console: &Console,
-    stream: &Transport,
-    peer: SocketAddr,
-    mut count_as_browser: impl FnMut() -> bool,
-) {
-    let mut received = BytesMut::new();
-    loop {
-        let mut request = match next_request(stream, &mut received).await {
-            Ok(Some(request)) => request,
-            Ok(None) => return,
-            Err(status) => {
-                tracing::debug!(%peer, ?status, "admin listener rejected a request");
-                let _ = within(SEND_TIME, stream.send(http::plain(status, None))).await;
-                return;
-            }
-        };
-        // The console has a login of its own.
-        let answer = if let Some(head) = request.console.take().filter(|_| request.path != "/" || console.is_enabled())
-        {
-            let Some(Some(body)) = within(HEAD_TIME, read_body(stream, &mut received, head.body_bytes)).await else {
-                return;
-            };
-            request.close |= !count_as_browser();
-            console.respond(&client(admin, stream, peer), &request, &head, &body).await
-        } else if admin.access.admits(&request) {
-            respond(admin, &request).await
-        } else {
-            let reason = if request.credential.is_some() { "wrong credentials" } else { "no credentials" };
-            refused(admin, peer, "HTTP", reason);
-            runtime::sleep(REFUSAL_DELAY).await;
-            let refusal = http::plain(Status::Unauthorized, Some(&Request { close: true, ..request }));
-            let _ = within(SEND_TIME, stream.send(refusal)).await;
-            return;
-        };
-        if !matches!(within(SEND_TIME, stream.send(answer)).await, Some(Ok(()))) || request.close {
-            return;
-        }
-    }
-}
-
-fn client(admin: &Admin, stream: &Transport, address: SocketAddr) -> Client {
-    let certificate = match (stream, admin.shard.shared.tls.get(LISTENER)) {
-        (Transport::Tls(stream), Some(tls)) => stream.principal(&tls).ok().filter(|it| !it.is_anonymous()),
-        _ => None,
-    };
-    Client { address, certificate }
-}
-
-/// A request's body, which may hold a password. `None` if the connection ends first.
-async fn read_body(stream: &Transport, received: &mut BytesMut, len: usize) -> Option<Zeroizing<Vec<u8>>> {
-    while received.len() < len {
-        received.extend_from_slice(&stream.recv().await.ok().filter(|chunk| !chunk.is_empty())?);
-    }
-    let mut original = received.split_to(len);
-    let body = Zeroizing::new(original.to_vec());
-    original[..].zeroize();
-    Some(body)
-}
-
-/// The next request; `None` where there is none, a status where it is none.
-async fn next_request(stream: &Transport, received: &mut BytesMut) -> Result<Option<Request>, Status> {
-    loop {
-        match http::parse(received) {
-            Parsed::Request(request, len) => {
-                let _ = received.split_to(len);
-                return Ok(Some(request));
-            }
-            Parsed::Bad(status) => return Err(status),
-            Parsed::NeedMore => {}
-        }
-        let (begun, time) = if received.is_empty() { (false, IDLE_TIME) } else { (true, HEAD_TIME) };
-        match within(time, stream.recv()).await {
-            Some(Ok(chunk)) if !chunk.is_empty() => received.extend_from_slice(&chunk),
-            None if begun => return Err(Status::RequestTimeout),
-            // The client went away, or asked nothing for a long time.
-            _ => return Ok(None),
-        }
-    }
-}
-
-async fn respond(admin: &Rc<Admin>, request: &Request) -> Vec<Bytes> {
-    match request.path.as_str() {
-        "/metrics" => {
-            let _turn = admin.scraping.lock().await;
-            http::answer(Status::Ok, METRICS_TYPE, render::scrape(admin, request.gzip).await, Some(request))
-        }
-        "/health" => {
-            let (healthy, body) = health::report(admin).await;
-            let status = if healthy { Status::Ok } else { Status::Unavailable };
-            http::answer(status, "application/json", body.into(), Some(request))
-        }
-        "/" => {
-            let page = "corelog\n/metrics\n/health\n".to_owned();
-            http::answer(Status::Ok, "text/plain; charset=utf-8", page.into(), Some(request))
-        }
-        _ => http::plain(Status::NotFound, Some(request)),
     }
 }
 

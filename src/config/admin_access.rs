@@ -9,6 +9,7 @@ const TLS: &str = "corelog.admin.ssl.enable";
 const TOKEN: &str = "corelog.admin.token";
 const USER: &str = "corelog.admin.user";
 const PASSWORD: &str = "corelog.admin.password";
+const HOSTS: &str = "corelog.admin.hosts";
 
 /// Who may use the admin listener. Has no debug output.
 pub struct AdminAccess<'a> {
@@ -18,6 +19,8 @@ pub struct AdminAccess<'a> {
     pub basic: Option<(&'a str, &'a str)>,
     /// `corelog.admin.health.public`.
     pub health_is_public: bool,
+    /// `corelog.admin.hosts`.
+    pub hosts: &'a [String],
     /// `corelog.admin.ssl.*` over the broker's `ssl.*`; `None` without TLS.
     pub tls: Option<SecuritySettings>,
 }
@@ -34,6 +37,7 @@ impl<'a> AdminAccess<'a> {
             token: settings.text(TOKEN),
             basic: settings.text(USER).zip(settings.text(PASSWORD)),
             health_is_public: settings.flag("corelog.admin.health.public"),
+            hosts: settings.list(HOSTS),
             tls: uses_tls.then(tls),
         }
     }
@@ -42,6 +46,10 @@ impl<'a> AdminAccess<'a> {
 /// True for `corelog.admin.` and one of Kafka's `ssl.*` keys.
 pub(super) fn is_tls_key(name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|key| key.starts_with("ssl.") && Table::broker().get(key).is_some())
+}
+
+pub(super) fn is_host_name(host: &str) -> bool {
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
 }
 
 /// Refuses settings that would leave the listener more open than they look, such as a token from an unset variable.
@@ -58,6 +66,9 @@ pub(super) fn check(settings: &Settings) -> Result<(), Vec<String>> {
     }
     let unknown = settings.unknown.keys().filter(|name| name.starts_with("corelog.admin.ssl.") && !is_tls_key(name));
     refusals.extend(unknown.map(|name| format!("{name} is unknown: one of Kafka's ssl.* keys must follow {PREFIX}")));
+    for host in access.hosts.iter().filter(|host| *host != "*" && !is_host_name(host)) {
+        refusals.push(format!("{HOSTS} takes * alone, or host names without a scheme or port, not {host:?}"));
+    }
     refusals.extend(super::console::refusals(settings));
     if refusals.is_empty() { Ok(()) } else { Err(refusals) }
 }

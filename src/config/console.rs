@@ -1,5 +1,6 @@
 //! `corelog.console.*`: whether the web console is served, and to whom (docs/CONSOLE.md).
 
+use super::admin_access::is_host_name;
 use super::{AdminAccess, Listeners, Settings};
 
 const LOGIN: &str = "corelog.console.login";
@@ -71,8 +72,7 @@ pub(super) fn refusals(settings: &Settings) -> Vec<String> {
     if let Some(name) = config.sasl_listener.filter(|name| !sasl.contains(&name)) {
         refusals.push(format!("{LISTENER}={name} does not name a SASL listener of this broker"));
     }
-    let is_name = |host: &str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
-    for host in config.hosts.iter().filter(|host| !is_name(host)) {
+    for host in config.hosts.iter().filter(|host| !is_host_name(host)) {
         refusals.push(format!("{HOSTS} takes host names without a scheme, port or wildcard, not {host:?}"));
     }
     refusals

@@ -1,6 +1,7 @@
 """TLS and credentials of the admin listener."""
 
 import base64
+import contextlib
 import http.client
 import ssl
 
@@ -73,7 +74,22 @@ def test_an_open_listener_serves_and_warns_off_the_loopback_address(make_broker,
     assert ("from other machines without authentication" in broker.log.read_text()) == warns
 
 
+@pytest.mark.parametrize("host, hosts, foreign", [("127.0.0.1", "", 403), ("127.0.0.1", "*", 200), ("0.0.0.0", "", 200), ("0.0.0.0", "known.example", 403)])
+def test_a_rebound_name_reads_nothing_and_scrapes_by_name_work(make_broker, host, hosts, foreign):
+    broker = make_broker(corelog_admin_listener=f"{host}:0", corelog_admin_hosts=hosts).start(until="ready")
+
+    def status(target, name):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", admin_port(broker), timeout=30)) as connection:
+            connection.request("GET", target, headers={"Host": name})
+            return connection.getresponse().status
+
+    assert {status(path, "other.example:9644") for path in ("/metrics", "/health")} == {foreign}
+    assert status("http://other.example/metrics", "localhost") == foreign
+    assert {status("/metrics", name) for name in ("localhost:9644", "10.1.2.3", "[::1]:1", hosts.strip("*"))} == {200}
+
+
 @pytest.mark.parametrize("key, value, reason", [
+    ("hosts", "*.example", "corelog.admin.hosts takes"),
     ("token", "", "corelog.admin.token is empty"),
     ("token", "a b", "corelog.admin.token must be printable"),
     ("user", "prometheus", "without corelog.admin.password"),

@@ -40,6 +40,7 @@ def test_foreign_hosts_origins_and_proxies_are_refused_and_nothing_can_be_change
                    ("Sec-Fetch-Site", "same-site"), ("X-Forwarded-For", "127.0.0.1")]:
         assert console.status("topics", headers=[header]) == 403, header
     assert console.status("logout", {}, {"Content-Type": "text/plain"}) == 403
+    assert [console.status("logout", "x" * (size - 2)) for size in (64 << 10, (64 << 10) + 1)] == [200, 413]
     assert "read-only" in console.request("create-topic", {"name": "t"})[1]["error"]
     assert get(plain, "/") == (200, "corelog\n/metrics\n/health\n")
 
@@ -51,6 +52,20 @@ def test_browsers_do_not_use_up_the_connections_of_scrapers(plain):
         connection.request("GET", "/console/icon.svg")
         kept.append(not connection.getresponse().will_close)
     assert sum(kept) == 128 and get(plain, "/health")[0] == 200
+    for connection in connections:
+        connection.close()
+
+
+def test_queued_logins_leave_room_for_probes(make_broker):
+    broker = make_broker(corelog_admin_password="human", corelog_admin_health_public="true", **ADMIN).start(until="ready")
+    connections = [http.client.HTTPConnection("127.0.0.1", Console(broker).port, timeout=60) for _ in range(200)]
+    for connection in connections:
+        connection.request("GET", "/console/icon.svg")
+        connection.getresponse().read()
+    for connection in connections:
+        connection.request("POST", "/console/api/login", '{"secret": "wrong"}', {"Content-Type": "application/json"})
+    assert get(broker, "/health")[0] == 200
+    assert any(connection.getresponse().status == 503 for connection in reversed(connections))
     for connection in connections:
         connection.close()
 

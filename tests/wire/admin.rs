@@ -196,7 +196,7 @@ fn a_group_of_many_partitions_is_told_whole() {
 /// A scrape that asks for gzip gets the same families, in a tenth of the bytes; `HEAD` gets their length alone.
 fn the_same_packed(admin: SocketAddr, families: &BTreeMap<String, exposition::Kind>) {
     let mut stream = TcpStream::connect(admin).expect("it accepts");
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nAccept-Encoding: gzip, br\r\n\r\n").expect("it reads");
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip, br\r\n\r\n").expect("it reads");
     let (status, head, body) = answer_bytes(&mut stream);
     assert!(status == 200 && head.contains("Content-Encoding: gzip\r\n"), "{head}");
     let mut text = String::new();
@@ -205,7 +205,7 @@ fn the_same_packed(admin: SocketAddr, families: &BTreeMap<String, exposition::Ki
     assert!(body.len() * 5 < text.len(), "{} of {}", body.len(), text.len());
     // The connection goes on; the next answer is the one to this question.
     stream
-        .write_all(b"HEAD /metrics HTTP/1.1\r\nAccept-Encoding: gzip;q=0\r\n\r\nGET /nothing HTTP/1.1\r\n\r\n")
+        .write_all(b"HEAD /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip;q=0\r\n\r\nGET /nothing HTTP/1.1\r\nHost: x\r\n\r\n")
         .unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -247,11 +247,13 @@ fn what_is_no_scrape_is_refused_and_health_is_told() {
     let (status, _, body) = get(admin, "/health");
     assert!(status == 200 && body.contains("\"status\":\"ok\"") && body.contains("\"phase\":\"serving\""), "{body}");
     assert_eq!(get(admin, "/nothing").0, 404);
-    assert_eq!(ask(admin, "POST /metrics HTTP/1.1\r\nContent-Length: 0\r\n\r\n").0, 405);
+    assert_eq!(ask(admin, "POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n").0, 405);
     for bad in [
-        "\r\n\r\n",
+        "GET /health HTTP/1.1\r\n\r\n",
+        "GET /health HTTP/1.1\r\nHost: x\r\nHost: x\r\n\r\n",
+        "GET /health HTTP/1.1\r\nHost: x\r\nContent-Length : 33\r\n\r\n",
         "GET /metrics\r\n\r\n",
-        "GET / HTTP/1.1\r\nContent-Length: 9\r\n\r\n",
+        "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n",
         "\0\0\0\x10\0\x12\0\x03\n\n",
     ] {
         assert_eq!(ask(admin, bad).0, 400, "{bad:?}");
@@ -259,7 +261,9 @@ fn what_is_no_scrape_is_refused_and_health_is_told() {
     assert_eq!(ask(admin, &"x".repeat(8 << 10)).0, 431);
     // One connection, several requests, also in one piece.
     let mut stream = TcpStream::connect(admin).expect("it accepts");
-    stream.write_all(b"GET /health HTTP/1.1\r\n\r\nGET /nothing HTTP/1.1\r\n\r\n").expect("it reads");
+    stream
+        .write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\nGET /nothing HTTP/1.1\r\nHost: x\r\n\r\n")
+        .expect("it reads");
     assert_eq!((answer(&mut stream).0, answer(&mut stream).0), (200, 404));
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("it reads");
     assert_eq!(answer(&mut stream).0, 200);
@@ -269,24 +273,41 @@ fn what_is_no_scrape_is_refused_and_health_is_told() {
 }
 
 #[test]
-fn no_more_than_so_many_are_served_at_once() {
+fn every_valid_form_of_a_request_is_served() {
+    let broker = Broker::start();
+    if !broker.is_corelog() {
+        return;
+    }
+    for start in [
+        &b"GET http://localhost/health HTTP/1.1\r\n"[..],
+        b"\r\nGET /health HTTP/1.1\r\n",
+        b"GET /health HTTP/1.1\r\nUser-Agent: caf\xe9\r\n",
+        b"GET /console/ HTTP/1.1\r\nUser-Agent: caf\xe9\r\n",
+    ] {
+        let mut stream = TcpStream::connect(admin_of(&broker)).expect("it accepts");
+        stream.write_all(&[start, b"Host: localhost\r\nConnection: TE, close\r\n\r\n"].concat()).expect("it reads");
+        let (status, head, _) = answer(&mut stream);
+        assert!(status == 200 && head.contains("\r\nDate: "), "{}: {head}", start.escape_ascii());
+        assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
+    }
+}
+
+#[test]
+fn idle_and_slow_connections_do_not_take_health_away() {
     let broker = Broker::start();
     if !broker.is_corelog() {
         return;
     }
     let admin = admin_of(&broker);
-    let mut held: Vec<TcpStream> = (0..16).map(|_| TcpStream::connect(admin).expect("it accepts")).collect();
-    for stream in &mut held {
-        stream.write_all(b"GET /health HTTP/1.1\r\n\r\n").expect("it reads");
-        assert_eq!(answer(stream).0, 200);
-    }
-    let mut late = TcpStream::connect(admin).expect("it accepts");
-    assert_eq!(answer(&mut late).0, 503);
-    drop(held);
-    let began = Instant::now();
-    // The places are given back when the broker has seen the ends.
-    while get(admin, "/health").0 != 200 {
-        assert!(began.elapsed() < DEADLINE, "no place came free");
+    let post = "POST /console/api/login HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n";
+    for start in ["", "GET /hea", post] {
+        let mut held: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(admin).expect("it accepts")).collect();
+        // The first ones may be closed already.
+        held.iter_mut().for_each(|stream| drop(stream.write_all(start.as_bytes())));
+        assert_eq!((get(admin, "/health").0, get(admin, "/metrics").0), (200, 200), "{start}");
+        held[0].set_read_timeout(Some(DEADLINE)).expect("a timeout");
+        let end = held[0].read_to_end(&mut Vec::new());
+        assert!(!end.is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock), "the oldest is closed");
     }
 }
 
@@ -300,7 +321,7 @@ fn who_reads_slowly_holds_up_nobody() {
     // Asks for many scrapes at once, and reads none of them: the answers fill the socket and the rest is not asked for.
     let mut slow = TcpStream::connect(admin).expect("it accepts");
     slow.set_nonblocking(true).expect("a socket");
-    let asks = b"GET /metrics HTTP/1.1\r\n\r\n".repeat(1000);
+    let asks = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n".repeat(1000);
     let _ = slow.write(&asks);
     // One that never ends its head.
     let mut silent = TcpStream::connect(admin).expect("it accepts");

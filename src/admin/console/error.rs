@@ -1,35 +1,35 @@
 //! Why a request of the console failed: an HTTP status and a sentence for the user.
 
-use crate::admin::http::Status;
 use crate::base::ErrorCode;
+use http::StatusCode;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug)]
 pub struct Error {
-    pub status: Status,
+    pub status: StatusCode,
     pub message: String,
 }
 
 impl Error {
-    pub fn new(status: Status, message: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into() }
     }
 
     pub fn invalid(message: impl Into<String>) -> Self {
-        Self::new(Status::BadRequest, message)
+        Self::new(StatusCode::BAD_REQUEST, message)
     }
 
     pub fn forbidden(message: impl Into<String>) -> Self {
-        Self::new(Status::Forbidden, message)
+        Self::new(StatusCode::FORBIDDEN, message)
     }
 
     pub fn not_found(message: impl Into<String>) -> Self {
-        Self::new(Status::NotFound, message)
+        Self::new(StatusCode::NOT_FOUND, message)
     }
 
     pub fn unavailable(message: impl Into<String>) -> Self {
-        Self::new(Status::Unavailable, message)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     /// Fails for an error code of a Kafka response. `action` completes "Cannot ...".
@@ -38,12 +38,12 @@ impl Error {
         let error = ErrorCode::from_wire(code);
         let status = match error {
             None => return Ok(()),
-            TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => Status::Forbidden,
-            UnknownTopicOrPartition | GroupIdNotFound => Status::NotFound,
+            TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
+            UnknownTopicOrPartition | GroupIdNotFound => StatusCode::NOT_FOUND,
             NotLeaderOrFollower | NotCoordinator | CoordinatorLoadInProgress | RequestTimedOut | KafkaStorageError => {
-                Status::Unavailable
+                StatusCode::SERVICE_UNAVAILABLE
             }
-            _ => Status::BadRequest,
+            _ => StatusCode::BAD_REQUEST,
         };
         let detail = detail.filter(|detail| !detail.is_empty()).unwrap_or(error.name());
         Err(Self::new(status, format!("Cannot {action}: {detail}")))

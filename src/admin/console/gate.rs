@@ -1,6 +1,7 @@
 //! From where the console can be used (pure). Checking Host stops DNS rebinding; checking Origin stops other sites.
 
 use super::{Error, Head, Result};
+use crate::admin::hosts::own_names;
 use crate::config::{Config, ConsoleConfig};
 use std::net::IpAddr;
 
@@ -23,20 +24,14 @@ impl Gate {
             None if bound_to.to_canonical().is_loopback() => Self::Local,
             // It was opened for scrapers and probes, which must not gain access to records.
             None => Self::Closed(LOCAL_ONLY),
-            Some(true) => {
-                let advertised = node.listeners.advertised.iter().map(|listener| &listener.host);
-                let names = advertised.chain(node.admin_listener.iter().map(|it| &it.host)).chain(&console.hosts);
-                Self::Open(names.filter(|name| !name.is_empty()).map(|name| name.to_ascii_lowercase()).collect())
-            }
+            Some(true) => Self::Open(own_names(node, console)),
         }
     }
 
     /// Other sites may link to the page, but not call the API.
     pub fn check(&self, head: &Head, is_api: bool) -> Result<()> {
-        let authority = head.host.as_deref().unwrap_or_default();
-        let with_port = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-        let host = with_port.map_or(authority, |(host, _)| host);
-        let address = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+        let (authority, host) = (head.authority.as_str(), head.host.as_str());
+        let address = host.parse::<IpAddr>().ok();
         let is_local = host == "localhost" || address.is_some_and(|address| address.is_loopback());
         let is_own =
             |origin: &str| origin.strip_prefix("http://").or(origin.strip_prefix("https://")) == Some(authority);

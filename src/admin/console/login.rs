@@ -3,7 +3,6 @@
 use super::sessions::{self, Session};
 use super::{Client, Console, Error, Head, Result, caller};
 use crate::admin::access::Credential;
-use crate::admin::http::Status;
 use crate::admin::server::{REFUSAL_DELAY, refused};
 use crate::api::Login;
 use crate::base::scram;
@@ -12,6 +11,7 @@ use crate::ring::{process, runtime};
 use crate::security::sasl::{self, SaslListener};
 use crate::security::{Principal, sasl_client};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ impl Console {
         let Some(session) = session else {
             runtime::sleep(REFUSAL_DELAY).await;
             let message = if user.is_some() { "Wrong user name or password." } else { "The token was not accepted." };
-            return Err(Error::new(Status::Unauthorized, message));
+            return Err(Error::new(StatusCode::UNAUTHORIZED, message));
         };
         tracing::info!("{:?} logged in to the web console from {}", session.principal.as_str(), client.address);
         let mut random = [0; 32];

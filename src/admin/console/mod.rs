@@ -16,10 +16,11 @@ mod views;
 
 pub(super) use head::Head;
 
-use super::http::{self, Body, Request, Status};
+use super::body::Body;
 use super::{Admin, Phase};
 use crate::base::local::Lock;
 use crate::config::ConsoleConfig;
+use crate::http_server::{self, Request, Response};
 use crate::ring::runtime;
 use crate::security::Principal;
 use bytes::Bytes;
@@ -27,6 +28,8 @@ use caller::Caller;
 use error::{Error, Result};
 use flate2::write::GzEncoder;
 use gate::Gate;
+use http::header::{ACCEPT, LOCATION, WWW_AUTHENTICATE};
+use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::io::Write;
@@ -38,11 +41,16 @@ const JSON: &str = "application/json";
 /// Smaller responses are not worth compressing.
 const COMPRESSED_BYTES_MIN: usize = 16 << 10;
 /// With Trusted Types required and no policy allowed, the browser refuses to parse any string as HTML.
-const HEADERS: &str = "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'\r\n\
-    X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n\
-    Referrer-Policy: same-origin\r\nCache-Control: no-store\r\n";
+    require-trusted-types-for 'script'; trusted-types 'none'";
+const HEADERS: [(&str, &str); 5] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
 
 /// The console's state. Lives on the first core.
 pub(super) struct Console {
@@ -107,16 +115,21 @@ impl Console {
         !matches!(self.gate, Gate::Closed(_))
     }
 
+    /// Whether `request` is for the console. `/` is only if it comes from a browser.
+    pub fn serves(&self, request: &Request) -> bool {
+        let accepts_html = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.contains("text/html"));
+        match request.uri().path() {
+            "/" => self.is_enabled() && request.headers().get_all(ACCEPT).iter().any(accepts_html),
+            path => path == "/console" || path.starts_with("/console/"),
+        }
+    }
+
     /// The HTTP response to a request for the console.
-    pub async fn respond(&self, client: &Client, request: &Request, head: &Head, body: &[u8]) -> Vec<Bytes> {
-        let Some(path) = request.path.strip_prefix("/console/") else {
-            return http::answer_with(
-                Status::Found,
-                "Location: console/\r\n",
-                "text/plain",
-                Body::default(),
-                Some(request),
-            );
+    pub async fn respond(&self, client: &Client, head: &Head, body: &[u8]) -> Response {
+        let Some(path) = head.path.strip_prefix("/console/") else {
+            let mut response = http_server::response(StatusCode::FOUND, "text/plain", "");
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
+            return response;
         };
         let endpoint = path.strip_prefix("api/");
         let content = match (self.gate.check(head, endpoint.is_some()), endpoint) {
@@ -125,19 +138,25 @@ impl Console {
             (Ok(()), None) => assets::find(path),
         };
         let (status, content_type, body) = match content {
-            Ok(Content::Bytes(content_type, bytes)) => (Status::Ok, content_type, Body { bytes, gzip: false }),
+            Ok(Content::Bytes(content_type, bytes)) => (StatusCode::OK, content_type, Body { bytes, gzip: false }),
             Ok(Content::Json(value)) => {
-                let gzip = request.gzip;
-                (Status::Ok, JSON, self.compute(move || serialize(&value, gzip)).await)
+                let gzip = head.accepts_gzip;
+                (StatusCode::OK, JSON, self.compute(move || serialize(&value, gzip)).await)
             }
             Err(error) if endpoint.is_some() => {
                 (error.status, JSON, json!({ "error": error.message }).to_string().into())
             }
             Err(error) => (error.status, "text/plain; charset=utf-8", (error.message + "\n").into()),
         };
-        // Not Basic, for which the browser would open a dialog of its own.
-        let challenge = if status == Status::Unauthorized { "WWW-Authenticate: Corelog-Session\r\n" } else { "" };
-        http::answer_with(status, &[HEADERS, challenge].concat(), content_type, body, Some(request))
+        let mut response = body.into_response(status, content_type);
+        for (name, value) in HEADERS {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            // Not Basic, for which the browser would open a dialog of its own.
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Corelog-Session"));
+        }
+        response
     }
 
     async fn call(&self, client: &Client, endpoint: &str, head: &Head, body: &[u8]) -> Result<Content> {
@@ -156,7 +175,7 @@ impl Console {
             }
             _ => {
                 let principal = self.principal(client, head);
-                let principal = principal.ok_or(Error::new(Status::Unauthorized, "Log in to continue."))?;
+                let principal = principal.ok_or(Error::new(StatusCode::UNAUTHORIZED, "Log in to continue."))?;
                 views::route(&Caller::new(self, client.address, principal), endpoint, head, body).await
             }
         }

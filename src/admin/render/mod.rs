@@ -17,7 +17,7 @@ mod share;
 mod tests;
 mod topics;
 
-use super::http::Body;
+use super::body::Body;
 use super::machine::MachineFacts;
 use super::member::{Member, Standing};
 use super::survey::{self, CoreFacts};
