@@ -22,7 +22,7 @@ use std::time::Duration;
 const STAGING_TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK: &str = ".lock";
 /// Without the clean-shutdown file, controllers know that a restored broker may have lost records.
-const LEFT_OUT: [&str; 4] = [LOCK, ".corelog-reserve", CLEAN_SHUTDOWN, LENGTHS];
+const LEFT_OUT: [&str; 5] = [LOCK, ".corelog-reserve", control::NAME_FILE, CLEAN_SHUTDOWN, LENGTHS];
 
 /// Backs up the node that `config` describes, running or stopped, into the absent or empty directory `target`.
 pub fn create(config: &Config, target: &Path, hard_links: bool) -> Result<String, String> {

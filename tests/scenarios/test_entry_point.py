@@ -9,7 +9,7 @@ import pytest
 from harness.clients import rdk_consume, rdk_produce
 from harness.observe import eventually
 from harness.paths import CORELOG, ROOT
-from harness.process import run
+from harness.process import Running, run
 
 pytestmark = pytest.mark.corelog
 
@@ -85,3 +85,38 @@ def test_systemd_is_told_of_start_restart_and_stop(make_broker):
         assert [next(states), next(states)] == ["RELOADING=1", "READY=1"]
         broker.stop()
         assert next(states) == "STOPPING=1"
+
+
+#: Answers like a node under the control socket's name of the directory in its argument, as the user nobody.
+IMPOSTOR = """
+import os, socket, sys
+found = os.stat(sys.argv[1])
+os.setuid(65534)
+listener = socket.socket(socket.AF_UNIX)
+listener.bind(f"\\0corelog-{found.st_dev}-{found.st_ino}")
+listener.listen()
+print("listening", flush=True)
+while True:
+    with listener.accept()[0] as client:
+        if request := client.recv(100):
+            client.send(b"restarting" if request == b"restart" else b"ready: impostor")
+"""
+
+
+@pytest.mark.container
+def test_another_user_neither_answers_for_the_node_nor_takes_its_control_socket(make_broker, tmp_path):
+    broker = make_broker().start(until="ready")
+    broker.stop()
+    corelog = lambda *argv: run([CORELOG, *argv, "--override", f"log.dirs={broker.data}"], check=False)
+    impostor = Running([sys.executable, "-c", IMPOSTOR, broker.data], "the impostor")
+    try:
+        impostor.wait_for_line("listening")
+        for done in corelog("status"), corelog("restart"):
+            assert done.code == 1 and "held by user 65534" in done.err, done
+        broker.start(until="ready")
+        eventually(lambda: "runs corelog" in corelog("status").out, "the node answers")
+        assert "Restarted: node 1 runs corelog" in corelog("restart").out
+        assert corelog("backup", tmp_path / "backup").code == 0
+        assert not list(tmp_path.glob("backup/*/.corelog-control"))
+    finally:
+        impostor.kill()
