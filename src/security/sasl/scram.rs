@@ -22,6 +22,7 @@ struct ScramExchange {
 }
 
 struct ClientFirst {
+    gs2_header: String,
     authorization_id: String,
     /// The message without its GS2 header.
     bare: String,
@@ -56,15 +57,27 @@ impl ClientFirst {
             is_token |= key == "tokenauth" && value.eq_ignore_ascii_case("true");
         }
         let is_printable = !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
-        is_printable.then(|| Self { authorization_id, bare: bare.to_owned(), name, nonce, is_token })
+        let gs2_header = String::from_utf8_lossy(message.strip_suffix(bare.as_bytes())?).into_owned();
+        is_printable.then(|| Self { gs2_header, authorization_id, bare: bare.to_owned(), name, nonce, is_token })
     }
 }
 
-/// The message without its proof, its nonce, and the proof.
-fn parse_client_final(message: &[u8]) -> Option<(&str, &str, Vec<u8>)> {
-    let (signed, proof) = std::str::from_utf8(message).ok()?.rsplit_once(",p=")?;
-    let nonce = signed.strip_prefix("c=")?.split(',').nth(1)?.strip_prefix("r=")?;
-    Some((signed, nonce, STANDARD.decode(proof).ok()?))
+struct ClientFinal<'a> {
+    /// The message without its proof.
+    signed: &'a str,
+    channel_binding: Vec<u8>,
+    nonce: &'a str,
+    proof: Vec<u8>,
+}
+
+impl<'a> ClientFinal<'a> {
+    fn parse(message: &'a [u8]) -> Option<Self> {
+        let (signed, proof) = std::str::from_utf8(message).ok()?.rsplit_once(",p=")?;
+        let mut fields = signed.split(',');
+        let channel_binding = STANDARD.decode(fields.next()?.strip_prefix("c=")?).ok()?;
+        let nonce = fields.next()?.strip_prefix("r=")?;
+        Some(Self { signed, channel_binding, nonce, proof: STANDARD.decode(proof).ok()? })
+    }
 }
 
 impl Mechanism for Scram {
@@ -147,7 +160,12 @@ impl Scram {
     }
 
     fn verify(&self, round: &FirstRound, message: &[u8], context: &StepContext) -> Result<Step, &'static str> {
-        let (signed, nonce, proof) = parse_client_final(message).ok_or("malformed SCRAM client final message")?;
+        let ClientFinal { signed, channel_binding, nonce, proof } =
+            ClientFinal::parse(message).ok_or("malformed SCRAM client final message")?;
+        // Older franz-go leaves its authorization id out here. That id can only be the user's own name.
+        if channel_binding != round.client.gs2_header.as_bytes() && channel_binding != b"n,," {
+            return Err("the channel binding in the SCRAM client final message is not the GS2 header");
+        }
         // librdkafka before 2.6.1 repeats its own nonce in front. The proof covers the server's nonce all the same.
         if nonce != round.nonce && nonce.strip_prefix(&round.client.nonce) != Some(&round.nonce) {
             return Err("wrong nonce in the SCRAM client final message");

@@ -24,12 +24,12 @@ enum PublicKey {
 impl KeySet {
     /// Keys of other types and keys for encryption are skipped, as RFC 7517 asks.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let json: Value = serde_json::from_str(text).map_err(|e| format!("not JSON: {e}"))?;
+        let json: Value = super::json::parse(text.as_bytes()).map_err(|e| format!("not JSON: {e}"))?;
         let keys = json["keys"].as_array().ok_or("no \"keys\" list")?;
         if keys.len() > KEYS_MAX {
             return Err(format!("more than {KEYS_MAX} keys"));
         }
-        let for_signatures = keys.iter().filter(|key| key["use"].is_null() || key["use"] == "sig");
+        let for_signatures = keys.iter().filter(|key| is_for_verifying(key));
         let key =
             |json: &Value| Some(Key { id: json["kid"].as_str().map(str::to_owned), public: PublicKey::parse(json)? });
         Ok(Self(for_signatures.filter_map(key).collect()))
@@ -53,6 +53,13 @@ impl KeySet {
         let is_valid = self.0.iter().any(|key| key.matches(jwt) && key.public.verifies(jwt));
         if is_valid { Ok(()) } else { Err(format!("invalid signature with the algorithm {}", jwt.header["alg"])) }
     }
+}
+
+/// `use` and `key_ops` may each be missing.
+fn is_for_verifying(key: &Value) -> bool {
+    let operations = &key["key_ops"];
+    (key["use"].is_null() || key["use"] == "sig")
+        && (operations.is_null() || operations.as_array().is_some_and(|all| all.iter().any(|one| one == "verify")))
 }
 
 impl Key {

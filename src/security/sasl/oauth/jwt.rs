@@ -1,5 +1,6 @@
 //! A JSON Web Token in compact form (RFC 7519), taken apart and not yet trusted.
 
+use super::json;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
@@ -16,7 +17,7 @@ impl<'a> Jwt<'a> {
     pub(super) fn parse(token: &'a str) -> Option<Self> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
-        let object = |part| serde_json::from_slice(&base64url(part)?).ok().filter(Value::is_object);
+        let object = |part| json::parse(&base64url(part)?).ok().filter(Value::is_object);
         Some(Self { header: object(header)?, claims: object(claims)?, signed, signature: base64url(signature)? })
     }
 

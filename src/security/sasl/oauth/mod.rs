@@ -1,5 +1,6 @@
 //! OAUTHBEARER (RFC 7628; KIP-255, KIP-768).
 
+mod json;
 mod jwks;
 mod jwt;
 mod key_source;
@@ -67,7 +68,7 @@ impl Exchange for OAuthExchange {
         let (authorization_id, token) = parse_initial_response(message)
             .ok_or_else(|| Failure::invalid_credentials("malformed OAUTHBEARER client first message"))?;
         let validated = match (Jwt::parse(token), &*self.validator) {
-            (None, _) => Err("the token is not a JWT".into()),
+            (None, _) => Err("the token is not a JWT, or has a claim or header parameter twice".into()),
             (Some(jwt), OAuthBearer::Signed(signed)) if !self.has_reloaded && signed.source.needs_reload(&jwt) => {
                 self.has_reloaded = true;
                 return Ok(Step::ReloadKeys(signed.source.clone()));

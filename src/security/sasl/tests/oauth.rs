@@ -41,3 +41,44 @@ fn a_random_token_holds_between_its_times_with_the_skew_and_never_when_damaged()
         assert_eq!(log_in(&listener, &damaged(&token, &mut rng), first), None, "seed {seed}");
     }
 }
+
+/// Whether a token with this header and these claims logs in, when its key has `purpose` among its members.
+fn is_accepted(purpose: &str, header: &str, claims: &str) -> bool {
+    let [key, other] = [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
+    let jwk = |key: &Ed25519KeyPair, purpose: &str| {
+        format!(r#"{{{purpose} "kty": "OKP", "crv": "Ed25519", "x": "{}"}}"#, BASE64.encode(key.public_key()))
+    };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!(r#"{{"keys": [{}, {}]}}"#, jwk(&other, ""), jwk(&key, purpose))).unwrap();
+    let url = format!("file://{}", file.path().display());
+    let keys = [("sasl.server.callback.handler.class", HANDLER), ("sasl.oauthbearer.jwks.endpoint.url", &url)];
+    let signed = [header, claims].map(|part| BASE64.encode(part)).join(".");
+    let token = format!("{signed}.{}", BASE64.encode(key.sign(signed.as_bytes())));
+    log_in(&listener("OAUTHBEARER", jaas::OAUTHBEARER_MODULE, &keys), token.as_bytes(), 2000).is_some()
+}
+
+const HEADER: &str = r#"{"alg": "EdDSA"}"#;
+const CLAIMS: &str = r#"{"sub": "a", "iat": 1, "exp": 9.5, "x": [{"sub": -1}, {"sub": null}, true]}"#;
+
+#[test]
+fn only_a_key_that_is_meant_for_it_verifies_tokens() {
+    for (purpose, verifies) in [
+        ("", true),
+        (r#""use": "sig", "key_ops": ["sign", "verify"],"#, true),
+        (r#""use": "enc","#, false),
+        (r#""use": "enc", "key_ops": ["verify"],"#, false),
+        (r#""use": "sig", "key_ops": ["encrypt"],"#, false),
+        (r#""key_ops": ["encrypt"],"#, false),
+        (r#""key_ops": [],"#, false),
+    ] {
+        assert_eq!(is_accepted(purpose, HEADER, CLAIMS), verifies, "{purpose}");
+    }
+}
+
+#[test]
+fn a_token_with_a_member_twice_is_refused() {
+    assert!(!is_accepted("", r#"{"alg": "none", "alg": "EdDSA"}"#, CLAIMS));
+    for member in [r#""sub": "admin""#, r#""s\u0075b": "a""#, r#""y": [{"z": 1, "z": 1}]"#] {
+        assert!(!is_accepted("", HEADER, &CLAIMS.replacen('{', &format!("{{{member}, "), 1)), "{member}");
+    }
+}

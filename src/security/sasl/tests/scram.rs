@@ -24,11 +24,22 @@ fn first_round(
     context: &StepContext,
     echo: impl Fn(&str) -> String,
 ) -> String {
-    let Ok(Step::Challenge(challenge)) = exchange.step(format!("n,,{bare}").as_bytes(), context) else {
+    first_round_with(exchange, (hash, client_key), ("n,,", "biws"), bare, context, echo)
+}
+
+fn first_round_with(
+    exchange: &mut dyn Exchange,
+    (hash, client_key): (Hash, &[u8]),
+    (gs2_header, channel_binding): (&str, &str),
+    bare: &str,
+    context: &StepContext,
+    echo: impl Fn(&str) -> String,
+) -> String {
+    let Ok(Step::Challenge(challenge)) = exchange.step(format!("{gs2_header}{bare}").as_bytes(), context) else {
         panic!("{bare}")
     };
     let challenge = String::from_utf8(challenge).unwrap();
-    let signed = format!("c=biws,r={}", echo(&challenge.split(',').next().unwrap()[2..]));
+    let signed = format!("c={channel_binding},r={}", echo(&challenge.split(',').next().unwrap()[2..]));
     let signature = hash.hmac(&hash.hash(client_key), format!("{bare},{challenge},{signed}").as_bytes());
     let proof: Vec<u8> = signature.iter().zip(client_key).map(|(a, b)| a ^ b).collect();
     format!("{signed},p={}", STANDARD.encode(proof))
@@ -71,5 +82,27 @@ fn only_the_clients_own_nonce_may_stand_before_the_servers() {
         let mut exchange = start(&listener);
         let last = first_round(&mut *exchange, (hash, &key), "n=u,r=abc", &context, |nonce| format!("{front}{nonce}"));
         assert_eq!(identity(exchange.step(last.as_bytes(), &context)).is_some(), gets_in, "{front}");
+    }
+}
+
+#[test]
+fn the_channel_binding_repeats_the_gs2_header() {
+    let (hash, key) = (Hash::Sha256, [1; 32]);
+    let (listener, context) = (listener(hash.name(), jaas::SCRAM_MODULE, &[]), with_user(hash, "u", &key));
+    for (header, repeated, gets_in) in [
+        ("n,,", "n,,", true),
+        ("n,a=u,", "n,a=u,", true),
+        ("n,a=u,", "n,,", true),
+        ("n,,", "y,,", false),
+        ("n,,", "p=tls-unique,,", false),
+        ("n,,", "n,,data", false),
+        ("n,,", "", false),
+        ("n,,", "n,a=u,", false),
+        ("n,a=u,", "n,a=admin,", false),
+    ] {
+        let (mut exchange, binding) = (start(&listener), STANDARD.encode(repeated));
+        let last =
+            first_round_with(&mut *exchange, (hash, &key), (header, &binding), "n=u,r=abc", &context, str::to_owned);
+        assert_eq!(identity(exchange.step(last.as_bytes(), &context)).is_some(), gets_in, "{header} {repeated}");
     }
 }
