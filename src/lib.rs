@@ -10,6 +10,7 @@
 //! ring         the only unsafe and the only syscalls: pump, file, socket, timer, buffers
 //! record       Kafka's v2 record batches as views over bytes
 //! protocol     the wire codec, generated from the schema
+//! pattern      regular expressions in RE2's and Java's syntax, pure
 //! config       server.properties and topic configurations, typed
 //! doctor       looking at the machine: what deviates from tuning/
 //! log          one partition's segments on disk
@@ -59,6 +60,7 @@ pub mod log;
 pub mod metadata;
 pub mod network;
 pub mod partition;
+pub mod pattern;
 pub mod peer;
 pub mod protocol;
 pub mod quota;

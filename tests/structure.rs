@@ -54,7 +54,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that take time and randomness as arguments, and do no I/O.
-const PURE: &[&str] = &["record", "protocol", "quota", "replication", "share", "controller", "telemetry"];
+const PURE: &[&str] = &["record", "protocol", "pattern", "quota", "replication", "share", "controller", "telemetry"];
 
 struct Source {
     path: PathBuf,

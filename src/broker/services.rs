@@ -18,6 +18,9 @@ use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_regis
 use crate::storage::Opened;
 use std::sync::Arc;
 
+/// ListTransactions requests with a pattern that run or wait at once. Each holds a list of all transactional ids.
+const PATTERN_LISTINGS_MAX: usize = 8;
+
 /// What the servers of a node have in common.
 #[derive(Clone)]
 pub struct NodeResources {
@@ -88,6 +91,8 @@ impl Server {
             connection_limits: ConnectionLimits::new(Bounds::of(config.connection_limits.clone())),
             fetch_sessions: slots(config.network.fetch_session_cache_slots),
             share_sessions: slots(config.share.sessions_max),
+            pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
+            subscription_patterns: Arc::default(),
             moves: MoveLimits::default(),
             quotas: quota_registry(&config),
             audit,

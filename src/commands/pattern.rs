@@ -1,17 +1,18 @@
 //! Names given as regular expressions (`org.apache.kafka.tools.filter.TopicFilter`).
 
 use super::ToolError;
-use regex::Regex;
+use crate::pattern::PatternError;
+use crate::pattern::java::JavaRegex;
 
 /// A pattern that a whole name must match; a comma means "or".
 #[derive(Clone, Debug)]
-pub struct Pattern(Regex);
+pub struct Pattern(JavaRegex);
 
 impl Pattern {
     /// Reads a list of expressions separated by commas, quotes and blanks left out.
     ///
     /// # Errors
-    /// It is no regular expression, or one that needs what Java's have alone (look-around, back references).
+    /// It is no regular expression of Java, or has no translation.
     pub fn list(raw: &str) -> Result<Self, ToolError> {
         let quotes = ['"', '\''];
         let text = raw.trim().replace(',', "|").replace(' ', "");
@@ -23,13 +24,18 @@ impl Pattern {
     /// # Errors
     /// As of [`Self::list`].
     pub fn whole(text: &str) -> Result<Self, ToolError> {
-        let read = Regex::new(&format!("^(?:{text})$"));
-        read.map(Self).map_err(|_| ToolError::Failed(format!("{text} is an invalid regex.")))
+        JavaRegex::new(text).map(Self).map_err(|error| match error {
+            PatternError::Invalid(_) => ToolError::Failed(format!("{text} is an invalid regex.")),
+            error => ToolError::Failed(format!("{text} is an invalid regex: {error}.")),
+        })
     }
 
     /// Whether it fits the whole name.
-    pub fn matches(&self, name: &str) -> bool {
-        self.0.is_match(name)
+    ///
+    /// # Errors
+    /// It backtracks too much.
+    pub fn matches(&self, name: &str) -> Result<bool, String> {
+        self.0.matches(name)
     }
 }
 
@@ -46,10 +52,12 @@ mod tests {
             (" 'a.* , b\" ", "axx", true),
             ("a|b.c", "b.c", true),
             (".*", "", true),
+            (r"\Qa.b\E", "a.b", true),
+            ("(?!__).*", "__consumer_offsets", false),
         ];
         for (pattern, name, fits) in table {
-            assert_eq!(Pattern::list(pattern).unwrap().matches(name), fits, "{pattern} {name}");
+            assert_eq!(Pattern::list(pattern).unwrap().matches(name).unwrap(), fits, "{pattern} {name}");
         }
-        assert!(Pattern::list("a(").is_err());
+        assert!(Pattern::list("a(").is_err() && Pattern::list("a)|(b").is_err());
     }
 }

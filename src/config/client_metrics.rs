@@ -1,7 +1,8 @@
 //! What is asked of clients' metrics: the configuration of a client metrics resource (`ClientMetricsConfigs`; KIP-714).
 
 use super::table::Table;
-use regex::Regex;
+use crate::pattern::java::JavaRegex;
+use crate::pattern::{PatternError, SIZE_MAX, excerpt};
 use std::collections::BTreeMap;
 
 /// How often clients push that no subscription tells otherwise, in milliseconds.
@@ -28,7 +29,7 @@ pub struct ClientMetrics {
     /// How often they are pushed.
     pub interval_ms: i32,
     /// By attribute what its whole value must match; none is any client.
-    patterns: BTreeMap<String, Regex>,
+    patterns: BTreeMap<String, JavaRegex>,
 }
 
 /// Why a configuration is refused.
@@ -62,13 +63,16 @@ impl ClientMetrics {
         };
         let list = |key: &str| list(key, set.get(key).map_or("", String::as_str));
         let metrics = list("metrics")?;
-        let patterns = list("match")?.iter().map(|text| pattern(text)).collect::<Result<_, _>>()?;
+        let mut size_left = SIZE_MAX;
+        let patterns = list("match")?.iter().map(|text| pattern(text, &mut size_left)).collect::<Result<_, _>>()?;
         Ok(Self { metrics, interval_ms: interval, patterns })
     }
 
     /// True for a client with these attributes.
     pub fn wants<'a>(&self, attribute: impl Fn(&str) -> Option<&'a str>) -> bool {
-        self.patterns.iter().all(|(name, pattern)| attribute(name).is_some_and(|value| pattern.is_match(value)))
+        self.patterns
+            .iter()
+            .all(|(name, pattern)| attribute(name).is_some_and(|value| pattern.matches(value) == Ok(true)))
     }
 }
 
@@ -91,16 +95,19 @@ fn list(key: &str, text: &str) -> Result<Vec<String>, InvalidClientMetrics> {
     Ok(values)
 }
 
-fn pattern(text: &str) -> Result<(String, Regex), InvalidClientMetrics> {
-    let illegal = || InvalidClientMetrics::Config(format!("Illegal client matching pattern: {text}"));
+fn pattern(text: &str, size_left: &mut usize) -> Result<(String, JavaRegex), InvalidClientMetrics> {
+    let message = || format!("Illegal client matching pattern: {}", excerpt(text));
+    let illegal = || InvalidClientMetrics::Config(message());
     let (name, value) = text.split_once('=').ok_or_else(illegal)?;
     let (name, value) = (name.trim(), value.trim());
     if value.is_empty() || value.contains('=') || !ATTRIBUTES.contains(&name) {
         return Err(illegal());
     }
-    // As Java's `matches`: the whole of it.
-    let whole = Regex::new(&format!("^(?:{value})$")).map_err(|_| illegal())?;
-    Ok((name.to_owned(), whole))
+    match JavaRegex::within(value, size_left) {
+        Ok(pattern) => Ok((name.to_owned(), pattern)),
+        Err(PatternError::Invalid(_)) => Err(illegal()),
+        Err(error) => Err(InvalidClientMetrics::Config(format!("{}: {error}", message()))),
+    }
 }
 
 #[cfg(test)]
@@ -133,6 +140,15 @@ mod tests {
                 Ok(read) => panic!("{key}={value}: {read:?}"),
             }
         }
+    }
+
+    #[test]
+    fn patterns_are_javas_and_share_one_limit() {
+        let wanted = read(&[("match", r"client_id=(?!test)\Qa.\E\w")]).unwrap();
+        assert_eq!(["a.b", "axb", "a.\u{e9}"].map(|id| wanted.wants(|_| Some(id))), [true, false, false]);
+        let many: Vec<String> = (0..1000).map(|number| format!("client_id={number}")).collect();
+        let refusal = read(&[("match", &many.join(","))]).unwrap_err();
+        assert!(matches!(refusal, InvalidClientMetrics::Config(why) if why.contains("too large")));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::load::Outside;
 use super::{properties, value};
-use regex::Regex;
+use crate::pattern::java::JavaRegex;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -23,7 +23,7 @@ struct Provider {
     /// Nothing outside these paths may be read; empty means everything may.
     allowed_paths: Vec<String>,
     /// Only variables whose whole name matches may be read.
-    allowed_variables: Option<Regex>,
+    allowed_variables: Option<JavaRegex>,
 }
 
 /// Replaces what the configured providers provide, in every value. Errors are sentences that name the key.
@@ -66,8 +66,7 @@ fn provider(name: String, given: &BTreeMap<String, String>) -> Result<Provider, 
     };
     let pattern_key = format!("{KEY}.{name}.param.allowlist.pattern");
     let compile = |text: &String| {
-        Regex::new(&format!("^(?:{})$", text.trim()))
-            .map_err(|e| format!("Invalid value {text} for configuration {pattern_key}: {e}"))
+        JavaRegex::new(text.trim()).map_err(|e| format!("Invalid value {text} for configuration {pattern_key}: {e}"))
     };
     let allowed_variables = given.get(&pattern_key).map(compile).transpose()?;
     let paths = given.get(&format!("{KEY}.{name}.param.allowed.paths"));
@@ -100,7 +99,7 @@ fn expand_one(text: &str, providers: &[Provider], outside: &Outside) -> Result<S
 impl Provider {
     fn value(&self, path: &str, key: &str, outside: &Outside) -> Result<String, String> {
         match self.kind {
-            Kind::Env if self.allowed_variables.as_ref().is_some_and(|allowed| !allowed.is_match(key)) => {
+            Kind::Env if self.allowed_variables.as_ref().is_some_and(|allowed| allowed.matches(key) != Ok(true)) => {
                 Err(format!("{key} does not match {KEY}.{}.param.allowlist.pattern", self.name))
             }
             Kind::Env => (outside.env)(key).ok_or_else(|| format!("the environment variable {key} is not set")),

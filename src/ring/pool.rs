@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// More threads than this never run at once; further jobs queue.
 pub const THREADS_MAX: usize = 16;
+/// The threads for work that clients can make expensive.
+const CLIENT_THREADS_MAX: usize = 2;
 const IDLE_THREAD_ENDS_AFTER: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -32,6 +34,8 @@ struct Pool {
     work: Condvar,
     /// Its threads run only when the cores have nothing better to do.
     gives_way: bool,
+    /// A limit below [`THREADS_MAX`].
+    threads_max: Option<usize>,
 }
 
 impl Pool {
@@ -43,6 +47,11 @@ impl Pool {
     fn background() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
         POOL.get_or_init(|| Self { gives_way: true, ..Self::default() })
+    }
+
+    fn for_clients() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        POOL.get_or_init(|| Self { gives_way: true, threads_max: Some(CLIENT_THREADS_MAX), ..Self::default() })
     }
 
     /// For the file calls of the epoll backend. Appends and syncs must not queue behind recovery or name lookups.
@@ -61,7 +70,7 @@ impl Pool {
         }
         let mut state = self.lock();
         state.jobs.push_back(job);
-        if state.idle < state.jobs.len() && state.threads < THREADS_MAX {
+        if state.idle < state.jobs.len() && state.threads < self.threads_max.unwrap_or(THREADS_MAX) {
             state.threads += 1;
             let number = state.threads;
             drop(state);
@@ -122,6 +131,7 @@ impl Pool {
 pub fn set_cores(cores: &[usize]) {
     Pool::get().lock().cores = cores.to_vec();
     Pool::background().lock().cores = cores.to_vec();
+    Pool::for_clients().lock().cores = cores.to_vec();
     Pool::files().lock().cores = cores.to_vec();
 }
 
@@ -147,6 +157,12 @@ pub fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> 
 /// Runs `job` on threads that give way to everything else in the process: for work that has all the time (compaction).
 pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     run_on(Pool::background(), job)
+}
+
+/// Runs `job` on two threads that give way and take no other jobs: for work that clients can make expensive (patterns).
+/// The caller bounds how many jobs wait.
+pub fn blocking_for_client<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(Pool::for_clients(), job)
 }
 
 fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
@@ -187,6 +203,27 @@ impl<T> Future for Blocking<T> {
 mod tests {
     use super::*;
     use crate::ring::runtime;
+
+    #[test]
+    fn jobs_for_clients_share_two_threads_and_hold_up_no_others() {
+        runtime::on_each_backend(async || {
+            let gate = Arc::new((Mutex::new(false), Condvar::new()));
+            let waiting = |gate: Arc<(Mutex<bool>, Condvar)>| {
+                drop(gate.1.wait_while(gate.0.lock().unwrap(), |is_open| !*is_open));
+                std::thread::current().id()
+            };
+            let gates = vec![gate.clone(); THREADS_MAX + 1];
+            let jobs = gates.into_iter().map(|gate| blocking_for_client(move || waiting(gate))).collect();
+            blocking_in_background(|| ()).await;
+            blocking(move || {
+                *gate.0.lock().unwrap() = true;
+                gate.1.notify_all();
+            })
+            .await;
+            let threads: std::collections::HashSet<_> = crate::base::local::join_all(jobs).await.into_iter().collect();
+            assert!(threads.len() <= CLIENT_THREADS_MAX);
+        });
+    }
 
     #[test]
     fn a_job_runs_off_the_shard_and_its_result_comes_back() {

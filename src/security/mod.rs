@@ -5,7 +5,6 @@ pub mod acl;
 pub mod delegation_token;
 pub mod http;
 pub mod jaas;
-pub mod java_regex;
 pub mod kerberos;
 pub mod outbound;
 mod principal;

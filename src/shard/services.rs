@@ -7,6 +7,7 @@ use crate::audit::AuditLog;
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
+use crate::pattern::re2::Re2Cache;
 use crate::quota::QuotaRegistry;
 use crate::ring::mailbox::Sender;
 use crate::security::outbound::Outbound;
@@ -68,6 +69,10 @@ pub struct SharedServices {
     pub fetch_sessions: Arc<Slots>,
     /// Slots for share sessions (`group.share.max.share.sessions`).
     pub share_sessions: Arc<Slots>,
+    /// Slots for ListTransactions requests with a pattern, which are matched off the cores.
+    pub pattern_listings: Arc<Slots>,
+    /// The compiled patterns of consumer groups.
+    pub subscription_patterns: Arc<Re2Cache>,
     /// Client quotas and their usage.
     pub quotas: QuotaRegistry,
     /// `None` where it is off.

@@ -6,58 +6,103 @@ use crate::api::coordinate::{all_partitions, ask_all};
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
 use crate::coordinator::transaction::{Answer, Filter, Request, Transactions, TxnState};
+use crate::pattern::re2::{Alphabet, EFFORT_MAX, Re2, TooExpensive};
+use crate::protocol::Str;
+use crate::protocol::messages::list_transactions_response::TransactionState;
 use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use regex::Regex;
-
-/// A pattern may compile to at most so many bytes.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+use crate::ring::runtime;
+use crate::security::acl::Operation::Describe;
+use crate::security::acl::ResourceType::TransactionalId;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ListTransactionsRequest) -> Result<ListTransactionsResponse, Close> {
-    let Ok(pattern) = pattern(request.transactional_id_pattern.as_deref()) else {
-        let error_code = ErrorCode::InvalidRegularExpression.code();
-        return Ok(ListTransactionsResponse { error_code, ..Default::default() });
+    let listed = match request.transactional_id_pattern.clone().filter(|pattern| !pattern.is_empty()) {
+        Some(pattern) => list_matching(ctx, &request, pattern).await,
+        None => list(ctx, &request).await,
     };
+    let unknown = request.state_filters.iter().filter(|name| TxnState::from_name(name).is_none());
+    Ok(match listed {
+        Ok(transaction_states) => ListTransactionsResponse {
+            transaction_states,
+            unknown_state_filters: unknown.cloned().collect(),
+            ..Default::default()
+        },
+        Err(error) => ListTransactionsResponse { error_code: error.code(), ..Default::default() },
+    })
+}
+
+async fn list(ctx: &RequestContext, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {
     let names = &request.state_filters;
     let filter = Filter {
         states: (!names.is_empty()).then(|| names.iter().filter_map(|name| TxnState::from_name(name)).collect()),
         producers: request.producer_id_filters.iter().copied().collect(),
         duration_ms: request.duration_filter,
-        pattern,
     };
     let asked = all_partitions::<Transactions>(ctx).into_iter().map(|id| (id, Request::List(filter.clone()))).collect();
-    let mut response = ListTransactionsResponse::default();
+    let mut listed = Vec::new();
     for answer in ask_all::<Transactions>(ctx, asked).await {
         match answer {
-            Answer::Listed(Ok(states)) => response.transaction_states.extend(states),
+            Answer::Listed(Ok(states)) => listed.extend(states),
             // Half a list would pass for a whole one.
-            Answer::Listed(Err(ErrorCode::CoordinatorLoadInProgress)) => {
-                let error_code = ErrorCode::CoordinatorLoadInProgress.code();
-                return Ok(ListTransactionsResponse { error_code, ..Default::default() });
-            }
+            Answer::Listed(Err(error @ ErrorCode::CoordinatorLoadInProgress)) => return Err(error),
             _ => {}
         }
     }
-    response.unknown_state_filters = names.iter().filter(|name| TxnState::from_name(name).is_none()).cloned().collect();
-    Ok(response)
+    Ok(listed)
 }
 
-/// The pattern has to match the whole id, as Java's `matches`. Empty: none.
-fn pattern(text: Option<&str>) -> Result<Option<Regex>, regex::Error> {
-    let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(None) };
-    regex::RegexBuilder::new(&format!("^(?:{text})$")).size_limit(PATTERN_BYTES_MAX).build().map(Some)
+async fn list_matching(
+    ctx: &RequestContext,
+    request: &ListTransactionsRequest,
+    pattern: Str,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    Re2::check(&pattern, Alphabet::Unicode).map_err(|_| ErrorCode::InvalidRegularExpression)?;
+    // The error after which clients repeat this request.
+    let slot = ctx.shard.shared.pattern_listings.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+    let mut listed = list(ctx, request).await?;
+    let (requester, image) = (ctx.acl_requester(), ctx.shard.image());
+    runtime::blocking_for_client(move || {
+        // The job goes on if the client disconnects, and keeps the slot until it ends.
+        let _slot = slot;
+        // First, or the error for too much effort would tell of ids that the client may not see.
+        if let Some(authorizer) = requester.as_ref().map(|requester| requester.authorizer(image.acls())) {
+            listed.retain(|state| authorizer.allows(Describe, TransactionalId, &state.transactional_id));
+        }
+        matching(listed, &pattern, EFFORT_MAX).ok_or(ErrorCode::InvalidRegularExpression)
+    })
+    .await
+}
+
+/// Those whose whole id matches. `None` if the pattern takes more than `effort_max`.
+fn matching(listed: Vec<TransactionState>, pattern: &str, effort_max: u64) -> Option<Vec<TransactionState>> {
+    if listed.is_empty() {
+        return Some(listed);
+    }
+    let compiled = Re2::compile(pattern, Alphabet::Unicode).ok()?;
+    let mut matcher = compiled.matcher(effort_max);
+    let if_matching = |state: TransactionState| Ok(matcher.matches(&state.transactional_id)?.then_some(state));
+    listed.into_iter().map(if_matching).filter_map(Result::transpose).collect::<Result<_, TooExpensive>>().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn count(pattern: &str, id: &str, effort_max: u64) -> Option<usize> {
+        let state = TransactionState { transactional_id: id.into(), ..Default::default() };
+        matching(vec![state], pattern, effort_max).map(|found| found.len())
+    }
+
     #[test]
     fn a_pattern_matches_the_whole_id() {
-        let matches = |text: &str, id: &str| pattern(Some(text)).unwrap().unwrap().is_match(id);
+        let matches = |text: &str, id: &str| count(text, id, EFFORT_MAX).unwrap() == 1;
         assert!(matches("app-.*", "app-7") && !matches("app", "app-7") && !matches("pp-7", "app-7"));
         assert!(matches("a|b", "b") && !matches("a|b", "ab"));
-        assert!(pattern(Some("")).unwrap().is_none() && pattern(None).unwrap().is_none());
-        assert!(pattern(Some("(")).is_err() && pattern(Some("(?:a{1000}){1000}")).is_err());
+        assert!(count("(", "a", EFFORT_MAX).is_none() && count("(?:a{1000}){1000}", "a", EFFORT_MAX).is_none());
+    }
+
+    #[test]
+    fn a_pattern_that_takes_too_much_effort_lists_nothing() {
+        assert_eq!([EFFORT_MAX, 1000].map(|effort| count(".*a.{50}", &"a".repeat(100), effort)), [Some(1), None]);
     }
 }

@@ -9,9 +9,9 @@ use super::{delete, reset};
 use crate::client::Cluster;
 use crate::client::groups::Listing;
 use crate::commands::connect::refuse_if;
-use crate::commands::pattern::Pattern;
 use crate::commands::print::json;
 use crate::commands::{Streams, Tool, ToolError};
+use crate::pattern::re2::{Alphabet, Re2};
 use crate::protocol::json::Json;
 use clap::{Args, FromArgMatches};
 
@@ -45,9 +45,12 @@ fn run(all: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
          --delete-offsets, --validate-regex",
     )?;
     if let Some(regex) = &all.validate_regex {
-        return match Pattern::whole(regex) {
-            Ok(_) => Ok(writeln!(streams.out, "The regular expression `{regex}` is valid.")?),
-            Err(_) => Ok(writeln!(streams.out, "The regular expression `{regex}` is invalid.")?),
+        return match Re2::check(regex, Alphabet::Ascii) {
+            Ok(()) => Ok(writeln!(streams.out, "The regular expression `{regex}` is valid.")?),
+            Err(why) => {
+                writeln!(streams.out, "The regular expression `{regex}` is invalid.")?;
+                Ok(writeln!(streams.err, "{why}")?)
+            }
         };
     }
     if arguments.reset_offsets && !arguments.dry_run && !arguments.execute {

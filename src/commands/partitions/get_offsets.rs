@@ -52,12 +52,12 @@ enum Partitions {
 }
 
 impl Rule {
-    fn takes(&self, topic: &str, partition: i32) -> bool {
+    fn takes(&self, topic: &str, partition: i32) -> Result<bool, ToolError> {
         let fits = match &self.partitions {
             Partitions::Of(list) => list.is_empty() || list.contains(&partition),
             Partitions::Within(range) => range.contains(&i64::from(partition)),
         };
-        fits && self.topics.matches(topic)
+        Ok(fits && self.topics.matches(topic).map_err(ToolError::Failed)?)
     }
 }
 
@@ -67,13 +67,17 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let time = time(&arguments.time).map_err(|why| failed(&why))?;
     let mut cluster = arguments.connect.cluster("GetOffsetShell")?;
     let topics = cluster.topics().map_err(|e| failed(&e))?;
-    let wanted: BTreeMap<TopicPartition, i64> = topics
-        .values()
-        .filter(|topic| !(topic.internal && arguments.exclude_internal_topics))
-        .flat_map(|topic| topic.partitions.iter().map(|partition| TopicPartition::new(&*topic.name, partition.index)))
-        .filter(|at| rules.iter().any(|rule| rule.takes(&at.topic, at.partition)))
-        .map(|at| (at, time))
-        .collect();
+    let mut wanted = BTreeMap::new();
+    for topic in topics.values().filter(|topic| !(topic.internal && arguments.exclude_internal_topics)) {
+        for at in topic.partitions.iter().map(|partition| TopicPartition::new(&*topic.name, partition.index)) {
+            if rules
+                .iter()
+                .try_fold(false, |taken, rule| if taken { Ok(true) } else { rule.takes(&at.topic, at.partition) })?
+            {
+                wanted.insert(at, time);
+            }
+        }
+    }
     if wanted.is_empty() {
         return Err(failed(&"Could not match any topic-partitions with the specified filters"));
     }

@@ -213,11 +213,13 @@ fn list(arguments: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'_>)
 /// The topics that `--topic` means, by name; all without it.
 fn chosen(arguments: &Arguments, cluster: &mut Cluster) -> Result<Vec<Topic>, Failure> {
     let pattern = arguments.topic.as_deref().map(Pattern::list).transpose()?;
-    let fits = |topic: &Topic| {
-        pattern.as_ref().is_none_or(|pattern| pattern.matches(&topic.name))
-            && !(arguments.exclude_internal && topic.internal)
-    };
-    Ok(cluster.topics()?.into_values().filter(fits).collect())
+    let mut chosen = Vec::new();
+    for topic in cluster.topics()?.into_values().filter(|topic| !(arguments.exclude_internal && topic.internal)) {
+        if pattern.as_ref().map_or(Ok(true), |pattern| pattern.matches(&topic.name)).map_err(Failure::Said)? {
+            chosen.push(topic);
+        }
+    }
+    Ok(chosen)
 }
 
 /// As `chosen`; none is an error unless `--if-exists` says otherwise.

@@ -336,10 +336,6 @@ impl Reading {
             Wanted::Pattern(_) => None,
         };
         let answer = self.consumer.cluster.metadata_or_create(name.as_ref().map(std::slice::from_ref), self.creates)?;
-        let fits = |name: &str| match &self.wanted {
-            Wanted::Pattern(pattern) => !(self.no_internal && is_internal(name)) && pattern.matches(name),
-            _ => true,
-        };
         if let (Some(name), Some(topic)) = (name, answer.topics.first()) {
             match ClientError::of(topic.error_code, None) {
                 Some(ClientError::Broker(ErrorCode::UnknownTopicOrPartition, _)) if self.missing => {
@@ -352,11 +348,19 @@ impl Reading {
                 error => self.missing = error.is_some(),
             }
         }
-        let sound = answer.topics.iter().filter(|topic| topic.error_code == 0);
-        let found: BTreeMap<String, i32> = sound
-            .map(|topic| (topic.name.as_deref().unwrap_or_default().to_owned(), topic.partitions.len() as i32))
-            .filter(|(name, _)| fits(name))
-            .collect();
+        let mut found = BTreeMap::new();
+        for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let fits = match &self.wanted {
+                Wanted::Pattern(_) if self.no_internal && is_internal(name) => Ok(false),
+                Wanted::Pattern(pattern) => pattern.matches(name),
+                _ => Ok(true),
+            };
+            match fits {
+                Ok(fits) => found.extend(fits.then(|| (name.to_owned(), topic.partitions.len() as i32))),
+                Err(why) => self.consumer.cluster.warn(&format!("topic {name} is not read: {why}")),
+            }
+        }
         // A topic that is not there yet is waited for.
         let next = if found.is_empty() { Duration::from_millis(100) } else { self.refresh_interval };
         self.refresh_due = clock::mono().plus(next);

@@ -2,8 +2,8 @@
 
 use crate::base::file_text;
 use crate::commands::{Streams, ToolError};
+use crate::pattern::java::JavaRegex;
 use crate::ring::fs;
-use regex::Regex;
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -23,10 +23,10 @@ impl Payloads {
         writeln!(streams.out, "Reading payloads from: {}", fs::absolute(path).display())?;
         let failed = |why: String| ToolError::Failed(format!("{}: {why}", path.display()));
         let delimiter =
-            Regex::new(delimiter).map_err(|error| ToolError::Usage(format!("--payload-delimiter: {error}")))?;
+            JavaRegex::new(delimiter).map_err(|error| ToolError::Usage(format!("--payload-delimiter: {error}")))?;
         let bytes = fs::read_regular(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-        let mut values: Vec<String> =
-            delimiter.split(&file_text::decode(&bytes).map_err(failed)?).map(str::to_owned).collect();
+        let text = file_text::decode(&bytes).map_err(failed)?;
+        let mut values: Vec<String> = delimiter.split(&text).map_err(failed)?.into_iter().map(str::to_owned).collect();
         values.pop_if(|last| last.is_empty());
         if values.is_empty() {
             return Err(failed("the payload file is empty".into()));

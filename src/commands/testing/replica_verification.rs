@@ -106,8 +106,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
 fn partitions(arguments: &Arguments, cluster: &mut Cluster) -> Result<Vec<Partition>, ToolError> {
     let pattern = Pattern::list(&arguments.topics_include)?;
     let mut replicas = BTreeMap::new();
-    for topic in cluster.topics()?.values().filter(|topic| pattern.matches(&topic.name)) {
-        replicas.extend(topic.topic_partitions().zip(topic.partitions.iter().map(|it| it.replicas.clone())));
+    for topic in cluster.topics()?.values() {
+        if pattern.matches(&topic.name).map_err(ToolError::Failed)? {
+            replicas.extend(topic.topic_partitions().zip(topic.partitions.iter().map(|it| it.replicas.clone())));
+        }
     }
     if replicas.is_empty() {
         return Err(ToolError::Failed(format!("No topics found that match {}.", arguments.topics_include)));

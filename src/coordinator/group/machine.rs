@@ -2,18 +2,17 @@
 
 use super::effects::{AppendId, Effects, Step, Token};
 use super::request::{Answer, Request};
-use super::{GroupConfig, Groups};
+use super::{GroupConfig, Groups, RegexScan};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, TopicPartition, Uuid};
 use crate::coordinator::machine::{Entry, Machine, Unreadable};
 use crate::metadata::{MetadataDelta, MetadataImage};
-use std::convert::Infallible;
 use std::sync::Arc;
 
 impl Machine for Groups {
     type Config = GroupConfig;
     type Request = Request;
     type Answer = Answer;
-    type Work = Infallible;
+    type Work = RegexScan;
 
     const WHAT: &'static str = "groups";
 
@@ -97,6 +96,7 @@ impl Machine for Groups {
             | Request::Describe(..)
             | Request::List(_)
             | Request::ConsumerDescribe(_)
+            | Request::RegexScanned(_)
             | Request::EndTransaction(_)
             | Request::ShareDescribe(_)
             | Request::StreamsDescribe(_)

@@ -26,6 +26,7 @@ mod timers;
 mod write;
 
 pub use config::{GroupConfig, ShareGroups};
+pub use consumer::{RegexScan, ScanLimits, ScanOutcome};
 pub use effects::{Append, AppendId, Batch, Effects, Record, Step, Token};
 pub use offsets::fetch::failed_partition;
 pub use request::{Answer, Caller, Request, TxnEnd, WrongAnswer, commit_error, txn_commit_error};
@@ -34,9 +35,8 @@ pub use survey::{Counts, GroupFacts, GroupsFacts};
 use crate::base::Instant;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::Str;
-use crate::security::acl::Requester;
 use classic::group::ClassicGroup;
-use consumer::{ConsumerGroup, RegexScan, TopicHashes};
+use consumer::{ConsumerGroup, RegexScans, TopicHashes};
 use in_flight::Then;
 use offsets::committed::Offsets;
 use share::ShareGroup;
@@ -64,10 +64,8 @@ pub struct Groups {
     writing: HashMap<Arc<str>, (usize, AppendId)>,
     /// Groups that cannot be asked until their writes are done, and who waits.
     busy: HashMap<Arc<str>, VecDeque<Deferred>>,
-    /// Look-ups of patterns under way.
-    scans: HashMap<Arc<str>, RegexScan>,
-    /// For each look-up that is due or under way, the client whose heartbeat caused it.
-    scan_requesters: HashMap<Arc<str>, Option<Requester>>,
+    /// Look-ups of patterns.
+    scans: RegexScans,
     /// The look for expired offsets, while it is under way.
     sweep: Option<offsets::expiry::Sweep>,
     image: Arc<MetadataImage>,
@@ -96,8 +94,7 @@ impl Groups {
             in_flight: VecDeque::new(),
             writing: HashMap::new(),
             busy: HashMap::new(),
-            scans: HashMap::new(),
-            scan_requesters: HashMap::new(),
+            scans: RegexScans::default(),
             sweep: None,
             image: Arc::default(),
             hashes: TopicHashes::default(),
@@ -121,6 +118,7 @@ impl Groups {
             Request::Describe(caller, groups) => step.answer(self.describe(&caller, &groups)),
             Request::List(request) => step.answer(Ok(self.list(&request))),
             Request::ConsumerHeartbeat(caller, request) => self.consumer_heartbeat(caller, request, step),
+            Request::RegexScanned(outcome) => self.scan_ended(outcome, step),
             Request::ConsumerDescribe(groups) => step.answer(self.consumer_describe(&groups)),
             Request::Delete(groups) => self.delete(groups, step),
             Request::OffsetDelete(request) => self.delete_offsets(request, step),
@@ -157,7 +155,6 @@ impl Groups {
                 }
                 Timer::Rejoin(..) => self.member_timer(timer, "it did not rejoin in time", step),
                 Timer::Resync(..) => self.member_timer(timer, "it did not send SyncGroup in time", step),
-                Timer::Regex(group) => self.regex_timer(group, step),
                 Timer::Session(group, member) if self.shares.contains_key(group) => {
                     self.share_member_silent(group, member, step);
                 }

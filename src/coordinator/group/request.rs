@@ -1,5 +1,6 @@
 //! Requests as the state machine takes them, answers as it gives them.
 
+use super::ScanOutcome;
 use super::share::{AlterAsk, Altered, Answered, Partitioned};
 use super::streams::Answered as StreamsAnswered;
 use crate::base::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
@@ -67,6 +68,8 @@ pub enum Request {
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
     /// ConsumerGroupDescribe.
     ConsumerDescribe(Vec<Str>),
+    /// The outcome of a look-up of patterns. It is reported, and gets no answer.
+    RegexScanned(ScanOutcome),
     /// DeleteGroups.
     Delete(Vec<Str>),
     /// OffsetDelete: topics and partitions exist.
@@ -226,7 +229,7 @@ impl Request {
             Self::List(_) => Answer::List(Err(error)),
             Self::OffsetDelete(_) => OffsetDeleteResponse { error_code, ..Default::default() }.into(),
             Self::TxnCommit(_, request, _) => txn_commit_error(request, error).into(),
-            Self::EndTransaction(_) => error.into(),
+            Self::EndTransaction(_) | Self::RegexScanned(_) => error.into(),
             Self::ConsumerHeartbeat(..) => ConsumerGroupHeartbeatResponse { error_code, ..Default::default() }.into(),
             Self::ConsumerDescribe(groups) => groups
                 .iter()

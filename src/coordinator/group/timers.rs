@@ -21,8 +21,6 @@ pub enum Timer {
     Rejoin(Arc<str>, Arc<str>),
     /// A classic member of a consumer group has not asked for its assignment in time.
     Resync(Arc<str>, Arc<str>),
-    /// The patterns of a consumer group are to be looked up, or the look-up goes on.
-    Regex(Arc<str>),
     /// A streams group has waited for more members long enough.
     StreamsStart(Arc<str>),
     /// Offsets are to be looked over for expiry.

@@ -121,7 +121,8 @@ fn start(log: &Rc<MemoryLog>) -> Rc<Coordinator<Groups>> {
         compression: Compression::None,
         random: || [7; 16],
     };
-    let coordinator = Coordinator::new(config, Box::new(log.clone()), Box::new(|_, work| match work {}));
+    let coordinator =
+        Coordinator::new(config, Box::new(log.clone()), Box::new(|_, _| panic!("no test here has a pattern")));
     runtime::spawn(coordinator.clone().run()).detach();
     coordinator
 }

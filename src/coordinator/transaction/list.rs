@@ -7,7 +7,6 @@ use crate::base::{ErrorCode, Instant, TimestampMs};
 use crate::protocol::Str;
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState as Described};
 use crate::protocol::messages::list_transactions_response::TransactionState as Listed;
-use regex::Regex;
 use std::collections::HashSet;
 
 /// Which transactional ids are wanted; what is empty wants all.
@@ -19,12 +18,10 @@ pub struct Filter {
     pub producers: HashSet<i64>,
     /// Open for longer than this, in ms; negative: all.
     pub duration_ms: i64,
-    /// A pattern for the whole id.
-    pub pattern: Option<Regex>,
 }
 
 impl Filter {
-    fn wants(&self, id: &str, transaction: &Transaction, now: Instant) -> bool {
+    fn wants(&self, transaction: &Transaction, now: Instant) -> bool {
         let metadata = &transaction.metadata;
         transaction.pending != Some(TxnState::Dead)
             && (self.producers.is_empty() || self.producers.contains(&metadata.producer.0))
@@ -33,7 +30,6 @@ impl Filter {
             && (self.duration_ms < 0
                 || metadata.started == TimestampMs::NONE
                 || transaction.began.plus_ms(self.duration_ms) < now)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }
 
@@ -44,7 +40,7 @@ impl Transactions {
             producer_id: transaction.metadata.producer.0,
             transaction_state: Str::from_static(transaction.metadata.state.name()),
         };
-        self.by_id.iter().filter(|(id, t)| filter.wants(id, t, now)).map(listed).collect()
+        self.by_id.iter().filter(|(_, transaction)| filter.wants(transaction, now)).map(listed).collect()
     }
 
     pub(super) fn describe(&self, id: &Str) -> Described {

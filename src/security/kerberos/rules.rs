@@ -1,6 +1,6 @@
 //! `sasl.kerberos.principal.to.local.rules`: from a Kerberos principal to a user name (`KerberosShortNamer`).
 
-use crate::security::java_regex::JavaRegex;
+use crate::pattern::java::JavaRegex;
 
 /// The first rule that applies decides.
 pub struct Rules(Vec<Rule>);
@@ -80,13 +80,13 @@ impl Mapping {
         let components = components.parse().map_err(|_| SYNTAX)?;
         let (mut filter, mut substitution) = (None, None);
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|text| text.split_once(')')) {
-            (filter, rest) = (Some(JavaRegex::new(pattern)?), after);
+            (filter, rest) = (Some(JavaRegex::of_rule(pattern, "")?), after);
         }
         if let Some((pattern, after)) = rest.strip_prefix("s/").and_then(|text| text.split_once('/')) {
             let (replacement, flags) = after.split_once('/').ok_or(SYNTAX)?;
             let matches_max = if flags.starts_with('g') { usize::MAX } else { 1 };
-            substitution =
-                Some(Substitution { pattern: JavaRegex::new(pattern)?, replacement: replacement.into(), matches_max });
+            let pattern = JavaRegex::of_rule(pattern, replacement)?;
+            substitution = Some(Substitution { pattern, replacement: replacement.into(), matches_max });
             rest = flags.strip_prefix('g').unwrap_or(flags);
         }
         let change_case: fn(&str) -> String = match rest.strip_prefix('/').unwrap_or(rest) {

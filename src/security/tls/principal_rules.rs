@@ -1,12 +1,12 @@
 //! `ssl.principal.mapping.rules`: from a certificate's subject to a user name.
 
-use crate::security::java_regex::JavaRegex;
+use crate::pattern::java::JavaRegex;
 
 const FORM: &str = "a rule is DEFAULT or RULE:pattern/replacement/ with an optional L or U";
 
 enum Rule {
     Default,
-    Replace { pattern: Box<JavaRegex>, replacement: String, case: fn(&str) -> String },
+    Replace { pattern: JavaRegex, replacement: String, case: fn(&str) -> String },
 }
 
 /// The rules in their order; the first that matches decides.
@@ -33,7 +33,7 @@ impl PrincipalRules {
             rules.push(match (parts, end.trim_end()) {
                 (None, "DEFAULT") => Rule::Default,
                 (Some((pattern, replacement)), flag @ ("" | "L" | "U")) => Rule::Replace {
-                    pattern: Box::new(JavaRegex::new(pattern)?),
+                    pattern: JavaRegex::of_rule(pattern, replacement)?,
                     replacement: replacement.to_owned(),
                     case: match flag {
                         "L" => str::to_lowercase,

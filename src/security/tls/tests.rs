@@ -165,10 +165,14 @@ fn the_first_matching_rule_names_the_user() {
         ("RULE:.*/x/", Some("xx")),
         (r"RULE:.*O=(\w+)/$1/", None),
         ("RULE:CN=Ada/part/", None),
+        (r"RULE:^CN=(.*)\Q,OU=R\E.*$/$1/", Some("Ada")),
+        (r"RULE:.*O=(\p{Alpha}+)/$1/", None),
+        ("RULE:(?i).*O=CAF\u{c9}/x/", None),
     ] {
         assert_eq!(PrincipalRules::parse(rules).unwrap().name(SUBJECT).ok().as_deref(), name, "{rules}");
     }
-    for wrong in ["default", "RULE:a/b", "RULE:a/b/LU", "RULE:(/b/", "DEFAULT/L"] {
+    for wrong in ["default", "RULE:a/b", "RULE:a/b/LU", "RULE:(/b/", r"RULE:\Ga/b/", "RULE:(?!(a)).*/$1/", "DEFAULT/L"]
+    {
         assert!(PrincipalRules::parse(wrong).is_err(), "{wrong}");
     }
 }

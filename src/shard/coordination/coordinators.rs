@@ -4,14 +4,14 @@
 use crate::base::local::{self, Receiver};
 use crate::base::topic::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
 use crate::base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
-use crate::coordinator::group::{GroupConfig, Groups, Request, ShareGroups};
+use crate::coordinator::group::{GroupConfig, Groups, RegexScan, Request, ScanLimits, ShareGroups};
 use crate::coordinator::share::{ShareStateConfig, ShareStates, Work as ShareWork};
 use crate::coordinator::transaction::Transactions;
 use crate::coordinator::{Coordinator, CoordinatorConfig, Machine};
 use crate::metadata::MetadataDelta;
 use crate::partition::Partition;
 use crate::record::Compression;
-use crate::ring::{process, runtime};
+use crate::ring::{clock, process, runtime};
 use crate::shard::Shard;
 use crate::shard::coordination::CoordinationChannels;
 use crate::shard::coordination::coordinator_log::PartitionLog;
@@ -78,8 +78,10 @@ impl Hosted for Groups {
         CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random }
     }
 
-    fn perform(_: &Rc<Shard>, _: Rc<Coordinator<Self>>, work: Self::Work) {
-        match work {}
+    fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
+        let cache = shard.shared.subscription_patterns.clone();
+        let outcome = runtime::blocking_for_client(move || scan.run(&cache, ScanLimits::default()));
+        runtime::spawn(async move { coordinator.report(Request::RegexScanned(outcome.await), clock::now()) }).detach();
     }
 }
 

@@ -1,8 +1,8 @@
 //! Lines of standard input as records (`org.apache.kafka.tools.LineMessageReader`).
 
 use crate::client::producer::NewRecord;
+use crate::pattern::java::JavaRegex;
 use crate::ring::plain::Input;
-use regex::Regex;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -97,7 +97,7 @@ pub struct LineReader {
     key_separator: String,
     parse_headers: bool,
     headers_delimiter: String,
-    headers_separator: Regex,
+    headers_separator: JavaRegex,
     headers_key_separator: String,
     ignore_error: bool,
     null_marker: Option<String>,
@@ -136,8 +136,8 @@ impl LineReader {
             key_separator,
             parse_headers: flag("parse.headers"),
             headers_delimiter,
-            headers_separator: Regex::new(&headers_separator)
-                .map_err(|_| format!("headers.separator: {headers_separator} is an invalid regex."))?,
+            headers_separator: JavaRegex::new(&headers_separator)
+                .map_err(|error| format!("headers.separator: {headers_separator} is an invalid regex: {error}."))?,
             headers_key_separator,
             ignore_error: flag("ignore.error"),
             null_marker,
@@ -194,7 +194,7 @@ impl LineReader {
 
     fn headers(&self, text: &str) -> Result<Vec<(String, Option<Vec<u8>>)>, String> {
         let mut headers = Vec::new();
-        for pair in self.headers_separator.split(text) {
+        for pair in self.headers_separator.split(text)? {
             let Some((name, value)) = pair.split_once(&self.headers_key_separator) else {
                 if self.ignore_error {
                     headers.push((pair.to_owned(), None));

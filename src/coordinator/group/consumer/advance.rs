@@ -8,7 +8,7 @@ use super::hash::TopicHashes;
 use super::member::ConsumerMember;
 use super::partitions::Partitions;
 use super::reconcile::Reconcile;
-use super::regex::Expression;
+use super::regex;
 use super::target::next_target;
 use crate::base::{ErrorCode, Now};
 use crate::coordinator::group::config::ConsumerConfig;
@@ -132,7 +132,7 @@ impl Plan {
             }
             match new {
                 Some(new) if !group.patterns.contains_key(new) => {
-                    Expression::compile(new).map_err(|why| Refusal::new(ErrorCode::InvalidRegularExpression, why))?;
+                    regex::check(new)?;
                     is_new = true;
                 }
                 Some(new) if group.resolved.contains_key(new) => change = RegexChange::ChangedAndResolved,

@@ -202,9 +202,6 @@ impl Groups {
         for member in group.members() {
             self.cancel_member(id, &member.id);
         }
-        self.timers.cancel(&Timer::Regex(id.clone()));
-        self.scans.remove(id);
-        self.scan_requesters.remove(id);
         let loaded = members.iter().map(|(member, _)| classic_member(member)).collect();
         let mut classic = ClassicGroup::loaded(id.clone(), loaded, Some(CONSUMER_PROTOCOL_TYPE.into()));
         classic.generation = group.epoch.epoch;

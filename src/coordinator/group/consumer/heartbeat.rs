@@ -12,7 +12,6 @@ use crate::base::{ErrorCode, Uuid};
 use crate::coordinator::group::Groups;
 use crate::coordinator::group::effects::Step;
 use crate::coordinator::group::request::{Answer, Caller, Request};
-use crate::coordinator::group::timers::Timer;
 use crate::metadata::{ConfigMap, ResourceType};
 use crate::protocol::Str;
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -215,7 +214,7 @@ impl Groups {
             config: &self.config.consumer,
             assignment_interval_ms: i64::from(interval_ms),
             topics_since: self.topics_since,
-            resolving: self.timers.is_set(&Timer::Regex(group.id.clone())),
+            resolving: self.scans.is_pending(&group.id),
             now: step.now,
         }
     }
@@ -261,8 +260,7 @@ impl Groups {
             self.schedule_revocation(id, &member_id, step.now);
         }
         if resolve {
-            self.scan_requesters.insert(id.clone(), caller.requester.clone());
-            self.timers.schedule(Timer::Regex(id.clone()), step.now.mono);
+            self.request_scan(id, caller.requester.clone(), step);
         }
     }
 }

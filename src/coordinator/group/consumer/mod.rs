@@ -19,6 +19,7 @@ mod offsets;
 mod partitions;
 mod reconcile;
 mod regex;
+mod regex_scan;
 mod subscription;
 mod target;
 mod timers;
@@ -34,7 +35,8 @@ pub use partitions::without_epochs;
 pub use partitions::{Owned, Partitions};
 #[cfg(test)]
 pub use reconcile::Reconcile;
-pub use regex::RegexScan;
+pub use regex::RegexScans;
+pub use regex_scan::{RegexScan, ScanLimits, ScanOutcome};
 pub use subscription::{Count, SubscriptionType};
 
 use crate::base::{Now, Uuid};

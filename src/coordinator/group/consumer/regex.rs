@@ -1,96 +1,97 @@
-//! Patterns of topics (KIP-848's SubscribedTopicRegex, RE2 syntax): what they stand for is looked up in the metadata
-//! image a piece at a time, so that a hundred thousand topics keep no core from its work (`TopicRegexResolver`).
+//! Subscriptions by pattern (KIP-848's SubscribedTopicRegex): when a group's patterns are looked up, and what the
+//! outcome changes (`GroupMetadataManager.maybeUpdateRegularExpressions`).
 
 use super::ConsumerGroup;
+use super::advance::Refusal;
 use super::entry::{Entry, GroupEpoch, Resolved};
 use super::hash::TopicHashes;
+use super::regex_scan::{RegexScan, ScanOutcome};
 use super::subscription::{Counts, count_regex};
-use crate::base::Now;
+use crate::base::{ErrorCode, Now};
+use crate::coordinator::group::Groups;
+use crate::coordinator::group::effects::Step;
 use crate::coordinator::group::refresh::Refresh;
 use crate::metadata::MetadataImage;
-use crate::security::acl::{Operation, Requester, ResourceType};
-use regex::{Regex, RegexBuilder};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::pattern::excerpt;
+use crate::pattern::re2::{Alphabet, Re2};
+use crate::security::acl::Requester;
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A compiled pattern takes no more memory than this.
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// Topics looked at in one piece.
-pub const TOPICS_AT_ONCE: usize = 2_000;
+/// Refuses a pattern that is new to its group and cannot be used.
+pub(super) fn check(pattern: &str) -> Result<(), Refusal> {
+    Re2::check(pattern, Alphabet::Ascii).map_err(|why| {
+        let message = format!("SubscribedTopicRegex `{}` is not a valid regular expression: {why}.", excerpt(pattern));
+        Refusal::new(ErrorCode::InvalidRegularExpression, message)
+    })
+}
 
-/// A compiled pattern: it matches a whole name.
-pub struct Expression(Regex);
+/// The look-ups of one coordinator. One runs at a time, which bounds the jobs that wait for a thread.
+#[derive(Default)]
+pub struct RegexScans {
+    /// Each group with the client whose heartbeat caused its look-up.
+    waiting: VecDeque<(Arc<str>, Option<Requester>)>,
+    /// The groups whose look-up waits or runs.
+    pending: HashSet<Arc<str>>,
+    is_running: bool,
+}
 
-impl Expression {
-    /// Compiles a pattern; the error says what is wrong with it.
-    pub fn compile(pattern: &str) -> Result<Self, String> {
-        let whole = format!(r"\A(?:{pattern})\z");
-        // By itself first: a pattern may not close the group around it.
-        let compile = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
-        let compiled = compile(pattern).and_then(|_| compile(&whole));
-        compiled.map(Self).map_err(|error| {
-            // The error draws the place on lines of its own; its last line says what is wrong.
-            let text = error.to_string();
-            let why = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {why}")
-        })
-    }
-
-    /// True for a topic the pattern stands for.
-    pub fn matches(&self, topic: &str) -> bool {
-        self.0.is_match(topic)
+impl RegexScans {
+    pub(super) fn is_pending(&self, group: &str) -> bool {
+        self.pending.contains(group)
     }
 }
 
-/// A look-up of a group's patterns under way.
-pub struct RegexScan {
-    image: Arc<MetadataImage>,
-    began: Now,
-    expressions: Vec<(Arc<str>, Option<Expression>, BTreeSet<Arc<str>>)>,
-    position: usize,
-}
-
-impl RegexScan {
-    /// Looks up all patterns of `group` in `image`.
-    pub fn new(group: &ConsumerGroup, image: &Arc<MetadataImage>, now: Now) -> Self {
-        // What does not compile any more, or came from a broker with other rules, stands for nothing.
-        let compile = |pattern: &Arc<str>| (pattern.clone(), Expression::compile(pattern).ok(), BTreeSet::new());
-        let expressions = group.patterns.keys().map(compile).collect();
-        Self { image: image.clone(), began: now, expressions, position: 0 }
+impl Groups {
+    /// Has the patterns of group `id` looked up with the permissions of `requester`.
+    pub(super) fn request_scan(&mut self, id: &Arc<str>, requester: Option<Requester>, step: &mut Step) {
+        let RegexScans { waiting, pending, .. } = &mut self.scans;
+        // Groups can be created and deleted faster than their look-ups run.
+        if waiting.len() > 2 * self.consumers.len() {
+            waiting.retain(|(id, _)| self.consumers.contains_key(id) || !pending.remove(id));
+        }
+        if pending.insert(id.clone()) {
+            waiting.push_back((id.clone(), requester));
+        }
+        self.start_next_scan(step);
     }
 
-    /// The next piece; the outcome once all topics have been looked at. Topics that `requester` may not describe are left
-    /// out.
-    pub fn go_on(&mut self, requester: Option<&Requester>) -> Option<BTreeMap<Arc<str>, Resolved>> {
-        let authorizer = requester.map(|requester| requester.authorizer(self.image.acls()));
-        let is_visible = |name: &str| {
-            authorizer.is_none_or(|authorizer| authorizer.allows(Operation::Describe, ResourceType::Topic, name))
-        };
-        for topic in self.image.topics().skip(self.position).take(TOPICS_AT_ONCE) {
-            for (_, expression, found) in &mut self.expressions {
-                if expression.as_ref().is_some_and(|expression| expression.matches(&topic.name))
-                    && is_visible(&topic.name)
-                {
-                    found.insert(topic.name.clone());
-                }
-            }
+    fn start_next_scan(&mut self, step: &mut Step) {
+        while !self.scans.is_running
+            && let Some((id, requester)) = self.scans.waiting.pop_front()
+        {
+            let Some(group) = self.consumers.get(&id) else {
+                self.scans.pending.remove(&id);
+                continue;
+            };
+            let (patterns, image) = (group.patterns.keys().cloned().collect(), self.image.clone());
+            step.fx.work.push(RegexScan { group: id, patterns, image, requester, began: step.now });
+            self.scans.is_running = true;
         }
-        self.position += TOPICS_AT_ONCE;
-        if self.position < self.image.topic_count() {
-            return None;
+    }
+
+    /// A look-up has ended. A busy group cannot take the outcome; its next heartbeat asks again.
+    pub(in crate::coordinator::group) fn scan_ended(&mut self, outcome: ScanOutcome, step: &mut Step) {
+        let id = outcome.group.clone();
+        self.scans.is_running = false;
+        self.scans.pending.remove(&id);
+        if !self.is_busy(&id)
+            && let Some(group) = self.consumers.get_mut(&id)
+        {
+            let entries = group.take_resolved(outcome, &self.image, &mut self.hashes, step.now);
+            tracing::debug!(group = %id, patterns = entries.len(), "resolved regular expression subscriptions");
+            self.change(&id, entries, step.fx);
         }
-        let (version, looked_up) = (self.image.offset().0, self.began);
-        let found = std::mem::take(&mut self.expressions).into_iter();
-        Some(found.map(|(pattern, _, topics)| (pattern, Resolved { topics, version, looked_up })).collect())
+        self.start_next_scan(step);
     }
 }
 
 impl ConsumerGroup {
     /// What the outcome of a look-up changes: the patterns, and the group's epoch where the topics differ.
-    pub fn take_resolved(
+    fn take_resolved(
         &mut self,
-        found: BTreeMap<Arc<str>, Resolved>,
+        outcome: ScanOutcome,
         image: &MetadataImage,
         hashes: &mut TopicHashes,
         now: Now,
@@ -98,13 +99,16 @@ impl ConsumerGroup {
         let mut topics: Counts = self.subscribed.clone();
         let mut entries = Vec::new();
         let mut bump = false;
-        for (pattern, new) in found {
+        for (pattern, found) in outcome.topics {
             if !self.patterns.contains_key(&pattern) {
                 continue;
             }
             let old = self.resolved.get(&pattern);
             let none = BTreeSet::new();
             let before = old.map_or(&none, |old| &old.topics);
+            // A pattern that exceeded a limit keeps its topics: its members go on consuming.
+            let topics_now = found.unwrap_or_else(|| before.clone());
+            let new = Resolved { topics: topics_now, version: outcome.version, looked_up: outcome.began };
             if *before != new.topics {
                 bump = true;
                 before.iter().for_each(|topic| count_regex(&mut topics, topic, false));
@@ -127,18 +131,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_matches_whole_names() {
-        let expression = Expression::compile("foo|ba+r").unwrap();
-        for (name, expected) in [("foo", true), ("baaar", true), ("foo1", false), ("xfoo", false), ("barfoo", false)] {
-            assert_eq!(expression.matches(name), expected, "{name}");
-        }
-    }
-
-    #[test]
     fn patterns_that_cannot_be_used_are_refused() {
         for pattern in ["(", "a)|(b", "[z-a]", "(?P<n", r"(a)\1", "((a{500}){500}){500}"] {
-            let why = Expression::compile(pattern).err().expect(pattern);
+            let why = check(pattern).expect_err(pattern).message;
             assert!(why.contains(pattern), "{why}");
         }
+        assert!(check(&"(".repeat(32_767)).unwrap_err().message.len() < 1000, "it must fit into a response");
     }
 }

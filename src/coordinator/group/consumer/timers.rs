@@ -1,11 +1,10 @@
 //! Timeouts of consumer groups: session, revocation, and the join and sync of classic members.
 
 use super::member::MemberState;
-use super::regex::RegexScan;
 use crate::base::Now;
+use crate::coordinator::group::Groups;
 use crate::coordinator::group::effects::Step;
 use crate::coordinator::group::timers::{BUSY_MS, Timer};
-use crate::coordinator::group::{Groups, str_of};
 use std::sync::Arc;
 
 impl Groups {
@@ -82,28 +81,5 @@ impl Groups {
         for timer in [Timer::Session, Timer::Revocation, Timer::Rejoin, Timer::Resync] {
             self.timers.cancel(&timer(id.clone(), member_id.clone()));
         }
-    }
-
-    /// The patterns of a group are looked up, a piece at a time.
-    pub(in crate::coordinator::group) fn regex_timer(&mut self, id: &Arc<str>, step: &mut Step) {
-        let (Some(group), Some(requester)) = (self.consumers.get(id), self.scan_requesters.get(id)) else {
-            self.scans.remove(id);
-            self.scan_requesters.remove(id);
-            return;
-        };
-        let scan = self.scans.entry(id.clone()).or_insert_with(|| RegexScan::new(group, &self.image, step.now));
-        let Some(found) = scan.go_on(requester.as_ref()) else {
-            return self.timers.schedule(Timer::Regex(id.clone()), step.now.mono.plus_ms(1));
-        };
-        if self.is_busy(id) {
-            self.scans.remove(id);
-            return self.timers.schedule(Timer::Regex(id.clone()), step.now.mono.plus_ms(BUSY_MS));
-        }
-        self.scans.remove(id);
-        self.scan_requesters.remove(id);
-        let Some(group) = self.consumers.get_mut(id) else { return };
-        let entries = group.take_resolved(found, &self.image, &mut self.hashes, step.now);
-        tracing::debug!(group = %str_of(id), patterns = entries.len(), "resolved regular expression subscriptions");
-        self.change(id, entries, step.fx);
     }
 }

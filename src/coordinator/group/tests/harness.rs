@@ -1,7 +1,9 @@
 //! A coordinator, a clock and a log in memory.
 
 use crate::base::{ErrorCode, Instant, Now, Offset, ProducerId, TimestampMs, Uuid};
-use crate::coordinator::group::{Answer, AppendId, Caller, Effects, GroupConfig, Groups, Record, Request, Step, Token};
+use crate::coordinator::group::{
+    Answer, AppendId, Caller, Effects, GroupConfig, Groups, Record, RegexScan, Request, ScanLimits, Step, Token,
+};
 use crate::coordinator::test_log::Writing;
 use crate::metadata::image::Provenance;
 use crate::metadata::loader::Loader;
@@ -40,6 +42,9 @@ pub struct World {
     pub commits_at_once: bool,
     /// The topics there are.
     pub loader: Loader,
+    /// The look-up of patterns that runs. It ends when time passes.
+    pub scan: Option<RegexScan>,
+    pub scan_limits: ScanLimits,
     answers: HashMap<Token, Answer>,
     last_token: u64,
 }
@@ -59,6 +64,8 @@ pub fn world_with(config: GroupConfig) -> World {
         told: VecDeque::new(),
         commits_at_once: true,
         loader: Loader::default(),
+        scan: None,
+        scan_limits: ScanLimits::default(),
         answers: HashMap::new(),
         last_token: 0,
     };
@@ -126,6 +133,9 @@ impl World {
     fn take_effects(&mut self, fx: Effects) {
         for (token, answer) in fx.answers {
             assert!(self.answers.insert(token, answer).is_none(), "{token:?} is answered twice");
+        }
+        for scan in fx.work {
+            assert!(self.scan.replace(scan).is_none(), "two look-ups run at once");
         }
         self.writing.extend(fx.appends);
         if self.commits_at_once && self.told.is_empty() {
@@ -198,6 +208,9 @@ impl World {
 
     /// Lets time pass, timer by timer, on both clocks.
     pub fn pass(&mut self, ms: i64) {
+        while let Some(scan) = self.scan.take() {
+            self.ask(Request::RegexScanned(scan.run(&Default::default(), self.scan_limits)));
+        }
         let end = self.now.mono.plus_ms(ms);
         while let Some(due) = self.groups.next_deadline().filter(|due| *due <= end) {
             self.to(due);
@@ -362,6 +375,7 @@ impl World {
         self.groups = groups;
         self.writing = Writing::default();
         self.answers.clear();
+        self.scan = None;
         self.step(|groups, step| groups.loaded(step));
     }
 

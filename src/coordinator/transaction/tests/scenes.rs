@@ -324,8 +324,7 @@ fn lists_are_filtered() {
     assert_eq!(ids(Filter { states: Some(vec![]), ..all.clone() }), "", "only names nobody knows");
     assert_eq!(ids(Filter { producers: [who.0.0].into(), ..all.clone() }), "app-1");
     assert_eq!(ids(Filter { duration_ms: 5_000, ..all.clone() }), "app-2", "as Kafka: no transaction, no beginning");
-    assert_eq!(ids(Filter { duration_ms: 4_999, ..all.clone() }), "app-1 app-2");
-    assert_eq!(ids(Filter { pattern: regex::Regex::new("^(?:app-2)$").ok(), ..all }), "app-2");
+    assert_eq!(ids(Filter { duration_ms: 4_999, ..all }), "app-1 app-2");
 }
 
 #[test]

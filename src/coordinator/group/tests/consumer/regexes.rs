@@ -2,6 +2,7 @@
 
 use super::support::*;
 use crate::base::{ErrorCode, Uuid};
+use crate::coordinator::group::ScanLimits;
 use crate::protocol::messages::ConsumerGroupHeartbeatRequest;
 
 fn matching(member: &str, pattern: &str) -> ConsumerGroupHeartbeatRequest {
@@ -100,7 +101,7 @@ fn a_bad_pattern_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn many_topics_are_looked_at_in_pieces() {
+fn a_pattern_finds_thousands_of_topics() {
     let mut world = consumer_world();
     let many = 4_500u32;
     let new = |index: u32| {
@@ -114,4 +115,48 @@ fn many_topics_are_looked_at_in_pieces() {
     world.pass(10);
     world.settle(&mut members);
     assert_eq!(members[0].2.len(), many as usize);
+}
+
+#[test]
+fn a_pattern_matches_whole_names() {
+    let mut world = consumer_world();
+    world.metadata([topic("tt", Uuid([5; 16]), 0..1), topic("tu", Uuid([6; 16]), 0..1)].concat());
+    let told = world.beat(matching("a", r"\Qt\E|\w{3,64}"));
+    world.pass(1);
+    let mut members = vec![("a".to_owned(), told.epoch, Parts::new())];
+    world.settle(&mut members);
+    assert_eq!(members[0].2, parts(T, &[0, 1, 2]));
+}
+
+#[test]
+fn a_pattern_beyond_a_limit_keeps_its_topics() {
+    let usual = ScanLimits::default();
+    for limits in
+        [ScanLimits { effort: 10, ..usual }, ScanLimits { cost: 0, ..usual }, ScanLimits { matches: 1, ..usual }]
+    {
+        let mut world = consumer_world();
+        let mut members = vec![("a".to_owned(), world.beat(matching("a", "t.*")).epoch, Parts::new())];
+        world.pass(1);
+        for (limits, topic_number, partitions) in [(limits, 5, 3), (usual, 6, 5)] {
+            world.scan_limits = limits;
+            world.metadata(topic(&format!("t{topic_number}"), Uuid([topic_number; 16]), 0..1));
+            world.pass(11_000);
+            world.settle(&mut members);
+            world.pass(1);
+            world.settle(&mut members);
+            assert_eq!(members[0].2.len(), partitions);
+        }
+    }
+}
+
+#[test]
+fn the_groups_of_a_coordinator_take_turns() {
+    let mut world = consumer_world();
+    let join = |group: &str| ConsumerGroupHeartbeatRequest { group_id: group.into(), ..matching("a", "t") };
+    for group in ["first", "second", "third"] {
+        assert_eq!(world.beat(join(group)).error, 0);
+    }
+    let written = world.log.len();
+    world.pass(1);
+    assert_eq!(world.log.len() - written, 6, "for each group its topics and a new epoch");
 }
