@@ -5,6 +5,7 @@ use super::data::produce_in_transaction::KnownOpen;
 use super::throttle::Throttle;
 use super::traffic::Traffic;
 use crate::base::logging::REQUEST;
+use crate::base::request_budget::MemoryAccount;
 use crate::base::{BrokerId, ErrorCode, Now};
 use crate::config::SecurityProtocol;
 use crate::protocol::{ApiKey, Message, Str};
@@ -34,6 +35,8 @@ pub struct RequestContext {
     pub now: Now,
     /// What the authorizer refused, for the audit log.
     pub denials: Denials,
+    /// This request's part of its connection's memory account.
+    pub charged_bytes: Cell<usize>,
 }
 
 /// What stays the same for all requests of one connection.
@@ -67,6 +70,10 @@ pub struct ConnectionInfo {
     pub recent_commit: RecentCommit,
     /// On a controller: the log has said that this node's principal is missing in `super.users`.
     pub reported_as_no_super_user: Cell<bool>,
+    /// The memory of its requests in progress and of its unsent responses.
+    pub memory: MemoryAccount,
+    /// A copy of the latest request's client id.
+    pub client_id: RefCell<Str>,
     /// On a controller: this stands for the client of a broker, for one request.
     pub forwarded: Option<Forwarded>,
 }
@@ -103,8 +110,19 @@ impl ConnectionInfo {
             throttle: Throttle::default(),
             recent_commit: RecentCommit::default(),
             reported_as_no_super_user: Cell::default(),
+            memory: MemoryAccount::default(),
+            client_id: RefCell::default(),
             forwarded: None,
         }
+    }
+
+    /// `in_frame` in memory of its own, so that a waiting request does not keep its frame for the client id.
+    pub(super) fn own_client_id(&self, in_frame: &Str) -> Str {
+        let mut own = self.client_id.borrow_mut();
+        if *own != *in_frame {
+            *own = in_frame.copied();
+        }
+        own.clone()
     }
 }
 
@@ -157,10 +175,12 @@ impl RequestContext {
     }
 
     /// Id, host, port and rack of each of `leaders` on this listener, for a response that names them (KIP-951).
-    pub fn leader_endpoints<T>(&self, leaders: Vec<BrokerId>, make: fn(i32, Str, i32, Option<Str>) -> T) -> Vec<T> {
+    pub fn leader_endpoints<T>(&self, mut leaders: Vec<BrokerId>, make: fn(i32, Str, i32, Option<Str>) -> T) -> Vec<T> {
         if leaders.is_empty() {
             return Vec::new();
         }
+        leaders.sort_unstable();
+        leaders.dedup();
         let image = self.shard.image();
         let endpoints = image.live_brokers().filter(|broker| leaders.contains(&broker.id)).filter_map(|broker| {
             let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.listener == self.connection.listener)?;

@@ -32,7 +32,7 @@ pub fn ask<T: TryFrom<Answer>>(
     request: Request,
 ) -> impl Future<Output = Result<T, Close>> + use<T> {
     // Only offsets may belong to the group without a name; who has no coordinator yet is told so too.
-    let nameless = group.is_empty() && !matches!(request, Request::Commit(..) | Request::Fetch(..));
+    let nameless = group.is_empty() && !matches!(request, Request::Commit(..));
     let refused = nameless.then_some(ErrorCode::InvalidGroupId);
     let partition = partition_of::<Groups>(ctx, group);
     if let Some(id) = partition.filter(|_| is_from_member(&request)) {

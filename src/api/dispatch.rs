@@ -3,7 +3,7 @@
 use super::context::{ConnectionInfo, RequestContext};
 use super::reply::Close;
 use super::table::{self, ReplyFuture};
-use super::{audit, request_log, throttle};
+use super::{limits, request_log, throttle};
 use crate::base::Instant;
 use crate::protocol::messages::RequestHeader;
 use crate::protocol::{ApiKey, Decoder, Message};
@@ -70,7 +70,7 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
         return Err(Close::UnsupportedVersion { key, version });
     }
     let frame_bytes = frame.len();
-    let mut decoder = Decoder::new(frame);
+    let mut decoder = Decoder::with_element_limit(frame, shard.shared.config.network.request_elements_max);
     let header_version = if supported { api.key.request_header_version(version) } else { 1 };
     let header = RequestHeader::decode(&mut decoder, header_version).map_err(Close::Malformed)?;
     let now = shard.now();
@@ -79,14 +79,15 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
         connection: connection.clone(),
         api_key: api.key,
         api_version: version,
-        client_id: header.client_id,
+        client_id: header.client_id.map(|id| connection.own_client_id(&id)),
         now,
         denials: Default::default(),
+        charged_bytes: Default::default(),
     });
     let flexible = supported && api.key.response_header_version(version) >= 1;
     let span = request_log::is_enabled().then(|| request_log::received(&context, header.correlation_id, frame_bytes));
     let request_time = throttle::begin(&context, frame_bytes);
-    let mut reply = audit::handle(api, context, decoder.rest());
+    let mut reply = if supported { limits::admit(api, context, decoder) } else { (api.handle)(context, Bytes::new()) };
     if let Some(bucket) = request_time {
         reply = throttle::timed(shard.clone(), bucket, reply);
     }

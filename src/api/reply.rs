@@ -1,5 +1,6 @@
 //! What a handler gives back.
 
+use crate::base::request_budget::OverLimit;
 use crate::log::FileRange;
 use crate::protocol::{self, DecodeError, EncodeError, Encoder};
 pub use crate::transport::Part;
@@ -17,6 +18,18 @@ pub enum Reply {
     Silent,
     /// Close the connection: the request cannot be answered.
     Close(Close),
+}
+
+impl Reply {
+    /// The memory that it holds until it is sent. File ranges take none.
+    pub fn memory_bytes(&self) -> usize {
+        let of_part = |part: &Part| size_of::<Part>() + if let Part::Bytes(bytes) = part { bytes.len() } else { 0 };
+        match self {
+            Self::Send(Response::Memory(bytes)) => bytes.len(),
+            Self::Send(Response::Parts(parts)) => parts.iter().map(of_part).sum(),
+            Self::Silent | Self::Close(_) => 0,
+        }
+    }
 }
 
 /// The body of a response after the response header.
@@ -51,6 +64,14 @@ pub enum Close {
     Unanswerable(&'static str),
     /// A segment ended before the promised range.
     ShortFile,
+    /// The request is over a limit. It gets an error instead where its response has a code for the whole request.
+    OverLimit(OverLimit),
+}
+
+impl From<OverLimit> for Close {
+    fn from(over: OverLimit) -> Self {
+        Self::OverLimit(over)
+    }
 }
 
 impl std::fmt::Display for Close {
@@ -65,6 +86,7 @@ impl std::fmt::Display for Close {
             Self::Unencodable(e) => write!(f, "response cannot be encoded: {e}"),
             Self::Stopping => f.write_str("the broker is stopping"),
             Self::Unanswerable(what) => write!(f, "a request with {what}"),
+            Self::OverLimit(over) => over.fmt(f),
             Self::ShortFile => f.write_str("a segment file ended before the fetch response was fully sent"),
         }
     }
@@ -73,8 +95,14 @@ impl std::fmt::Display for Close {
 impl Response {
     /// Encodes a message without file ranges.
     pub fn of<M: protocol::Message>(message: &M, version: i16) -> Result<Self, Close> {
-        let bytes = protocol::encode_to_bytes(message, version).map_err(Close::Unencodable)?;
-        Ok(Self::Memory(bytes))
+        Self::of_size(message, version, message.size(version).map_err(Close::Unencodable)?)
+    }
+
+    /// The same for a message that has been measured.
+    pub fn of_size<M: protocol::Message>(message: &M, version: i16, size: usize) -> Result<Self, Close> {
+        let mut encoder = Encoder::contiguous(size);
+        message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
+        encoder.into_bytes().map(Self::Memory).map_err(Close::Unencodable)
     }
 
     /// The same in one pass, without measuring the message first.

@@ -4,7 +4,7 @@ use super::table::ReplyFuture;
 use super::{Reply, RequestContext};
 use crate::base::logging::REQUEST;
 use crate::partition::AppendOutcome;
-use crate::protocol::messages::produce_request::ProduceRequest;
+use crate::protocol::messages::produce_response::TopicProduceResponse;
 use crate::ring::clock;
 use tracing::{Instrument, Level, Span};
 
@@ -52,15 +52,15 @@ pub(super) fn follow(span: Span, handler: ReplyFuture) -> ReplyFuture {
 
 /// Logs the result of each partition of a produce request.
 #[cold]
-pub(super) fn appended(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOutcome]) {
+pub(super) fn appended(ctx: &RequestContext, topics: &[TopicProduceResponse], acks: i16, outcomes: &[AppendOutcome]) {
     let (image, mut outcomes) = (ctx.shard.image(), outcomes.iter());
-    for topic in request.topic_data.iter() {
+    for topic in topics {
         let name = image.topic_by_id(&topic.topic_id).map_or(&*topic.name, |known| &*known.name);
-        for (partition, outcome) in topic.partition_data.iter().zip(&mut outcomes) {
+        for (partition, outcome) in topic.partition_responses.iter().zip(&mut outcomes) {
             tracing::debug!(
                 target: REQUEST,
                 partition = format_args!("{name}-{}", partition.index),
-                acks = request.acks,
+                acks,
                 offset = outcome.base_offset,
                 error = outcome.error.name(),
                 "produce result"

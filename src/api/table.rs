@@ -3,7 +3,8 @@
 use super::authorization::table::guards;
 use super::authorization::{Verdict, cluster_action};
 use super::context::RequestContext;
-use super::reply::{Close, Reply, Response};
+use super::encode::encode;
+use super::reply::{Close, Reply};
 use crate::protocol::{self, ApiKey};
 use crate::shard::Shard;
 use bytes::Bytes;
@@ -60,19 +61,23 @@ macro_rules! api {
                         Ok(request) => request,
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
-                    let amendment = match $ctx.has_authorizer().then(|| $guard(&$ctx, &mut $request)) {
-                        None | Some(Verdict::Pass) => None,
-                        Some(Verdict::Amend(amendment)) => Some(amendment),
-                        Some(Verdict::Refuse(response)) => return encode(response, &$ctx),
+                    $ctx.yield_before_handler().await;
+                    let verdict = $ctx.has_authorizer().then(|| $guard(&$ctx, &mut $request));
+                    let (mut response, amendment) = match verdict.unwrap_or(Verdict::Pass) {
+                        Verdict::Refuse(response) => (response, None),
+                        allowed => match $answer {
+                            Ok(response) => (response, allowed.into_amendment()),
+                            Err(Close::OverLimit(over)) => return $ctx.refuse(over),
+                            Err(close) => return Reply::Close(close),
+                        },
                     };
-                    match $answer {
-                        Ok(mut response) => {
-                            if let Some(amend) = amendment {
-                                amend(&$ctx, &mut response);
-                            }
-                            encode(response, &$ctx)
-                        }
-                        Err(close) => Reply::Close(close),
+                    $ctx.yield_after_handler().await;
+                    if let Some(amend) = amendment {
+                        amend(&$ctx, &mut response);
+                    }
+                    match encode(response, &$ctx) {
+                        Ok(reply) => reply,
+                        Err(large) => large.encode(&$ctx).await,
                     }
                 })
             },
@@ -95,15 +100,6 @@ macro_rules! raw_api {
             },
         }
     };
-}
-
-fn encode<M: protocol::Message>(mut response: M, ctx: &RequestContext) -> Reply {
-    ctx.count_errors(&response);
-    ctx.throttle(&mut response);
-    match Response::of(&response, ctx.api_version) {
-        Ok(response) => Reply::Send(response),
-        Err(close) => Reply::Close(close),
-    }
 }
 
 /// What a broker serves, by key.
@@ -228,6 +224,11 @@ pub fn controller_apis() -> impl Iterator<Item = &'static Api> {
 /// The line for `key` on the listeners of `shard`.
 pub fn find_served(shard: &Shard, key: i16) -> Option<&'static Api> {
     if shard.is_controller() { controller_apis().find(|api| api.key as i16 == key) } else { find(key) }
+}
+
+/// Whether `key` on the listeners of `shard` is a request of a broker or voter to a controller.
+pub fn is_between_nodes(shard: &Shard, key: ApiKey) -> bool {
+    shard.is_controller() && CONTROLLER_APIS.iter().any(|api| api.key == key)
 }
 
 /// A broker's line for `key`.

@@ -11,6 +11,7 @@ pub mod java_hash;
 pub mod java_text;
 pub mod local;
 pub mod logging;
+pub mod request_budget;
 pub mod scram;
 pub mod time;
 pub mod topic;

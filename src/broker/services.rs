@@ -3,12 +3,14 @@
 use super::Failure;
 use super::bind::{self, Held};
 use crate::audit::AuditLog;
+use crate::base::request_budget::RequestBudget;
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
 use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::ring::mailbox::Sender;
 use crate::ring::process;
+use crate::ring::process::limits;
 use crate::security::jaas::JavaOptions;
 use crate::security::outbound::Outbound;
 use crate::security::sasl::SaslConfig;
@@ -80,7 +82,9 @@ impl Server {
         let Self { config, held, tls, outbound, sasl } = self;
         let NodeResources { identity, log_dirs, controller, metadata_dir, audit, open_files_max } = node;
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
+        let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
         let services = SharedServices {
+            request_budget: RequestBudget::new(request_memory),
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
             identity,
             log_dirs,

@@ -135,6 +135,10 @@ pub struct NetworkConfig {
     pub fetch_session_cache_slots: i32,
     /// `max.request.partition.size.limit` of DescribeTopicPartitions.
     pub max_request_partition_size_limit: i32,
+    /// `corelog.request.max.elements`.
+    pub request_elements_max: usize,
+    /// `corelog.request.memory.bytes`; `None` where it follows the node's memory.
+    pub request_memory_bytes: Option<usize>,
 }
 
 /// How logs are recovered, flushed and checkpointed.
@@ -341,6 +345,8 @@ fn network_config(s: &Settings) -> NetworkConfig {
         fetch_max_bytes: s.number("fetch.max.bytes"),
         fetch_session_cache_slots: s.number("max.incremental.fetch.session.cache.slots"),
         max_request_partition_size_limit: s.number("max.request.partition.size.limit"),
+        request_elements_max: s.number("corelog.request.max.elements"),
+        request_memory_bytes: s.int("corelog.request.memory.bytes").and_then(|bytes| bytes.try_into().ok()),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use crate::record::Compression;
 use crate::record::rebuild::Packing;
+use crate::ring::process::limits;
 
 /// Unpacked records may take so many times the bytes of the packed ones...
 const EXPANSION_MAX: u64 = 256;
 /// ...and always so many: a batch of a few bytes may hold a long row of zeros.
 const UNPACKED_ALWAYS: u64 = 16 << 20;
-/// What a batch that is packed anew may take unpacked: it is held in memory as a whole.
+/// What a batch that is packed anew may take unpacked: it is held in memory as a whole. A sixteenth of a small memory.
 const REPACKED_MAX: u64 = 128 << 20;
 
 /// How much work one check may be.
@@ -37,7 +38,7 @@ impl Effort {
     /// Whether `unpacked` bytes may be packed anew.
     pub(super) fn may_pack(self, packing: Packing, unpacked: u64) -> bool {
         let max = match (self, packing.codec, packing.level) {
-            (Self::Full, _, _) => REPACKED_MAX,
+            (Self::Full, _, _) => REPACKED_MAX.min(limits::memory_bytes() / 16),
             (Self::Turn, Compression::None, _) => 1 << 20,
             (Self::Turn, Compression::Snappy, _) | (Self::Turn, Compression::Lz4, None) => 256 << 10,
             (Self::Turn, Compression::Lz4, Some(_)) => 8 << 10,

@@ -4,7 +4,7 @@ use super::pending::{InFlight, Pending};
 use super::probation::{self, Caller, Probation};
 use super::sasl_gate::SaslGate;
 use super::send;
-use crate::api::{self, Close, ConnectionInfo, Reply, ResponseHeader, Started};
+use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started};
 use crate::base::Instant;
 use crate::base::logging::REQUEST;
 use crate::config;
@@ -41,6 +41,7 @@ struct Answered {
     began: Instant,
     request_bytes: usize,
     response_bytes: usize,
+    memory_bytes: usize,
 }
 
 /// A live connection as its shard knows it.
@@ -51,6 +52,10 @@ pub struct Connection {
     stay: CoreAffinity,
     pending: Pending,
     last_active: Cell<Instant>,
+    /// When a response was last sent, or a request found the connection without any in progress.
+    last_progress: Cell<Instant>,
+    /// The part of its memory account that is for unsent responses.
+    unsent_charged: Cell<usize>,
     /// After so many requests for one core's partitions a better place is looked for.
     look_again_at: Cell<u32>,
 }
@@ -70,7 +75,23 @@ impl Connection {
     pub fn new(stream: Transport, info: ConnectionInfo, stay: CoreAffinity, now: Instant) -> Rc<Self> {
         let (info, pending) = (Rc::new(info), Pending::default());
         let look_again_at = Cell::new(CONNECTION_MOVE_THRESHOLD);
-        Rc::new(Self { info, stream, stay, pending, last_active: Cell::new(now), look_again_at })
+        let (last_active, last_progress, unsent_charged) = (Cell::new(now), Cell::new(now), Cell::new(0));
+        Rc::new(Self { info, stream, stay, pending, last_active, last_progress, unsent_charged, look_again_at })
+    }
+
+    /// Since when it has held memory without completing a request.
+    pub fn last_progress(&self) -> Instant {
+        self.last_progress.get()
+    }
+
+    /// Brings the memory account up to date with the responses that wait for the client.
+    fn charge_unsent(&self, shard: &Shard) {
+        let unsent = self.pending.unsent_bytes();
+        let charged = self.unsent_charged.replace(unsent);
+        match unsent.checked_sub(charged) {
+            Some(more) => self.info.memory.add(&shard.shared.request_budget, more),
+            None => self.info.memory.release(charged - unsent),
+        }
     }
 
     /// When a request last arrived or an answer last left; `None` while something is in flight.
@@ -179,6 +200,7 @@ impl Connection {
         let network = &shard.shared.config.network;
         let mut assembler = Assembler::new(network.socket_request_max_bytes, LARGE_FRAME_BYTES);
         let sasl = SaslGate::of(shard, &self.info, &self.pending);
+        let mut pace = Pace::default();
         loop {
             if let Some(sasl) = &sasl
                 && !sasl.before_frame(&mut assembler).await
@@ -237,7 +259,11 @@ impl Connection {
                     return Err("a connection limit (max.connections, per IP, or a creation rate) is reached".into());
                 }
             }
-            self.start(shard, frame).map_err(|e| e.to_string())?;
+            if self.pending.is_idle() {
+                pace = Pace::default();
+            }
+            let began = self.start(shard, frame).map_err(|e| e.to_string())?;
+            pace.yield_if_due_at(began).await;
         }
     }
 
@@ -273,16 +299,22 @@ impl Connection {
         std::future::pending().await
     }
 
-    fn start(&self, shard: &Rc<Shard>, frame: Bytes) -> Result<(), Close> {
-        let frame_len = frame.len();
+    /// Returns when the request began.
+    fn start(&self, shard: &Rc<Shard>, frame: Bytes) -> Result<Instant, Close> {
+        let (frame_len, held_nothing) = (frame.len(), self.info.memory.held() == 0);
         let started = api::start(shard, &self.info, frame)?;
         shard.stats.requests.set(shard.stats.requests.get() + 1);
-        self.last_active.set(started.began);
+        let began = started.began;
+        self.last_active.set(began);
+        if held_nothing {
+            self.last_progress.set(began);
+        }
         self.pending.push(InFlight { started, frame_len });
+        self.charge_unsent(shard);
         if self.info.holds_up.take() {
             self.pending.hold_up();
         }
-        Ok(())
+        Ok(began)
     }
 
     async fn write(self: Rc<Self>, shard: Rc<Shard>) {
@@ -295,10 +327,14 @@ impl Connection {
                 let Some((request, reply)) = self.pending.ready_reply().await else { break };
                 end = self.add(&mut batch, &mut answered, request, reply);
             }
+            self.charge_unsent(&shard);
             let sent = batch.send(&self.stream, fetch_path).await;
+            self.pending.sent(answered.iter().map(|answered| answered.memory_bytes).sum());
+            self.charge_unsent(&shard);
             let now = clock::mono();
             self.last_active.set(now);
-            for Answered { header, key, began, request_bytes, response_bytes } in answered.drain(..) {
+            self.last_progress.set(now);
+            for Answered { header, key, began, request_bytes, response_bytes, .. } in answered.drain(..) {
                 shard.stats.apis.answered(key, request_bytes, response_bytes, now.since(began));
                 if sent.is_ok() && response_bytes > 0 {
                     tracing::debug!(
@@ -342,11 +378,18 @@ impl Connection {
         reply: Reply,
     ) -> Option<Close> {
         let InFlight { started: Started { response_header: header, key, began, .. }, frame_len } = request;
-        let before = batch.bytes();
+        let (before, memory_bytes) = (batch.bytes(), reply.memory_bytes());
         let end = Self::add_reply(batch, header, reply);
         if end.is_none() {
             let response_bytes = batch.bytes() - before;
-            answered.push(Answered { header, key, began, request_bytes: SIZE_BYTES + frame_len, response_bytes });
+            answered.push(Answered {
+                header,
+                key,
+                began,
+                request_bytes: SIZE_BYTES + frame_len,
+                response_bytes,
+                memory_bytes,
+            });
         }
         end
     }

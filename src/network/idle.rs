@@ -90,7 +90,8 @@ impl Connections {
         self.live().iter().for_each(|c| c.close());
     }
 
-    fn live(&self) -> Vec<Rc<Connection>> {
+    /// Those that have not ended.
+    pub(super) fn live(&self) -> Vec<Rc<Connection>> {
         self.open.borrow().iter().filter_map(Weak::upgrade).collect()
     }
 }

@@ -44,6 +44,7 @@ pub fn serve(shard: &Rc<Shard>, listeners: &[BoundListener], ways: Ways) -> std:
     let connections = served.connections.clone();
     runtime::spawn(served.clone().take_in(ways.arrivals)).detach();
     runtime::spawn(connections.clone().close_excess(shard.clone())).detach();
+    runtime::spawn(super::memory::watch_budget(connections.clone(), shard.clone())).detach();
     let network = &shard.shared.config.network;
     let options = ListenerOptions {
         backlog: network.socket_listen_backlog_size,

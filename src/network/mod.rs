@@ -4,6 +4,7 @@ mod connection;
 mod connection_rate;
 mod idle;
 mod listener;
+mod memory;
 mod moving;
 mod pending;
 mod probation;

@@ -21,6 +21,9 @@ pub const IN_FLIGHT_MAX: usize = 128;
 /// Bytes of request frames one connection may have in flight; one frame always may.
 pub const IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
 
+/// While a client leaves so many bytes of responses unread, it may have only one further request in flight.
+const UNSENT_BYTES_MAX: usize = 256 << 10;
+
 /// A request on its way to an answer.
 pub struct InFlight {
     /// The running handler and what precedes its answer.
@@ -34,6 +37,8 @@ pub struct InFlight {
 pub struct Pending {
     queue: RefCell<VecDeque<Entry>>,
     frame_bytes: Cell<usize>,
+    /// The memory of responses that are ready and not yet sent.
+    unsent_bytes: Cell<usize>,
     /// Requests whose handlers were not done after their first poll and have no answer yet.
     running: Cell<usize>,
     /// The API of those that run, which is the same for all; [`NONE`] where no other may begin.
@@ -91,10 +96,11 @@ const fn may_overlap(api_key: i16) -> bool {
 
 impl Entry {
     /// Lets the handler go on, where there is no answer yet.
-    fn poll(&mut self, cx: &mut Context<'_>) {
+    fn poll(&mut self, cx: &mut Context<'_>, unsent_bytes: &Cell<usize>) {
         if self.done.is_none()
             && let Poll::Ready(reply) = self.in_flight.started.reply.as_mut().poll(cx)
         {
+            unsent_bytes.set(unsent_bytes.get() + reply.memory_bytes());
             self.done = Some(reply);
         }
     }
@@ -108,7 +114,7 @@ impl Pending {
         // What the handler waits for wakes the writer, who waits for this request: that need not run before. When it is
         // busy with others, it looks by itself.
         let writer = self.writer.take_waiting();
-        entry.poll(&mut Context::from_waker(writer.as_ref().unwrap_or(Waker::noop())));
+        entry.poll(&mut Context::from_waker(writer.as_ref().unwrap_or(Waker::noop())), &self.unsent_bytes);
         let answered = entry.done.is_some();
         if !answered {
             entry.runs = true;
@@ -151,7 +157,18 @@ impl Pending {
 
     fn has_room(&self) -> bool {
         let count = self.queue.borrow().len();
-        count == 0 || (count < IN_FLIGHT_MAX && self.frame_bytes.get() < IN_FLIGHT_BYTES_MAX)
+        let has_memory = self.frame_bytes.get() < IN_FLIGHT_BYTES_MAX && self.unsent_bytes.get() < UNSENT_BYTES_MAX;
+        count == 0 || (count < IN_FLIGHT_MAX && has_memory)
+    }
+
+    /// The memory of responses that are ready and not yet sent.
+    pub fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes.get()
+    }
+
+    /// Responses that held `memory_bytes` have been sent.
+    pub fn sent(&self, memory_bytes: usize) {
+        self.unsent_bytes.set(self.unsent_bytes.get() - memory_bytes);
     }
 
     /// The oldest request with its answer, when that is there. `None` once closed.
@@ -168,7 +185,7 @@ impl Pending {
                 return Poll::Ready(None);
             }
             let Some(entry) = &mut first else { return Poll::Pending };
-            entry.poll(cx);
+            entry.poll(cx, &self.unsent_bytes);
             match entry.done.take() {
                 Some(reply) => Poll::Ready(first.take().map(|entry| self.settle(entry, reply))),
                 None => Poll::Pending,
@@ -181,7 +198,7 @@ impl Pending {
     pub async fn ready_reply(&self) -> Option<(InFlight, Reply)> {
         let mut entry = self.queue.borrow_mut().pop_front()?;
         poll_fn(|cx| {
-            entry.poll(cx);
+            entry.poll(cx, &self.unsent_bytes);
             Poll::Ready(())
         })
         .await;

@@ -115,7 +115,10 @@ impl Partition {
                 let waiting = wait(&mut state, required, deadline, ask.acks);
                 Appending { outcome, waiting, queued: None }
             }
-            Err(error) => Appending::failed(append_outcome(&error, &self.name, state.log.start_offset())),
+            Err(error) => {
+                let outcome = append_outcome(&error, &self.name, state.log.start_offset());
+                Appending::failed(AppendOutcome { unverified: outcome.guard.map(|_| ask.records.clone()), ..outcome })
+            }
         }
     }
 
@@ -245,5 +248,6 @@ fn outcome(info: &AppendInfo) -> AppendOutcome {
         message: None,
         current_leader: None,
         guard: None,
+        unverified: None,
     }
 }

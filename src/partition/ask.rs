@@ -40,6 +40,10 @@ pub struct AppendAsk {
     pub version: i16,
     /// Whether the transaction coordinator knows of the batch's transaction.
     pub verification: Verification,
+    /// The request has used up its time on this core, so the batch is checked on another thread.
+    pub check_off_core: bool,
+    /// The most records that an error names.
+    pub record_errors_max: u16,
 }
 
 /// What a producer is told of one partition.
@@ -61,6 +65,8 @@ pub struct AppendOutcome {
     pub current_leader: Option<(BrokerId, LeaderEpoch)>,
     /// Nothing is appended before the transaction coordinator was asked under this guard.
     pub guard: Option<Guard>,
+    /// With a guard: the batch, to be appended again.
+    pub unverified: Option<Bytes>,
 }
 
 impl AppendOutcome {
@@ -75,6 +81,7 @@ impl AppendOutcome {
             message: None,
             current_leader: None,
             guard: None,
+            unverified: None,
         }
     }
 }

@@ -123,13 +123,16 @@ impl Partition {
                 Ok(()) => self.append_checked(&queued.ask, checked, now),
                 Err(refused) => refused,
             },
-            Err(error) => self.refused(&error),
+            Err(error) => self.refused(&queued.ask, error),
         }
     }
 
-    fn refused(&self, error: &AppendError) -> Appending {
+    fn refused(&self, ask: &AppendAsk, mut error: AppendError) -> Appending {
+        if let AppendError::NullKeys(faults) | AppendError::InvalidTimestamps(faults) = &mut error {
+            faults.truncate(ask.record_errors_max.into());
+        }
         let log_start = self.with_log(|log| log.start_offset());
-        Appending::failed(append_outcome(error, &self.name, log_start))
+        Appending::failed(append_outcome(&error, &self.name, log_start))
     }
 
     /// Checks what is quickly checked and appends it; `None` where the check takes longer.
@@ -137,13 +140,13 @@ impl Partition {
         if let Err(refused) = self.may_append_ask(ask) {
             return Some(refused);
         }
-        if self.checks.too_long.predicts(ask.records.len()) {
+        if ask.check_off_core || self.checks.too_long.predicts(ask.records.len()) {
             return None;
         }
         let checked = self.with_log(|log| log.check(ask.records.clone(), now.wall));
         match checked {
             Ok(checked) => Some(self.append_checked(ask, checked, now)),
-            Err(Refusal::Append(error)) => Some(self.refused(&error)),
+            Err(Refusal::Append(error)) => Some(self.refused(ask, error)),
             Err(Refusal::TooMuch) => {
                 self.checks.too_long.note(ask.records.len());
                 None

@@ -5,9 +5,10 @@ use bytes::Bytes;
 
 use super::array::Array;
 use super::error::DecodeError;
+use super::footprint::{Footprint, Meter};
 use super::message::Element;
 use super::records::Records;
-use super::str::Str;
+use super::str::{MAX_STRING, Str};
 use crate::base::Uuid;
 use crate::base::varint;
 
@@ -15,8 +16,6 @@ use crate::base::varint;
 const MEMORY_BASE: usize = 16 << 20;
 /// Arrays of numbers take once their length, arrays of names some six times.
 const MEMORY_PER_BYTE: usize = 8;
-/// Kafka's limit for a string, also where its length is a varint.
-const MAX_STRING: usize = 0x7fff;
 
 /// A position in a frame. What is decoded shares the frame's memory.
 #[derive(Clone, Debug)]
@@ -28,13 +27,56 @@ pub struct Decoder {
     checking: bool,
     /// Bytes that arrays may still allocate.
     memory: usize,
+    /// Reads only to count: nothing is allocated, and arrays come back empty.
+    measuring: bool,
+    meter: Meter,
 }
 
 impl Decoder {
     /// Reads from the front of `frame`.
     pub fn new(frame: Bytes) -> Self {
+        Self::with_element_limit(frame, usize::MAX)
+    }
+
+    /// The same with a limit on tagged fields and, while measuring, array elements.
+    pub(crate) fn with_element_limit(frame: Bytes, elements_max: usize) -> Self {
         let memory = MEMORY_BASE.saturating_add(frame.len().saturating_mul(MEMORY_PER_BYTE));
-        Self { frame, at: 0, flexible: false, checking: false, memory }
+        Self {
+            frame,
+            at: 0,
+            flexible: false,
+            checking: false,
+            memory,
+            measuring: false,
+            meter: Meter::new(elements_max),
+        }
+    }
+
+    /// Counts what `read` reads, and allocates nothing for it.
+    pub(super) fn measure(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<(), DecodeError>,
+    ) -> Result<Footprint, DecodeError> {
+        (self.measuring, self.checking) = (true, true);
+        let mark = self.meter.enter();
+        let outcome = read(self);
+        self.meter.leave(mark);
+        (self.measuring, self.checking) = (false, false);
+        outcome.map(|()| self.meter.total())
+    }
+
+    fn measure_elements<T: Element>(&mut self, count: usize, version: i16) -> Result<(), DecodeError> {
+        if T::IS_BYTE {
+            self.meter.add_byte_array(count);
+            return self.take(count).map(drop);
+        }
+        self.meter.add_elements(count)?;
+        for _ in 0..count {
+            let mark = self.meter.enter();
+            T::read(self, version)?;
+            self.meter.leave(mark);
+        }
+        Ok(())
     }
 
     /// Bytes not read yet.
@@ -157,20 +199,27 @@ impl Decoder {
             return Err(DecodeError::StringTooLong(length));
         }
         let text = self.frame.get(self.at..).and_then(|rest| rest.get(..length)).ok_or(DecodeError::Truncated)?;
-        if !text.is_ascii() && std::str::from_utf8(text).is_err() {
+        if self.measuring {
+            self.meter.add_string(text);
+        } else if !text.is_ascii() && std::str::from_utf8(text).is_err() {
             return self.repaired_text(length).map(Some);
         }
         Ok(Some(Str::checked(self.take(length)?)))
     }
 
-    /// Text that is not UTF-8, with U+FFFD for what is wrong, as Java reads it.
+    /// Text that is not UTF-8, with U+FFFD for what is wrong, as Java reads it. The result must fit a string too, or it could be
+    /// neither stored nor sent to another client.
     #[cold]
     fn repaired_text(&mut self, length: usize) -> Result<Str, DecodeError> {
         self.charge(length, '\u{fffd}'.len_utf8())?;
         let start = self.at;
         self.at += length;
         let text = self.frame.get(start..self.at).unwrap_or_default();
-        Ok(Str::from(&*String::from_utf8_lossy(text)))
+        let repaired = String::from_utf8_lossy(text);
+        if repaired.len() > MAX_STRING {
+            return Err(DecodeError::StringTooLong(repaired.len()));
+        }
+        Ok(Str::from(&*repaired))
     }
 
     /// A string that may be null where `null_allowed`.
@@ -259,6 +308,9 @@ impl Decoder {
     /// An array that may be null where `null_allowed`.
     pub fn opt_vec<T: Element>(&mut self, version: i16, null_allowed: bool) -> Result<Option<Vec<T>>, DecodeError> {
         let Some(count) = self.count(T::MIN_SIZE)? else { return nullable(None, null_allowed) };
+        if self.measuring {
+            return self.measure_elements::<T>(count, version).map(|()| Some(Vec::new()));
+        }
         self.charge(count, size_of::<T>())?;
         let mut elements = Vec::with_capacity(count);
         for _ in 0..count {
@@ -275,6 +327,9 @@ impl Decoder {
     /// An array that is checked now and read again when iterated: no allocation.
     pub fn lazy<T: Element>(&mut self, version: i16) -> Result<Array<T>, DecodeError> {
         let count = self.count(T::MIN_SIZE)?.ok_or(DecodeError::NullNotAllowed)?;
+        if self.measuring {
+            return self.measure_elements::<T>(count, version).map(|()| Array::new());
+        }
         let start = self.at;
         let outer = std::mem::replace(&mut self.checking, true);
         let checked = (0..count).try_for_each(|_| T::read(self, version).map(drop));
@@ -333,6 +388,7 @@ impl Tags {
             return Ok(None);
         }
         self.left -= 1;
+        d.meter.add_elements(1)?;
         let tag = d.uvarint()?;
         self.size = d.uvarint()?;
         Ok(Some(tag))

@@ -7,14 +7,12 @@ use super::array::Array;
 use super::error::EncodeError;
 use super::message::Element;
 use super::records::Records;
-use super::str::Str;
+use super::str::{MAX_STRING, Str};
 use crate::base::Uuid;
 use crate::base::varint;
 
 /// From here on a byte field is sent from where it lies: a further part of a vectored send is cheaper than the copy.
 const SHARE_FROM: usize = 1024;
-/// Kafka's limit for a string.
-const MAX_STRING: usize = 0x7fff;
 
 /// A piece of an encoded message, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +47,10 @@ pub struct Encoder {
     length: usize,
     /// Only count.
     counting: bool,
+    /// Large byte fields are copied too, because the result is wanted in one piece.
+    contiguous: bool,
+    /// While counting: the memory of the arrays' elements.
+    array_bytes: usize,
     flexible: bool,
 }
 
@@ -61,6 +63,19 @@ impl Encoder {
     /// An encoder with room for `capacity` bytes (see `Message::size`).
     pub fn with_capacity(capacity: usize) -> Self {
         Self { out: BytesMut::with_capacity(capacity), ..Self::default() }
+    }
+
+    /// An encoder that writes a message of `size` bytes in one piece.
+    pub(crate) fn contiguous(size: usize) -> Self {
+        Self { contiguous: true, ..Self::with_capacity(size) }
+    }
+
+    /// An upper estimate of the memory that `element` and its encoded form take together.
+    pub(crate) fn memory_bytes<T: Element>(element: &T, version: i16) -> usize {
+        let mut counter = Self::counter();
+        // A field that the version lacks ends the count early. The encoding of the response fails in the same way.
+        let _ = element.write(&mut counter, version);
+        2 * (size_of::<T>() + counter.array_bytes + counter.length)
     }
 
     /// An encoder that only counts.
@@ -126,7 +141,7 @@ impl Encoder {
     }
 
     fn share(&mut self, bytes: &Bytes) {
-        if self.counting || bytes.len() < SHARE_FROM {
+        if self.counting || self.contiguous || bytes.len() < SHARE_FROM {
             return self.put(bytes);
         }
         self.close_part();
@@ -245,6 +260,14 @@ impl Encoder {
         Ok(())
     }
 
+    /// An error message that may be null where `null_allowed`. One that quotes a long name is cut to the longest string.
+    pub fn error_message(&mut self, text: &Option<Str>, null_allowed: bool) -> Result<(), EncodeError> {
+        match text {
+            Some(text) if text.as_bytes().len() > MAX_STRING => self.str(&text.truncated(MAX_STRING)),
+            _ => self.opt_str(text, null_allowed),
+        }
+    }
+
     /// A string whose length takes 2 bytes in every version.
     pub fn opt_classic_str(&mut self, text: &Option<Str>, null_allowed: bool) -> Result<(), EncodeError> {
         let flexible = std::mem::replace(&mut self.flexible, false);
@@ -331,6 +354,7 @@ impl Encoder {
 
     /// An array.
     pub fn vec<T: Element>(&mut self, elements: &[T], version: i16) -> Result<(), EncodeError> {
+        self.array_bytes += size_of_val(elements);
         self.long_length(Some(elements.len()))?;
         elements.iter().try_for_each(|element| element.write(self, version))
     }

@@ -14,6 +14,8 @@ use crate::base::Uuid;
 pub trait Element: Sized {
     /// The fewest bytes one takes in any version: a count is checked against it before anything is allocated.
     const MIN_SIZE: usize;
+    /// True for `int8`, whose arrays are passed over like bytes.
+    const IS_BYTE: bool = false;
 
     /// Reads one.
     fn read(d: &mut Decoder, version: i16) -> Result<Self, DecodeError>;
@@ -101,7 +103,7 @@ pub fn decode_request<M: Message>(body: Bytes, version: i16) -> Result<M, Decode
 /// Writes a message in one piece; an error where it has a gap.
 pub fn encode_to_bytes<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let size = message.size(version)?;
-    let mut encoder = Encoder::with_capacity(size);
+    let mut encoder = Encoder::contiguous(size);
     message.encode(&mut encoder, version)?;
     encoder.into_bytes()
 }
@@ -162,6 +164,7 @@ macro_rules! scalar_elements {
     ($($ty:ty, $method:ident, $size:expr;)*) => {$(
         impl Element for $ty {
             const MIN_SIZE: usize = $size;
+            const IS_BYTE: bool = $size == 1;
 
             fn read(d: &mut Decoder, _version: i16) -> Result<Self, DecodeError> {
                 d.$method()

@@ -6,6 +6,7 @@ mod array;
 mod decode;
 mod encode;
 mod error;
+mod footprint;
 pub mod json;
 mod message;
 pub mod messages;
@@ -20,8 +21,10 @@ pub use array::Array;
 pub use decode::Decoder;
 pub use encode::{Encoder, Part};
 pub use error::{DecodeError, EncodeError};
+pub(crate) use footprint::{Footprint, RequestCodec};
 pub use message::{CatalogEntry, Element, Message, MessageKind, Request, decode_all, decode_request, encode_to_bytes};
 pub use records::Records;
+pub(crate) use str::MAX_STRING;
 pub use str::Str;
 
 pub use crate::base::varint;

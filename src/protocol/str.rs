@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 
+/// Kafka's limit for a string in bytes, also where its length is a varint.
+pub(crate) const MAX_STRING: usize = 0x7fff;
+
 /// An immutable UTF-8 string over `Bytes`; cloning counts, it does not copy.
 ///
 /// A decoded one keeps its whole frame alive: what outlives the request stores `Str::copied`.
@@ -33,6 +36,21 @@ impl Str {
     /// The same text in memory of its own, so that the frame it came in can go.
     pub fn copied(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
+    }
+
+    /// The longest prefix of whole characters within `bytes_max`, without copying.
+    pub(crate) fn truncated(&self, bytes_max: usize) -> Self {
+        let text = self.as_str();
+        let end = (0..=bytes_max.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
+        Self(self.0.slice(..end.unwrap_or(0)))
+    }
+
+    /// The same text as `shared`, without copying.
+    pub(crate) fn shared(shared: &std::sync::Arc<str>) -> Self {
+        if shared.is_empty() {
+            return Self::new();
+        }
+        Self(Bytes::from_owner(std::sync::Arc::<[u8]>::from(shared.clone())))
     }
 
     /// The bytes, without copying.

@@ -4,6 +4,7 @@
 //! pinning of the shard that started them: they run on the cores given by [`set_cores`], else wherever the process may.
 
 use super::doorbell::RemoteWaker;
+use super::process::limits;
 use super::sim;
 use std::collections::VecDeque;
 use std::future::Future;
@@ -14,8 +15,10 @@ use std::time::Duration;
 
 /// More threads than this never run at once; further jobs queue.
 pub const THREADS_MAX: usize = 16;
-/// The threads for work that clients can make expensive.
-const CLIENT_THREADS_MAX: usize = 2;
+/// The threads that match the patterns of clients.
+const PATTERN_THREADS_MAX: usize = 2;
+/// The node has one thread for the expensive parts of requests per so much memory.
+const MEMORY_PER_REQUEST_THREAD: usize = 256 << 20;
 const IDLE_THREAD_ENDS_AFTER: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -49,9 +52,16 @@ impl Pool {
         POOL.get_or_init(|| Self { gives_way: true, ..Self::default() })
     }
 
-    fn for_clients() -> &'static Self {
+    fn for_patterns() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(|| Self { gives_way: true, threads_max: Some(CLIENT_THREADS_MAX), ..Self::default() })
+        POOL.get_or_init(|| Self { gives_way: true, threads_max: Some(PATTERN_THREADS_MAX), ..Self::default() })
+    }
+
+    /// A job may hold a decompressed batch, so a small node runs fewer at once.
+    fn for_requests() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        let threads = || limits::part_of_memory(MEMORY_PER_REQUEST_THREAD).clamp(1, THREADS_MAX);
+        POOL.get_or_init(|| Self { threads_max: Some(threads()), ..Self::default() })
     }
 
     /// For the file calls of the epoll backend. Appends and syncs must not queue behind recovery or name lookups.
@@ -131,7 +141,8 @@ impl Pool {
 pub fn set_cores(cores: &[usize]) {
     Pool::get().lock().cores = cores.to_vec();
     Pool::background().lock().cores = cores.to_vec();
-    Pool::for_clients().lock().cores = cores.to_vec();
+    Pool::for_patterns().lock().cores = cores.to_vec();
+    Pool::for_requests().lock().cores = cores.to_vec();
     Pool::files().lock().cores = cores.to_vec();
 }
 
@@ -159,10 +170,15 @@ pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send 
     run_on(Pool::background(), job)
 }
 
-/// Runs `job` on two threads that give way and take no other jobs: for work that clients can make expensive (patterns).
+/// Runs `job` on two threads that give way and take no other jobs: for the patterns of clients.
 /// The caller bounds how many jobs wait.
-pub fn blocking_for_client<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::for_clients(), job)
+pub fn blocking_for_patterns<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(Pool::for_patterns(), job)
+}
+
+/// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
+pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(Pool::for_requests(), job)
 }
 
 fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
@@ -213,7 +229,7 @@ mod tests {
                 std::thread::current().id()
             };
             let gates = vec![gate.clone(); THREADS_MAX + 1];
-            let jobs = gates.into_iter().map(|gate| blocking_for_client(move || waiting(gate))).collect();
+            let jobs = gates.into_iter().map(|gate| blocking_for_patterns(move || waiting(gate))).collect();
             blocking_in_background(|| ()).await;
             blocking(move || {
                 *gate.0.lock().unwrap() = true;
@@ -221,7 +237,7 @@ mod tests {
             })
             .await;
             let threads: std::collections::HashSet<_> = crate::base::local::join_all(jobs).await.into_iter().collect();
-            assert!(threads.len() <= CLIENT_THREADS_MAX);
+            assert!(threads.len() <= PATTERN_THREADS_MAX);
         });
     }
 

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::rc::Rc;
 
 /// One partition's share of a request: its place in the request, the partition, what is asked.
+#[derive(Clone)]
 pub struct Item<T> {
     /// Index of this item in the request; answers return under it.
     pub slot: usize,

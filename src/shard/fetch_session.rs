@@ -97,6 +97,11 @@ impl Session {
         }
     }
 
+    /// How many partitions it has.
+    pub fn partition_count(&self) -> usize {
+        self.order.len()
+    }
+
     /// The partitions in the order in which they are served.
     pub fn partitions(&self) -> impl Iterator<Item = (&Key, &Cached)> {
         self.order.values().filter_map(|key| self.partitions.get(key).map(|(_, cached)| (key, cached)))

@@ -73,7 +73,7 @@ impl Shard {
             let appending = match partition.begin_check(&queued, self.now()) {
                 CheckStep::Done(appending) => appending,
                 CheckStep::Elsewhere(check) => {
-                    let checked = runtime::blocking(move || check.run()).await;
+                    let checked = runtime::blocking_for_requests(move || check.run()).await;
                     partition.finish_check(&queued, checked, self.now())
                 }
             };

@@ -4,6 +4,7 @@ use super::Job;
 use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
 use crate::audit::AuditLog;
+use crate::base::request_budget::RequestBudget;
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
@@ -73,6 +74,8 @@ pub struct SharedServices {
     pub pattern_listings: Arc<Slots>,
     /// The compiled patterns of consumer groups.
     pub subscription_patterns: Arc<Re2Cache>,
+    /// The memory of requests in progress.
+    pub request_budget: Arc<RequestBudget>,
     /// Client quotas and their usage.
     pub quotas: QuotaRegistry,
     /// `None` where it is off.

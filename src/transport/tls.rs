@@ -164,7 +164,7 @@ impl TlsStream {
     }
 
     pub(super) async fn recv_exact(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
-        let mut frame = LargeFrame::new(len);
+        let mut frame = LargeFrame::new(&self.stream, len);
         already.into_iter().try_for_each(|chunk| frame.fill(&chunk).map(drop))?;
         loop {
             let is_open = self.decrypt(|plaintext| frame.fill(plaintext))?;

@@ -85,6 +85,7 @@ impl<'a> Caller<'a> {
             client_id: Some(CLIENT_ID.into()),
             now: self.shard.now(),
             denials: Default::default(),
+            charged_bytes: Default::default(),
         };
         context.audit_denial(operation.name(), resource.name(), name);
         let (principal, resource) = (self.connection.principal.borrow(), resource.name().to_lowercase());

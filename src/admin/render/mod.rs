@@ -24,6 +24,7 @@ use super::survey::{self, CoreFacts};
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use crate::audit::AuditCounts;
+use crate::base::request_budget::RequestBudgetUsage;
 use crate::base::{BrokerId, TimestampMs};
 use crate::config::Role;
 use crate::log::dirs::LogDirs;
@@ -69,6 +70,7 @@ pub(super) struct Snapshot {
     certificates: certificates::CertificateFacts,
     machine: MachineFacts,
     pooled_idle_bytes: usize,
+    request_budget: RequestBudgetUsage,
     quotas: QuotaUsage,
     audit: AuditCounts,
 }
@@ -103,6 +105,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             certificates: certificates::CertificateFacts::of(&shared.tls),
             machine: super::machine::ask(),
             pooled_idle_bytes: stats::pooled_idle_bytes(),
+            request_budget: shared.request_budget.usage(),
             quotas,
             audit,
         };
@@ -147,6 +150,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     broker(snapshot, &mut out);
     authentication::write(&snapshot.cores, &mut out);
     requests::write(&snapshot.cores, &mut out);
+    requests::write_budget(snapshot.request_budget, &mut out);
     topics::write(snapshot, &mut out);
     membership::write(snapshot, &mut out);
     quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);

@@ -4,6 +4,7 @@ use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Family, Kind, Text};
 use crate::base::ErrorCode;
 use crate::base::histogram::{Distribution, upper_bound_ns};
+use crate::base::request_budget::RequestBudgetUsage;
 use crate::protocol::ApiKey;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -71,4 +72,16 @@ pub fn distribution(family: &mut Family, labels: &[(&str, &dyn Display)], counte
     }
     family.sample_of("_sum", labels, counted.sum_ns as f64 / 1e9);
     family.sample_of("_count", labels, below);
+}
+
+/// The node's request budget.
+pub fn write_budget(usage: RequestBudgetUsage, out: &mut Text) {
+    let help = "Memory charged to requests in progress and unsent responses, in bytes.";
+    out.gauge("corelog_request_memory_used_bytes", help, usage.used_bytes);
+    out.gauge("corelog_request_memory_limit_bytes", "The value of corelog.request.memory.bytes.", usage.limit_bytes);
+    out.counter(
+        "corelog_requests_over_limit_total",
+        "Requests refused for their size or for lack of memory.",
+        usage.refused,
+    );
 }

@@ -121,6 +121,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         machine: MachineFacts::default(),
         certificates: Default::default(),
         pooled_idle_bytes: 0,
+        request_budget: Default::default(),
         quotas: QuotaUsage::default(),
         audit: AuditCounts::default(),
     }

@@ -35,6 +35,11 @@ pub enum Verdict<R> {
 }
 
 impl<R> Verdict<R> {
+    /// What is to be done to the handler's response.
+    pub fn into_amendment(self) -> Option<Amendment<R>> {
+        if let Self::Amend(amendment) = self { Some(amendment) } else { None }
+    }
+
     fn amend(amendment: impl FnOnce(&RequestContext, &mut R) + 'static) -> Self {
         Self::Amend(Box::new(amendment))
     }

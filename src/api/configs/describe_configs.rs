@@ -2,6 +2,8 @@
 //! (KIP-226, 569).
 
 use crate::api::RequestContext;
+use crate::api::limits::extra_bytes;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::base::topic::validate_topic_name;
 use crate::base::{ErrorCode, logging};
@@ -12,6 +14,7 @@ use crate::protocol::messages::describe_configs_request::{DescribeConfigsRequest
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use std::collections::HashSet;
 
 /// The text of INVALID_REQUEST where Kafka has no other.
 const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being malformed by the client library or the \
@@ -33,7 +36,8 @@ pub async fn handle(ctx: &RequestContext, request: DescribeConfigsRequest) -> Re
         let entries = if unknown { Err(invalid(UNKNOWN_TYPE)) } else { described(ctx, &image, resource) };
         match entries {
             Ok(entries) => {
-                let wanted = entries.into_iter().filter(|entry| is_wanted(resource, &entry.name));
+                let keys: HashSet<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
+                let wanted = entries.into_iter().filter(|entry| keys.is_empty() || keys.contains(&*entry.name));
                 result.configs = wanted.map(|entry| row(ctx.api_version, entry, &request)).collect();
             }
             Err((error, message)) => {
@@ -43,12 +47,14 @@ pub async fn handle(ctx: &RequestContext, request: DescribeConfigsRequest) -> Re
         }
         result
     };
-    Ok(DescribeConfigsResponse { results: request.resources.iter().map(result).collect(), ..Default::default() })
-}
-
-fn is_wanted(resource: &DescribeConfigsResource, name: &str) -> bool {
-    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-    keys.is_empty() || keys.iter().any(|key| **key == *name)
+    let (mut results, mut pace) = (Vec::with_capacity(request.resources.len()), Pace::default());
+    for resource in &request.resources {
+        pace.yield_if_due().await;
+        let result = result(resource);
+        ctx.charge_memory(extra_bytes(&result, ctx.api_version)).await?;
+        results.push(result);
+    }
+    Ok(DescribeConfigsResponse { results, ..Default::default() })
 }
 
 fn row(version: i16, entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {

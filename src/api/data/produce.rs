@@ -4,11 +4,12 @@
 //! requests arrive; the answer follows when the append is written (acks=1) or committed (acks=-1).
 
 use crate::api::RequestContext;
-use crate::api::data::produce_in_transaction::{self as in_transaction, Unsure};
+use crate::api::data::produce_in_transaction::{self as in_transaction, Transaction};
+use crate::api::pace::Pace;
 use crate::api::reply::{Close, Reply, Response};
 use crate::api::request_log;
 use crate::base::topic::is_internal;
-use crate::base::{ErrorCode, TopicIdPartition, TopicPartition};
+use crate::base::{ErrorCode, TopicIdPartition};
 use crate::log::{Verification, check_produced};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::{AppendAsk, AppendOutcome, RequiredAcks, append_code};
@@ -33,42 +34,135 @@ const ADMIN_CLIENT: &str = "__admin_client";
 const BY_TOPIC_ID: i16 = 13;
 /// First version that tells the current leader on an error.
 const WITH_LEADER: i16 = 10;
+/// The most invalid records that one response names.
+const RECORD_ERRORS_MAX: usize = 1_000;
 
-/// Answers one produce request.
+/// Answers one produce request. The frame is dropped before anything is awaited: the wait for followers may be long.
 pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
-    let request: ProduceRequest = match decode_request(body, ctx.api_version) {
-        Ok(request) => request,
+    let (wire_acks, topics, appends) = match decode_request::<ProduceRequest>(body, ctx.api_version) {
+        Ok(request) => {
+            let mut topics = Vec::with_capacity(request.topic_data.len());
+            let appends = Appends::of(&ctx, &request, &mut topics);
+            (request.acks, topics, appends)
+        }
         Err(e) => return Reply::Close(Close::Malformed(e)),
     };
-    let Some(acks) = RequiredAcks::from_wire(request.acks) else {
-        return respond(&ctx, &request, &refuse_acks(&ctx, &request));
-    };
-    if acks == RequiredAcks::None {
+    let acks = RequiredAcks::from_wire(wire_acks);
+    if acks == Some(RequiredAcks::None) {
         ctx.shard.exempt_request_time();
     }
-    let outcomes = match &request.transactional_id {
-        None => append(&ctx, &request, acks, |_| Some(Verification::Off)).await,
-        Some(id) if !authorize_transaction(&ctx, &request, id) => {
-            fail_all(&request, ErrorCode::TransactionalIdAuthorizationFailed)
-        }
-        Some(id) => {
-            let producers = in_transaction::producers(&request);
-            if producers.len() > 1 {
-                fail_all(&request, ErrorCode::InvalidProducerIdMapping)
-            } else {
-                // Boxed, so that the future of an ordinary request stays small.
-                Box::pin(append_in_transaction(&ctx, &request, acks, id, producers.first().copied())).await
-            }
-        }
+    let Appends { items, outcomes, transaction } = appends;
+    let outcomes = match transaction {
+        None => append(&ctx, items, outcomes).await,
+        // Boxed, so that the future of an ordinary request stays small.
+        Some(transaction) => Box::pin(transaction.append(&ctx, items, outcomes)).await,
     };
     if request_log::is_enabled() {
-        request_log::appended(&ctx, &request, &outcomes);
+        request_log::appended(&ctx, &topics, wire_acks, &outcomes);
     }
-    if acks == RequiredAcks::None {
+    if acks == Some(RequiredAcks::None) {
         let failed = outcomes.iter().any(|o| o.error != ErrorCode::None);
         return if failed { Reply::Close(Close::FailedWithoutAcks) } else { Reply::Silent };
     }
-    respond(&ctx, &request, &outcomes)
+    respond(&ctx, topics, outcomes)
+}
+
+/// What a request asks of its partitions. Only the items refer to its frame.
+struct Appends {
+    items: Vec<Item<AppendAsk>>,
+    /// One for each partition, in the request's order; `None` for those of `items`.
+    outcomes: Vec<Option<AppendOutcome>>,
+    /// Where the batches may have to be verified with a transaction coordinator.
+    transaction: Option<Transaction>,
+}
+
+impl Appends {
+    /// Also fills `topics` with the response's topics and partitions, as yet without results.
+    fn of(ctx: &RequestContext, request: &ProduceRequest, topics: &mut Vec<TopicProduceResponse>) -> Self {
+        let acks = RequiredAcks::from_wire(request.acks);
+        let checked = acks.ok_or(ErrorCode::InvalidRequiredAcks).and_then(|acks| {
+            let producer = request.transactional_id.as_ref().map_or(Ok(None), |id| producer(ctx, request, id))?;
+            Ok((acks, producer))
+        });
+        let appends = checked.and_then(|(acks, producer)| Self::resolve(ctx, request, acks, producer, topics));
+        appends.unwrap_or_else(|error| {
+            *topics = request.topic_data.iter().map(|topic| topic_response(&topic, all_partitions(&topic))).collect();
+            let partitions = topics.iter().map(|topic| topic.partition_responses.len()).sum();
+            let outcomes = match acks {
+                None => refuse_acks(ctx, request).into_iter().map(Some).collect(),
+                Some(_) => vec![Some(AppendOutcome::failed(error)); partitions],
+            };
+            Self { items: Vec::new(), outcomes, transaction: None }
+        })
+    }
+
+    /// Only a request with a transactional id may hold batches of a transaction. Of another one nothing is appended.
+    fn resolve(
+        ctx: &RequestContext,
+        request: &ProduceRequest,
+        acks: RequiredAcks,
+        producer: Option<(i64, i16)>,
+        topics: &mut Vec<TopicProduceResponse>,
+    ) -> Result<Self, ErrorCode> {
+        let id = request.transactional_id.as_ref();
+        let terms = AppendAsk {
+            records: Bytes::new(),
+            acks,
+            deadline: ctx.now.mono.plus_ms(i64::from(request.timeout_ms)),
+            version: ctx.api_version,
+            verification: id.map_or(Verification::Off, |_| in_transaction::verification(ctx)),
+            check_off_core: false,
+            record_errors_max: 0,
+        };
+        let (mut items, mut outcomes) = (Vec::with_capacity(1), Vec::with_capacity(1));
+        let image = ctx.shard.borrow_image();
+        for topic in request.topic_data.iter() {
+            let named = resolve(ctx, &image, &topic);
+            let mut partitions = Vec::with_capacity(topic.partition_data.len());
+            for PartitionProduceData { index, records } in topic.partition_data.iter() {
+                let records = records.unwrap_or_default();
+                if id.is_none() && is_transactional(&records) {
+                    return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+                }
+                let known = named.map(|topic_id| TopicIdPartition { topic_id, partition: index });
+                let known =
+                    known.and_then(|id| image.partition(&id).map(|_| id).ok_or(ErrorCode::UnknownTopicOrPartition));
+                if let Ok(id) = known {
+                    items.push(Item { slot: outcomes.len(), id, ask: AppendAsk { records, ..terms } });
+                }
+                outcomes.push(known.err().map(AppendOutcome::failed));
+                partitions.push(PartitionProduceResponse { index, ..Default::default() });
+            }
+            topics.push(topic_response(&topic, partitions));
+        }
+        let record_errors_max = (RECORD_ERRORS_MAX / items.len().max(1)).max(1) as u16;
+        items.iter_mut().for_each(|item| item.ask.record_errors_max = record_errors_max);
+        let verified = id.zip(producer).filter(|_| terms.verification != Verification::Off);
+        let terms = AppendAsk { record_errors_max, ..terms };
+        let transaction = verified.map(|(id, producer)| Transaction { id: id.copied(), producer, terms });
+        Ok(Self { items, outcomes, transaction })
+    }
+}
+
+fn topic_response(topic: &TopicProduceData, partitions: Vec<PartitionProduceResponse>) -> TopicProduceResponse {
+    TopicProduceResponse { name: topic.name.copied(), topic_id: topic.topic_id, partition_responses: partitions }
+}
+
+fn all_partitions(topic: &TopicProduceData) -> Vec<PartitionProduceResponse> {
+    topic
+        .partition_data
+        .iter()
+        .map(|data| PartitionProduceResponse { index: data.index, ..Default::default() })
+        .collect()
+}
+
+/// The id and epoch of the one producer whose transaction the batches belong to; `None` where none belongs to one.
+fn producer(ctx: &RequestContext, request: &ProduceRequest, id: &str) -> Result<Option<(i64, i16)>, ErrorCode> {
+    if !authorize_transaction(ctx, request, id) {
+        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    let producers = in_transaction::producers(request);
+    if producers.len() > 1 { Err(ErrorCode::InvalidProducerIdMapping) } else { Ok(producers.first().copied()) }
 }
 
 /// Partitions that are not there, and what is no batch, are told so also where nobody could wait for the others.
@@ -109,126 +203,12 @@ fn is_transactional(records: &[u8]) -> bool {
     BatchHeader::of(records).is_some_and(|header| header.magic() == MAGIC_V2 && header.is_transactional())
 }
 
-/// As [`append`]; batches that begin a transaction in their partition wait for its coordinator, and requests behind them
-/// for their answer.
-async fn append_in_transaction(
+/// Appends `items` on their owners, and completes `outcomes` with their results.
+pub(super) async fn append(
     ctx: &RequestContext,
-    request: &ProduceRequest,
-    acks: RequiredAcks,
-    transactional_id: &Str,
-    producer: Option<(i64, i16)>,
+    items: Vec<Item<AppendAsk>>,
+    mut outcomes: Vec<Option<AppendOutcome>>,
 ) -> Vec<AppendOutcome> {
-    let first = in_transaction::verification(ctx);
-    let Some(known) = producer.filter(|_| first != Verification::Off) else {
-        return append(ctx, request, acks, |_| Some(first)).await;
-    };
-    let partitions = partitions(ctx, request);
-    let unsure = !ctx.connection.transaction.is_known(known, &partitions);
-    ctx.connection.holds_up.set(unsure);
-    let outcomes = append_verified(ctx, request, (acks, first), transactional_id, known).await;
-    if unsure && in_transaction::raises_epochs(ctx) {
-        let appended = partitions.iter().zip(&outcomes).filter(|(_, outcome)| outcome.error == ErrorCode::None);
-        ctx.connection.transaction.note(known, appended.filter_map(|(id, _)| *id));
-    }
-    outcomes
-}
-
-/// The partitions of a request, in its order; none where the topic is not known.
-fn partitions(ctx: &RequestContext, request: &ProduceRequest) -> Vec<Option<TopicIdPartition>> {
-    let image = ctx.shard.image();
-    let mut partitions = Vec::new();
-    for topic in request.topic_data.iter() {
-        let topic_id = find(ctx, &image, &topic).ok().map(|topic| topic.id);
-        let id = |partition| topic_id.map(|topic_id| TopicIdPartition { topic_id, partition });
-        partitions.extend(topic.partition_data.iter().map(|partition| id(partition.index)));
-    }
-    partitions
-}
-
-async fn append_verified(
-    ctx: &RequestContext,
-    request: &ProduceRequest,
-    (acks, first): (RequiredAcks, Verification),
-    transactional_id: &Str,
-    producer: (i64, i16),
-) -> Vec<AppendOutcome> {
-    let mut outcomes = append(ctx, request, acks, |_| Some(first)).await;
-    let unsure = unsure(ctx, request, &outcomes);
-    if unsure.is_empty() {
-        return outcomes;
-    }
-    let (sure, refused) = in_transaction::ask(ctx, transactional_id, producer, unsure).await;
-    for (slot, outcome) in refused {
-        outcomes[slot] = outcome;
-    }
-    // A partition may have changed its core while the coordinator was asked.
-    ctx.shard.until_gate_is_open().await;
-    let given = |slot: usize| sure.get(&slot).map(|guard| Verification::Given(Some(*guard)));
-    let again = append(ctx, request, acks, given).await;
-    for (slot, outcome) in again.into_iter().enumerate().filter(|(slot, _)| sure.contains_key(slot)) {
-        outcomes[slot] = outcome;
-    }
-    outcomes
-}
-
-/// The partitions whose batch was not appended before the coordinator is asked.
-fn unsure(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOutcome]) -> Vec<Unsure> {
-    let image = ctx.shard.image();
-    let mut slots = outcomes.iter().enumerate();
-    let mut unsure = Vec::new();
-    for topic in request.topic_data.iter() {
-        let found = find(ctx, &image, &topic);
-        for partition in topic.partition_data.iter() {
-            let (Some((slot, outcome)), Ok(topic)) = (slots.next(), &found) else { continue };
-            if let Some(guard) = outcome.guard {
-                let name = TopicPartition::new(topic.name.clone(), partition.index);
-                unsure.push(Unsure { slot, name, guard });
-            }
-        }
-    }
-    unsure
-}
-
-/// One outcome per partition, in the request's order, of those that `wanted` gives a verification for. Only a request
-/// with a transactional id may hold batches of a transaction: of another one nothing is appended then.
-async fn append(
-    ctx: &RequestContext,
-    request: &ProduceRequest,
-    acks: RequiredAcks,
-    wanted: impl Fn(usize) -> Option<Verification>,
-) -> Vec<AppendOutcome> {
-    let deadline = ctx.now.mono.plus_ms(i64::from(request.timeout_ms));
-    let mut outcomes: Vec<Option<AppendOutcome>> = Vec::with_capacity(1);
-    let mut items = Vec::with_capacity(1);
-    for topic in request.topic_data.iter() {
-        let image = ctx.shard.borrow_image();
-        let named = resolve(ctx, &image, &topic);
-        for partition in topic.partition_data.iter() {
-            let slot = outcomes.len();
-            let records = partition.records.unwrap_or_default();
-            if request.transactional_id.is_none() && is_transactional(&records) {
-                return fail_all(request, ErrorCode::TransactionalIdAuthorizationFailed);
-            }
-            match &named {
-                Ok(topic_id) => {
-                    let id = TopicIdPartition { topic_id: *topic_id, partition: partition.index };
-                    let Some(verification) = wanted(slot) else {
-                        outcomes.push(None);
-                        continue;
-                    };
-                    if image.partition(&id).is_none() {
-                        outcomes.push(Some(AppendOutcome::failed(ErrorCode::UnknownTopicOrPartition)));
-                        continue;
-                    }
-                    let version = ctx.api_version;
-                    let ask = AppendAsk { records, acks, deadline, version, verification };
-                    items.push(Item { slot, id, ask });
-                    outcomes.push(None);
-                }
-                Err(error) => outcomes.push(Some(AppendOutcome::failed(*error))),
-            }
-        }
-    }
     ctx.connection.traffic.produces(&ctx.shard, &items);
     let from = ctx.shard.index;
     let append = move |owner, items| append_here(owner, items, from);
@@ -276,7 +256,12 @@ fn find<'a>(
 /// On the owner: the ordered step for all items at once, then the wait for each.
 async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardIndex) -> Vec<(usize, AppendOutcome)> {
     let now = shard.now();
-    let begin = |item: Item<AppendAsk>| (item.slot, item.id, shard.append(&item.id, item.ask, from, now));
+    // The order of a partition's batches forbids a yield, so what exceeds the time slice is checked off the core.
+    let (has_several, mut pace) = (items.len() > 1, Pace::default());
+    let begin = |mut item: Item<AppendAsk>| {
+        item.ask.check_off_core = has_several && pace.is_due();
+        (item.slot, item.id, shard.append(&item.id, item.ask, from, now))
+    };
     let begun: Vec<_> = items.into_iter().map(begin).collect();
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {
@@ -287,33 +272,14 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardI
     outcomes
 }
 
-fn fail_all(request: &ProduceRequest, error: ErrorCode) -> Vec<AppendOutcome> {
-    request
-        .topic_data
-        .iter()
-        .flat_map(|topic| topic.partition_data.iter().map(|_| AppendOutcome::failed(error)).collect::<Vec<_>>())
-        .collect()
-}
-
-fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOutcome]) -> Reply {
-    let mut next = outcomes.iter();
-    let responses = request
-        .topic_data
-        .iter()
-        .map(|topic| TopicProduceResponse {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            partition_responses: topic
-                .partition_data
-                .iter()
-                .filter_map(|partition| next.next().map(|outcome| (partition.index, outcome)))
-                .map(|(index, outcome)| partition_response(ctx, index, outcome))
-                .collect(),
-        })
-        .collect();
+fn respond(ctx: &RequestContext, mut responses: Vec<TopicProduceResponse>, outcomes: Vec<AppendOutcome>) -> Reply {
+    let mut leaders = Vec::new();
+    for (response, outcome) in responses.iter_mut().flat_map(|topic| &mut topic.partition_responses).zip(outcomes) {
+        leaders.extend(outcome.current_leader.map(|(leader, _)| leader));
+        set_result(ctx, response, outcome);
+    }
     let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
     if ctx.api_version >= WITH_LEADER {
-        let leaders = outcomes.iter().filter_map(|outcome| outcome.current_leader.map(|(leader, _)| leader)).collect();
         response.node_endpoints =
             ctx.leader_endpoints(leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
     }
@@ -325,28 +291,20 @@ fn respond(ctx: &RequestContext, request: &ProduceRequest, outcomes: &[AppendOut
     }
 }
 
-fn partition_response(ctx: &RequestContext, index: i32, outcome: &AppendOutcome) -> PartitionProduceResponse {
-    let mut response = PartitionProduceResponse {
-        index,
-        error_code: outcome.error.code(),
-        base_offset: outcome.base_offset,
-        log_append_time_ms: outcome.log_append_time_ms,
-        log_start_offset: outcome.log_start_offset,
-        ..PartitionProduceResponse::default()
-    };
-    if ctx.api_version >= 8 {
-        response.error_message = outcome.message.as_deref().map(Str::from);
-        response.record_errors = outcome
-            .record_errors
-            .iter()
-            .map(|(batch_index, message)| BatchIndexAndErrorMessage {
-                batch_index: *batch_index,
-                batch_index_error_message: Some(Str::from(message.as_str())),
-            })
-            .collect();
+fn set_result(ctx: &RequestContext, response: &mut PartitionProduceResponse, outcome: AppendOutcome) {
+    response.error_code = outcome.error.code();
+    response.base_offset = outcome.base_offset;
+    response.log_append_time_ms = outcome.log_append_time_ms;
+    response.log_start_offset = outcome.log_start_offset;
+    if ctx.api_version >= 8 && outcome.error != ErrorCode::None {
+        let record_error = |(batch_index, message): (i32, String)| BatchIndexAndErrorMessage {
+            batch_index,
+            batch_index_error_message: Some(message.into()),
+        };
+        response.error_message = outcome.message.map(Str::from);
+        response.record_errors = outcome.record_errors.into_iter().map(record_error).collect();
     }
     if let Some((leader, epoch)) = outcome.current_leader.filter(|_| ctx.api_version >= WITH_LEADER) {
         response.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
     }
-    response
 }

@@ -1,16 +1,18 @@
 //! The first batches of a transaction in their partitions: the coordinator is asked whether it knows, or told
 //! (KIP-890; `ReplicaManager.handleProduceAppend`). Later batches find the transaction open and come by without.
 
+use super::produce;
 use crate::api::RequestContext;
 use crate::api::transactions::common::{add_as_leader, write_error};
 use crate::base::{ErrorCode, TopicIdPartition, TopicPartition};
 use crate::coordinator::transaction::AddKind;
-use crate::log::{Guard, Verification};
-use crate::partition::AppendOutcome;
+use crate::log::Verification;
+use crate::partition::{AppendAsk, AppendOutcome};
 use crate::protocol::Str;
 use crate::protocol::messages::produce_request::ProduceRequest;
 use crate::record::BatchHeader;
 use crate::record::header::MAGIC_V2;
+use crate::router::Item;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -19,14 +21,82 @@ const IMPLICIT_FROM: i16 = 12;
 /// Since this version clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
 
-/// A partition whose batch waits for the coordinator.
-pub struct Unsure {
-    /// Its place in the request.
-    pub slot: usize,
-    /// The partition.
-    pub name: TopicPartition,
-    /// What to append it under.
-    pub guard: Guard,
+/// The transaction of a produce request.
+pub struct Transaction {
+    /// The transactional id.
+    pub id: Str,
+    /// The producer's id and epoch.
+    pub producer: (i64, i16),
+    /// What the request's appends have in common; without records.
+    pub terms: AppendAsk,
+}
+
+impl Transaction {
+    /// As [`produce::append`]. Batches that begin the transaction in their partition wait for its coordinator, and later
+    /// requests of the connection wait for their result.
+    pub async fn append(
+        self,
+        ctx: &RequestContext,
+        items: Vec<Item<AppendAsk>>,
+        outcomes: Vec<Option<AppendOutcome>>,
+    ) -> Vec<AppendOutcome> {
+        let partitions: Vec<(usize, TopicIdPartition)> = items.iter().map(|item| (item.slot, item.id)).collect();
+        let is_open = ctx.connection.transaction.is_known(self.producer, partitions.iter().map(|(_, id)| id));
+        if !is_open {
+            ctx.connection.holds_up.set(true);
+        }
+        let mut outcomes = produce::append(ctx, items, outcomes).await;
+        if outcomes.iter().any(|outcome| outcome.guard.is_some()) {
+            let verified = self.verify(ctx, &partitions, &mut outcomes).await;
+            // A partition may have changed its core while the coordinator was asked.
+            ctx.shard.until_gate_is_open().await;
+            outcomes = produce::append(ctx, verified, outcomes.into_iter().map(Some).collect()).await;
+        }
+        if !is_open && raises_epochs(ctx) {
+            let appended = partitions.iter().filter(|(slot, _)| outcomes[*slot].error == ErrorCode::None);
+            ctx.connection.transaction.note(self.producer, appended.map(|(_, id)| *id));
+        }
+        outcomes
+    }
+
+    /// Asks the coordinator about all unverified batches at once. Returns those that may be appended now, and sets the
+    /// outcomes of the others.
+    async fn verify(
+        &self,
+        ctx: &RequestContext,
+        partitions: &[(usize, TopicIdPartition)],
+        outcomes: &mut [AppendOutcome],
+    ) -> Vec<Item<AppendAsk>> {
+        let (image, mut unverified) = (ctx.shard.image(), Vec::new());
+        for &(slot, id) in partitions {
+            let (Some(guard), Some(records)) = (outcomes[slot].guard, outcomes[slot].unverified.take()) else {
+                continue;
+            };
+            outcomes[slot] = AppendOutcome::failed(ErrorCode::NotLeaderOrFollower);
+            match image.topic_by_id(&id.topic_id) {
+                Some(topic) => {
+                    let ask = AppendAsk { records, verification: Verification::Given(Some(guard)), ..self.terms };
+                    unverified.push((TopicPartition::new(topic.name.clone(), id.partition), Item { slot, id, ask }));
+                }
+                None => outcomes[slot].error = ErrorCode::UnknownTopicOrPartition,
+            }
+        }
+        if unverified.is_empty() {
+            return Vec::new();
+        }
+        let names = unverified.iter().map(|(name, _)| name.clone()).collect();
+        let results = add_as_leader(ctx, &self.id, self.producer, names, kind(ctx)).await.unwrap_or_default();
+        let results: HashMap<TopicPartition, ErrorCode> = results.into_iter().collect();
+        let mut verified = Vec::new();
+        for (name, item) in unverified {
+            let error = results.get(&name).copied().unwrap_or(ErrorCode::NotCoordinator);
+            match write_error(error, kind(ctx), ctx.api_version >= ABORTABLE_FROM) {
+                ErrorCode::None => verified.push(item),
+                told => outcomes[item.slot] = refusal(error, told),
+            }
+        }
+        verified
+    }
 }
 
 /// The partitions in which the transaction of a connection's producer is open: its batches are appended there without
@@ -40,13 +110,13 @@ pub struct KnownOpen {
 
 impl KnownOpen {
     /// True where it is open in all of these.
-    pub fn is_known(&self, producer: (i64, i16), partitions: &[Option<TopicIdPartition>]) -> bool {
+    fn is_known<'a>(&self, producer: (i64, i16), mut partitions: impl Iterator<Item = &'a TopicIdPartition>) -> bool {
         let open = self.partitions.borrow();
-        self.producer.get() == producer && partitions.iter().flatten().all(|id| open.contains(id))
+        self.producer.get() == producer && partitions.all(|id| open.contains(id))
     }
 
     /// A batch was appended to each of these.
-    pub fn note(&self, producer: (i64, i16), partitions: impl Iterator<Item = TopicIdPartition>) {
+    fn note(&self, producer: (i64, i16), partitions: impl Iterator<Item = TopicIdPartition>) {
         let mut open = self.partitions.borrow_mut();
         if self.producer.replace(producer) != producer {
             open.clear();
@@ -79,35 +149,12 @@ pub fn verification(ctx: &RequestContext) -> Verification {
 }
 
 /// True where the end of a transaction raises its producer's epoch.
-pub fn raises_epochs(ctx: &RequestContext) -> bool {
+fn raises_epochs(ctx: &RequestContext) -> bool {
     kind(ctx) == AddKind::Implicit
 }
 
 fn kind(ctx: &RequestContext) -> AddKind {
     if ctx.api_version >= IMPLICIT_FROM { AddKind::Implicit } else { AddKind::Verify }
-}
-
-/// Asks the coordinator of `transactional_id` about all partitions at once: the slots that may be appended with their
-/// guards, and what to answer for the others.
-pub async fn ask(
-    ctx: &RequestContext,
-    transactional_id: &Str,
-    producer: (i64, i16),
-    unsure: Vec<Unsure>,
-) -> (HashMap<usize, Guard>, Vec<(usize, AppendOutcome)>) {
-    let names = unsure.iter().map(|one| one.name.clone()).collect();
-    let results = add_as_leader(ctx, transactional_id, producer, names, kind(ctx)).await.unwrap_or_default();
-    let results: HashMap<TopicPartition, ErrorCode> = results.into_iter().collect();
-    let mut sure = HashMap::new();
-    let mut refused = Vec::new();
-    for one in unsure {
-        let error = results.get(&one.name).copied().unwrap_or(ErrorCode::NotCoordinator);
-        match write_error(error, kind(ctx), ctx.api_version >= ABORTABLE_FROM) {
-            ErrorCode::None => drop(sure.insert(one.slot, one.guard)),
-            told => refused.push((one.slot, refusal(error, told))),
-        }
-    }
-    (sure, refused)
 }
 
 fn refusal(error: ErrorCode, told: ErrorCode) -> AppendOutcome {

@@ -1,7 +1,8 @@
 //! ConsumerGroupDescribe (key 69, v0-1): state, epochs, members and assignments of consumer groups (KIP-848).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{ask_all, by_partition};
+use crate::api::coordinate::by_partition;
+use crate::api::coordinator_reads::{describe, single};
 use crate::api::groups::consumer_group_heartbeat::is_enabled;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
@@ -30,11 +31,7 @@ pub async fn handle(
             groups.extend(refused);
         }
     }
-    let requests = shares.into_iter().map(|(id, share)| (id, Request::ConsumerDescribe(share))).collect();
-    for answer in ask_all::<Groups>(ctx, requests).await {
-        let Answer::ConsumerDescribe(described) = answer else { return Err(Close::Stopping) };
-        groups.extend(described);
-    }
+    groups.extend(describe::<Groups, _>(ctx, shares, |id, _| Request::ConsumerDescribe(vec![id]), single).await);
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|g| g.error_code == 0) {
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);

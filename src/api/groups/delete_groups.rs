@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
 use crate::api::coordinate::{ask_all, by_partition};
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::api::share::share_progress;
 use crate::base::ErrorCode;
@@ -36,15 +37,17 @@ pub async fn handle(ctx: &Rc<RequestContext>, request: DeleteGroupsRequest) -> R
 
 /// The progress of share groups goes before they do. Those of which it could not be deleted are taken out of `groups`.
 async fn delete_progress(ctx: &Rc<RequestContext>, groups: &mut Vec<Str>) -> Result<Vec<DeletableGroupResult>, Close> {
-    let mut failed = Vec::new();
-    for id in groups.clone() {
+    let (mut failed, mut pace) = (Vec::new(), Pace::default());
+    for id in std::mem::take(groups) {
+        pace.yield_if_due().await;
+        groups.push(id.clone());
         let group: Arc<str> = Arc::from(&*id);
         // Who is no share group, or has members, is told so when it is deleted.
         let kept: Partitioned = ask(ctx, &group, Request::ShareDelete(group.clone(), None)).await?;
         let Ok(partitions) = kept else { continue };
         let results = share_progress::delete(ctx, &group, partitions).await;
         if let Some(error) = results.iter().find_map(|(_, result)| result.err()) {
-            groups.retain(|other| *other != id);
+            groups.pop();
             failed.push(DeletableGroupResult { group_id: id, error_code: error.code() });
         }
     }

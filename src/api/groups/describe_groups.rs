@@ -1,10 +1,11 @@
 //! DescribeGroups (key 15, v0-6): state, members and assignments of classic groups.
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{ask_all, by_partition, caller};
+use crate::api::coordinate::{by_partition, caller};
+use crate::api::coordinator_reads::{describe, single};
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::coordinator::group::{Answer, Groups, Request};
+use crate::coordinator::group::{Answer, Caller, Groups, Request};
 use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use crate::security::acl::ResourceType;
 
@@ -18,11 +19,9 @@ pub async fn handle(ctx: &RequestContext, request: DescribeGroupsRequest) -> Res
         Answer::Describe(refused) => refused,
         _ => Vec::new(),
     };
-    let requests = shares.into_iter().map(|(id, share)| (id, Request::Describe(caller(ctx), share))).collect();
-    for answer in ask_all::<Groups>(ctx, requests).await {
-        let Answer::Describe(described) = answer else { return Err(Close::Stopping) };
-        groups.extend(described);
-    }
+    // The coordinator needs only the version of the caller.
+    let request_for = |id, api_version| Request::Describe(Caller { api_version, ..Caller::default() }, vec![id]);
+    groups.extend(describe::<Groups, _>(ctx, shares, request_for, single).await);
     if ctx.api_version >= OPERATIONS_FROM && request.include_authorized_operations {
         for group in groups.iter_mut().filter(|g| g.error_code == 0) {
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);

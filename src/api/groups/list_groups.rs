@@ -1,25 +1,35 @@
 //! ListGroups (key 16, v0-5): the groups of all partitions this node coordinates (KIP-518, 848).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{all_partitions, ask_all};
+use crate::api::coordinate::all_partitions;
+use crate::api::coordinator_reads::{Read, list_bytes};
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::coordinator::group::{Answer, Groups, Request};
+use crate::coordinator::group::{Groups, Request};
+use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+
+/// There are fewer than ten states and types. Each filter is compared with each group.
+const FILTERS_MAX: usize = 100;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ListGroupsRequest) -> Result<ListGroupsResponse, Close> {
-    let requests = all_partitions::<Groups>(ctx).into_iter().map(|id| (id, Request::List(request.clone()))).collect();
+    if request.states_filter.len() + request.types_filter.len() > FILTERS_MAX {
+        return Ok(ListGroupsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() });
+    }
+    let keys = all_partitions::<Groups>(ctx).into_iter().map(|id| (id, request.clone())).collect();
+    let read: Read<Groups, _, Result<Vec<ListedGroup>, ErrorCode>> = Read {
+        request: |request, _| Request::List(request),
+        result: |answer| answer.try_into().ok(),
+        bytes: list_bytes,
+    };
     let mut response = ListGroupsResponse::default();
-    for answer in ask_all::<Groups>(ctx, requests).await {
-        match answer {
-            Answer::List(Ok(groups)) => response.groups.extend(groups),
+    for listed in read.each(ctx, keys).await.into_iter().flatten() {
+        match listed {
+            Ok(groups) => response.groups.extend(groups),
             // Led elsewhere: that node lists them.
-            Answer::List(Err(ErrorCode::NotCoordinator)) => {}
-            Answer::List(Err(error)) => {
-                return Ok(ListGroupsResponse { error_code: error.code(), ..ListGroupsResponse::default() });
-            }
-            _ => return Err(Close::Stopping),
+            Err(ErrorCode::NotCoordinator) => {}
+            Err(error) => return Ok(ListGroupsResponse { error_code: error.code(), ..Default::default() }),
         }
     }
     Ok(response)

@@ -11,6 +11,7 @@ use crate::protocol::Str;
 use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use std::collections::HashMap;
 
 /// Since this version topics have ids and no names.
 pub const TOPIC_IDS_FROM: i16 = 10;
@@ -20,7 +21,7 @@ pub async fn handle(ctx: &RequestContext, mut request: OffsetCommitRequest) -> R
     let image = ctx.shard.image();
     let by_id = ctx.api_version >= TOPIC_IDS_FROM;
     let mut known = Vec::with_capacity(request.topics.len());
-    let mut answered = Answered { topics: Vec::new(), by_id };
+    let mut answered = Answered { topics: Vec::new(), positions: HashMap::new(), by_id };
     for topic in std::mem::take(&mut request.topics) {
         known.extend(answered.split(&image, topic));
     }
@@ -36,14 +37,16 @@ pub async fn handle(ctx: &RequestContext, mut request: OffsetCommitRequest) -> R
 /// What is answered so far: a topic once, in the order in which each was first told of.
 struct Answered {
     topics: Vec<OffsetCommitResponseTopic>,
+    /// Where each topic is in `topics`, by name or by id.
+    positions: HashMap<(Str, Uuid), usize>,
     by_id: bool,
 }
 
 impl Answered {
     fn topic(&mut self, name: &Str, topic_id: Uuid) -> &mut OffsetCommitResponseTopic {
         let by_id = self.by_id;
-        let same = |t: &OffsetCommitResponseTopic| if by_id { t.topic_id == topic_id } else { t.name == *name };
-        let at = self.topics.iter().position(same).unwrap_or_else(|| {
+        let key = if by_id { (Str::new(), topic_id) } else { (name.clone(), Uuid::ZERO) };
+        let at = *self.positions.entry(key).or_insert_with(|| {
             self.topics.push(OffsetCommitResponseTopic {
                 name: if by_id { Default::default() } else { name.clone() },
                 topic_id: if by_id { topic_id } else { Uuid::ZERO },

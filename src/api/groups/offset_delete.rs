@@ -1,6 +1,7 @@
 //! OffsetDelete (key 47, v0): committed offsets of topics that a group reads no more (KIP-496).
 
 use crate::api::RequestContext;
+use crate::api::by_topic::merge_topics;
 use crate::api::coordinate::ask;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
@@ -24,10 +25,8 @@ pub async fn handle(ctx: &RequestContext, mut request: OffsetDeleteRequest) -> R
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
             })
             .collect();
-        match unknown.iter_mut().find(|told| told.name == topic.name) {
-            Some(told) => told.partitions.extend(partitions),
-            None if known.is_some() && partitions.is_empty() => {}
-            None => unknown.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions }),
+        if known.is_none() || !partitions.is_empty() {
+            unknown.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
         }
         topic.partitions.retain(|partition| exists(partition.partition_index));
     }
@@ -50,31 +49,6 @@ fn merged(
     if unknown.is_empty() {
         return answered;
     }
-    let mut all = unknown;
-    for topic in answered {
-        match all.iter_mut().find(|told| told.name == topic.name) {
-            Some(told) => told.partitions.extend(topic.partitions),
-            None => all.push(topic),
-        }
-    }
-    all
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn topic(name: &str, partitions: &[i32]) -> OffsetDeleteResponseTopic {
-        let partition = |index: &i32| OffsetDeleteResponsePartition { partition_index: *index, error_code: 0 };
-        OffsetDeleteResponseTopic { name: name.into(), partitions: partitions.iter().map(partition).collect() }
-    }
-
-    #[test]
-    fn a_topic_that_is_asked_for_twice_is_answered_as_kafka_answers_it() {
-        let twice = vec![topic("t", &[0]), topic("t", &[1])];
-        assert_eq!(merged(vec![], twice.clone()), twice);
-        let once = vec![topic("u", &[7]), topic("t", &[0, 1])];
-        assert_eq!(merged(vec![topic("u", &[7])], twice.clone()), once, "something else is unknown");
-        assert_eq!(merged(vec![topic("t", &[9])], twice), vec![topic("t", &[9, 0, 1])]);
-    }
+    let merged = merge_topics(unknown.into_iter().chain(answered).map(|topic| (topic.name, topic.partitions)));
+    merged.into_iter().map(|(name, partitions)| OffsetDeleteResponseTopic { name, partitions }).collect()
 }

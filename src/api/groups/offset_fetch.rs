@@ -2,10 +2,12 @@
 //! v10 topics are named by id (KIP-848).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::ask;
+use crate::api::coordinate::partition_of;
+use crate::api::coordinator_reads::Read;
+use crate::api::limits::extra_bytes;
 use crate::api::reply::Close;
 use crate::base::{ErrorCode, Uuid};
-use crate::coordinator::group::{Request, failed_partition};
+use crate::coordinator::group::{Groups, Request, failed_partition};
 use crate::metadata::MetadataImage;
 use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use crate::protocol::messages::offset_fetch_response::{
@@ -25,12 +27,7 @@ const GROUP_ERROR_FROM: i16 = 2;
 pub async fn handle(ctx: &RequestContext, request: OffsetFetchRequest) -> Result<OffsetFetchResponse, Close> {
     let stable = request.require_stable;
     if ctx.api_version >= GROUPS_FROM {
-        // All are asked before the first answer is awaited.
-        let asked: Vec<_> = request.groups.into_iter().map(|group| fetch(ctx, group, stable)).collect();
-        let mut groups = Vec::with_capacity(asked.len());
-        for group in asked {
-            groups.push(group.await?);
-        }
+        let groups = fetch(ctx, request.groups, stable).await?;
         return Ok(OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
     }
     let topics = request.topics.map(|topics| {
@@ -40,7 +37,7 @@ pub async fn handle(ctx: &RequestContext, request: OffsetFetchRequest) -> Result
         topics.into_iter().map(topic).collect::<Vec<_>>()
     });
     let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() };
-    let mut answer = fetch(ctx, group.clone(), stable).await?;
+    let mut answer = fetch(ctx, vec![group.clone()], stable).await?.pop().ok_or(Close::Stopping)?;
     if ctx.api_version < GROUP_ERROR_FROM && answer.error_code != 0 {
         let error_code = std::mem::take(&mut answer.error_code);
         answer.topics = group.topics.unwrap_or_default().iter().map(|t| failed_topic(t, error_code)).collect();
@@ -49,54 +46,87 @@ pub async fn handle(ctx: &RequestContext, request: OffsetFetchRequest) -> Result
     Ok(OffsetFetchResponse { topics, error_code: answer.error_code, ..OffsetFetchResponse::default() })
 }
 
-/// Asks for one group; the request is on its way when this returns.
-fn fetch(
+/// One result for each of `groups`, in their order.
+async fn fetch(
     ctx: &RequestContext,
-    mut group: OffsetFetchRequestGroup,
+    groups: Vec<OffsetFetchRequestGroup>,
     stable: bool,
-) -> impl Future<Output = Result<OffsetFetchResponseGroup, Close>> {
+) -> Result<Vec<OffsetFetchResponseGroup>, Close> {
     let image = ctx.shard.image();
-    let by_id = ctx.api_version >= TOPIC_IDS_FROM;
-    let all = group.topics.is_none();
-    let mut unknown = Vec::new();
-    if let Some(topics) = group.topics.as_mut().filter(|_| by_id) {
-        for topic in topics.iter_mut() {
-            topic.name = image.topic_by_id(&topic.topic_id).map(|t| (&*t.name).into()).unwrap_or_default();
+    let (mut checked, mut keys) = (Vec::with_capacity(groups.len()), Vec::new());
+    for mut group in groups {
+        let allowed = ctx.require(Operation::Describe, ResourceType::Group, &group.group_id);
+        let coordinator = || partition_of::<Groups>(ctx, &group.group_id).ok_or(ErrorCode::NotCoordinator);
+        checked.push(match allowed.and_then(|()| coordinator()) {
+            Ok(id) => {
+                let left_out = LeftOut::take_from(ctx, &image, &mut group);
+                keys.push((id, (group, stable)));
+                Ok(left_out)
+            }
+            Err(error) => Err((group.group_id, error.code())),
+        });
+    }
+    let read: Read<Groups, _, OffsetFetchResponseGroup> = Read {
+        request: |(group, stable), _| Request::Fetch(group, stable),
+        result: |answer| answer.try_into().ok(),
+        bytes: extra_bytes,
+    };
+    let mut results = read.each(ctx, keys).await.into_iter();
+    let result = |checked: Result<LeftOut, _>| match checked {
+        Ok(left_out) => Ok(left_out.complete(ctx, &image, results.next().flatten().ok_or(Close::Stopping)?)),
+        Err((group_id, error_code)) => Ok(OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }),
+    };
+    checked.into_iter().map(result).collect()
+}
+
+/// The topics of one group that its coordinator is not asked for.
+struct LeftOut {
+    /// The request names no topics, and so wants all that the client may see.
+    wants_all: bool,
+    /// Their results: unknown ids, then denied topics.
+    failed: Vec<OffsetFetchResponseTopics>,
+}
+
+impl LeftOut {
+    fn take_from(ctx: &RequestContext, image: &MetadataImage, group: &mut OffsetFetchRequestGroup) -> Self {
+        let Some(topics) = &mut group.topics else { return Self { wants_all: true, failed: Vec::new() } };
+        let mut failed = Vec::new();
+        if ctx.api_version >= TOPIC_IDS_FROM {
+            for topic in topics.iter_mut() {
+                topic.name = image.topic_by_id(&topic.topic_id).map(|t| (&*t.name).into()).unwrap_or_default();
+            }
+            let unknown = topics.extract_if(.., |topic| topic.name.is_empty());
+            failed.extend(unknown.map(|topic| failed_topic(&topic, ErrorCode::UnknownTopicId.code())));
         }
-        (unknown, *topics) = std::mem::take(topics).into_iter().partition(|t| t.name.is_empty());
+        let denied =
+            topics.extract_if(.., |topic| !ctx.authorize(Operation::Describe, ResourceType::Topic, &topic.name));
+        failed.extend(denied.map(|topic| failed_topic(&topic, ErrorCode::TopicAuthorizationFailed.code())));
+        Self { wants_all: false, failed }
     }
-    let id = group.group_id.clone();
-    let allowed = ctx.require(Operation::Describe, ResourceType::Group, &id);
-    let mut denied = Vec::new();
-    if let (Ok(()), Some(topics)) = (allowed, &mut group.topics) {
-        denied.extend(topics.extract_if(.., |t| !ctx.authorize(Operation::Describe, ResourceType::Topic, &t.name)));
-    }
-    let asked = allowed.map(|()| ask::<OffsetFetchResponseGroup>(ctx, &id, Request::Fetch(group, stable)));
-    async move {
-        let mut answer = match asked {
-            Ok(asked) => asked.await?,
-            Err(error) => OffsetFetchResponseGroup { group_id: id, error_code: error.code(), ..Default::default() },
-        };
+
+    fn complete(
+        self,
+        ctx: &RequestContext,
+        image: &MetadataImage,
+        mut answer: OffsetFetchResponseGroup,
+    ) -> OffsetFetchResponseGroup {
         if answer.error_code != 0 {
-            return Ok(answer);
+            return answer;
         }
-        if all {
+        let by_id = ctx.api_version >= TOPIC_IDS_FROM;
+        if self.wants_all {
             answer.topics.retain(|topic| ctx.is_authorized(Operation::Describe, ResourceType::Topic, &topic.name));
         }
-        if by_id && all {
-            answer.topics = answer.topics.into_iter().filter_map(|t| with_id(&image, t)).collect();
+        if by_id && self.wants_all {
+            answer.topics = answer.topics.into_iter().filter_map(|t| with_id(image, t)).collect();
         }
-        let missing = ErrorCode::UnknownTopicId.code();
-        answer.topics.extend(unknown.iter().map(|topic| failed_topic(topic, missing)));
-        answer
-            .topics
-            .extend(denied.iter().map(|topic| failed_topic(topic, ErrorCode::TopicAuthorizationFailed.code())));
+        answer.topics.extend(self.failed);
         if by_id {
             answer.topics.iter_mut().for_each(|t| t.name = Default::default());
         } else {
             answer.topics.iter_mut().for_each(|t| t.topic_id = Uuid::ZERO);
         }
-        Ok(answer)
+        answer
     }
 }
 

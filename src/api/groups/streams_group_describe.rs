@@ -1,11 +1,12 @@
 //! StreamsGroupDescribe (key 89, v0): state, epochs, topology, members and tasks of streams groups (KIP-1071).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{ask_all, by_partition};
+use crate::api::coordinate::by_partition;
+use crate::api::coordinator_reads::{describe, single};
 use crate::api::groups::streams_group_heartbeat::is_enabled;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::coordinator::group::{Answer, Groups, Request};
+use crate::coordinator::group::{Groups, Request};
 use crate::protocol::Str;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
@@ -24,11 +25,7 @@ pub async fn handle(
     let (homeless, shares) = by_partition::<Groups, _>(ctx, named);
     let mut groups = refused(nameless, ErrorCode::InvalidGroupId);
     groups.extend(refused(homeless, ErrorCode::NotCoordinator));
-    let requests = shares.into_iter().map(|(id, share)| (id, Request::StreamsDescribe(share))).collect();
-    for answer in ask_all::<Groups>(ctx, requests).await {
-        let Answer::StreamsDescribe(described) = answer else { return Err(Close::Stopping) };
-        groups.extend(described);
-    }
+    groups.extend(describe::<Groups, _>(ctx, shares, |id, _| Request::StreamsDescribe(vec![id]), single).await);
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|group| group.error_code == 0) {
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);

@@ -49,6 +49,7 @@ async fn serve(ctx: &RequestContext, request: EnvelopeRequest) -> Result<Bytes, 
 fn error_code(why: Close) -> ErrorCode {
     match why {
         Close::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
+        Close::OverLimit(over) => over.error_code(false),
         Close::Stopping => ErrorCode::NotController,
         Close::Unencodable(_) => ErrorCode::UnknownServerError,
         _ => ErrorCode::InvalidRequest,

@@ -3,7 +3,6 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::metadata::MetadataImage;
 use crate::protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
 use crate::protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
@@ -24,7 +23,13 @@ pub async fn handle(
     if users.is_empty() {
         users.extend(image.scram_credentials().map(|credential| (&*credential.name, 1)));
     }
-    let results = users.into_iter().map(|(user, times)| describe(&image, user, times > 1));
+    let mut credentials: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    for credential in image.scram_credentials().filter(|credential| users.contains_key(&*credential.name)) {
+        let info = CredentialInfo { mechanism: credential.mechanism, iterations: credential.iterations };
+        credentials.entry(&credential.name).or_default().push(info);
+    }
+    let results =
+        users.into_iter().map(|(user, times)| describe(user, credentials.remove(user).unwrap_or_default(), times > 1));
     Ok(DescribeUserScramCredentialsResponse {
         error_message: Some("".into()),
         results: results.collect(),
@@ -32,17 +37,13 @@ pub async fn handle(
     })
 }
 
-fn describe(image: &MetadataImage, user: &str, twice: bool) -> DescribeUserScramCredentialsResult {
+fn describe(user: &str, infos: Vec<CredentialInfo>, twice: bool) -> DescribeUserScramCredentialsResult {
     let mut result =
         DescribeUserScramCredentialsResult { user: user.into(), error_message: Some("".into()), ..Default::default() };
     let mut refuse = |code: ErrorCode, text: &str| {
         result.error_code = code.code();
         result.error_message = Some(format!("{text}{user}").into());
     };
-    let own = image.scram_credentials().filter(|credential| *credential.name == *user);
-    let infos: Vec<_> = own
-        .map(|credential| CredentialInfo { mechanism: credential.mechanism, iterations: credential.iterations })
-        .collect();
     if twice {
         let text = "Cannot describe SCRAM credentials for the same user twice in a single request: ";
         refuse(ErrorCode::DuplicateResource, text);

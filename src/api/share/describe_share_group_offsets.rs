@@ -3,6 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::base::local::join_all;
 use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition, TopicPartition, Uuid};
@@ -35,9 +36,10 @@ pub async fn handle(
     ctx: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> Result<DescribeShareGroupOffsetsResponse, Close> {
-    let mut groups = Vec::with_capacity(request.groups.len());
+    let (mut groups, mut pace) = (Vec::with_capacity(request.groups.len()), Pace::default());
     for group in request.groups {
-        groups.push(describe(ctx, group).await?);
+        pace.yield_if_due().await;
+        groups.push(describe(ctx, group, &mut pace).await?);
     }
     Ok(DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
 }
@@ -45,6 +47,7 @@ pub async fn handle(
 async fn describe(
     ctx: &RequestContext,
     asked: DescribeShareGroupOffsetsRequestGroup,
+    pace: &mut Pace,
 ) -> Result<DescribeShareGroupOffsetsResponseGroup, Close> {
     let group: Arc<str> = Arc::from(&*asked.group_id);
     let image = ctx.shard.image();
@@ -54,7 +57,7 @@ async fn describe(
             for topic in named {
                 let found = image.topic_by_name(&topic.topic_name).cloned();
                 let partitions = match &found {
-                    Some(found) => partitions(ctx, &group, found, &topic.partitions).await,
+                    Some(found) => partitions(ctx, &group, found, &topic.partitions, pace).await,
                     None => topic.partitions.iter().copied().map(unread).collect(),
                 };
                 let topic_id = found.map_or(Uuid::ZERO, |found| found.id);
@@ -79,11 +82,12 @@ async fn describe(
                     });
                 }
             };
+            ctx.charge_memory(known.len() * 2 * size_of::<Partition>()).await?;
             let mut by_topic: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
             known.into_iter().for_each(|(topic, index)| by_topic.entry(topic).or_default().push(index));
             for (topic_id, indexes) in by_topic {
                 let Some(found) = image.topic_by_id(&topic_id).cloned() else { continue };
-                let partitions = partitions(ctx, &group, &found, &indexes).await;
+                let partitions = partitions(ctx, &group, &found, &indexes, pace).await;
                 let topic_name = (&*found.name).into();
                 topics.push(DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions });
             }
@@ -97,10 +101,17 @@ fn unread(partition_index: i32) -> Partition {
     Partition { partition_index, start_offset: -1, ..Partition::default() }
 }
 
-async fn partitions(ctx: &RequestContext, group: &str, topic: &TopicImage, indexes: &[i32]) -> Vec<Partition> {
+async fn partitions(
+    ctx: &RequestContext,
+    group: &str,
+    topic: &TopicImage,
+    indexes: &[i32],
+    pace: &mut Pace,
+) -> Vec<Partition> {
     let name = |index: &i32| TopicPartition::new(topic.name.clone(), *index);
     let mut described = Vec::with_capacity(indexes.len());
     for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
+        pace.yield_if_due().await;
         let summaries =
             join_all(indexes.iter().map(|index| Box::pin(summary(ctx, group, topic, *index))).collect()).await;
         let remote_ends = ctx.shard.remote_end_offsets(indexes.iter().map(name), LEADER_TIMEOUT).await;

@@ -1,11 +1,12 @@
 //! ShareGroupDescribe (key 77, v1): members and assignments of share groups (KIP-932).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{ask_all, by_partition};
+use crate::api::coordinate::by_partition;
+use crate::api::coordinator_reads::{describe, single};
 use crate::api::reply::Close;
 use crate::api::share::share_member::enabled;
 use crate::base::ErrorCode;
-use crate::coordinator::group::{Answer, Groups, Request};
+use crate::coordinator::group::{Groups, Request};
 use crate::protocol::Str;
 use crate::protocol::messages::share_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -29,12 +30,7 @@ pub async fn handle(
     let (homeless, shares) = by_partition::<Groups, _>(ctx, named);
     let mut groups: Vec<DescribedGroup> = nameless.iter().map(|id| refused(id, ErrorCode::InvalidGroupId)).collect();
     groups.extend(homeless.iter().map(|id| refused(id, ErrorCode::CoordinatorNotAvailable)));
-    let asks = shares.into_iter().map(|(id, groups)| (id, Request::ShareDescribe(groups))).collect();
-    for answer in ask_all::<Groups>(ctx, asks).await {
-        if let Answer::ShareDescribe(described) = answer {
-            groups.extend(described);
-        }
-    }
+    groups.extend(describe::<Groups, _>(ctx, shares, |id, _| Request::ShareDescribe(vec![id]), single).await);
     if request.include_authorized_operations {
         for group in groups.iter_mut().filter(|group| group.error_code == 0) {
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);

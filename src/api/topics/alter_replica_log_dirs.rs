@@ -2,8 +2,9 @@
 //! that the moves have begun; DescribeLogDirs shows how far they are.
 
 use crate::api::RequestContext;
+use crate::api::by_topic::merge_topics;
 use crate::api::reply::Close;
-use crate::base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use crate::base::{ErrorCode, TopicIdPartition};
 use crate::log::names;
 use crate::protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use crate::protocol::messages::alter_replica_log_dirs_response::{
@@ -26,9 +27,9 @@ pub async fn handle(
         let target = target(&ctx.shard, &path);
         for topic in &dir.topics {
             let known = image.topic_by_name(&topic.name);
+            asked.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
             for &partition in &topic.partitions {
                 let slot = codes.len();
-                asked.push((topic.name.clone(), partition));
                 let id = known.map(|t| TopicIdPartition { topic_id: t.id, partition });
                 codes.push(match (&target, id.filter(|id| image.partition(id).is_some())) {
                     _ if is_too_long(&topic.name, partition) => Some(ErrorCode::InvalidTopicException),
@@ -43,15 +44,16 @@ pub async fn handle(
         }
     }
     router::ask_into(&ctx.shard, items, &mut codes, move_here).await;
-    let codes = codes.into_iter().map(|code| code.unwrap_or(ErrorCode::ReplicaNotAvailable));
-    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-    for ((topic_name, partition_index), code) in asked.into_iter().zip(codes) {
-        let result = AlterReplicaLogDirPartitionResult { partition_index, error_code: code.code() };
-        match results.iter_mut().find(|topic| topic.topic_name == topic_name) {
-            Some(topic) => topic.partitions.push(result),
-            None => results.push(AlterReplicaLogDirTopicResult { topic_name, partitions: vec![result] }),
-        }
-    }
+    let mut codes = codes.into_iter().map(|code| code.unwrap_or(ErrorCode::ReplicaNotAvailable));
+    let results = asked.into_iter().map(|topic| {
+        let result = |(&partition_index, code): (_, ErrorCode)| AlterReplicaLogDirPartitionResult {
+            partition_index,
+            error_code: code.code(),
+        };
+        (topic.name.clone(), topic.partitions.iter().zip(&mut codes).map(result).collect::<Vec<_>>())
+    });
+    let topic = |(topic_name, partitions)| AlterReplicaLogDirTopicResult { topic_name, partitions };
+    let results = merge_topics(results).into_iter().map(topic).collect();
     Ok(AlterReplicaLogDirsResponse { results, ..AlterReplicaLogDirsResponse::default() })
 }
 
@@ -67,8 +69,9 @@ fn target(shard: &Shard, path: &Path) -> Result<usize, ErrorCode> {
 
 /// The name of its `-future` directory would be longer than the file system takes (KAFKA-4893).
 fn is_too_long(topic: &str, partition: i32) -> bool {
-    let name = TopicPartition::new(topic, partition);
-    format!("{name}.{}{}", Uuid::ZERO.to_hex(), names::FUTURE).len() > 255
+    const ID_HEX_DIGITS: usize = 32;
+    let digits = partition.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1 + usize::from(partition < 0);
+    topic.len() + "-".len() + digits + ".".len() + ID_HEX_DIGITS + names::FUTURE.len() > 255
 }
 
 async fn move_here(shard: Rc<Shard>, items: Vec<Item<usize>>) -> Vec<(usize, ErrorCode)> {

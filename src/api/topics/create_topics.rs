@@ -6,8 +6,12 @@ use crate::controller::{TopicContext, create_topics};
 use crate::protocol::messages::create_topics_request::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 
+/// The memory for one topic of the response, which lists all of the topic's configuration.
+const TOPIC_BYTES: usize = 8 << 10;
+
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Result<CreateTopicsResponse, Close> {
+    ctx.charge_memory(request.topics.len() * TOPIC_BYTES).await?;
     let (shared, live, mode) = (ctx.shard.shared.clone(), ctx.shard.live(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let quota = ctx.mutation_quota();

@@ -11,6 +11,7 @@ use crate::protocol::messages::list_partition_reassignments_request::ListPartiti
 use crate::protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use std::collections::BTreeSet;
 
 /// Answers one request; without topics all moves, else those of the partitions named.
 pub async fn handle(
@@ -23,12 +24,12 @@ pub async fn handle(
         Err(error) => return Ok(request.error_response(ctx.api_version, error, None)),
     };
     let topics = match &request.topics {
-        None => image.topics().map(|topic| moves(topic, |_| true)).collect(),
+        None => image.topics().map(|topic| moves(topic, topic.partitions.keys().copied())).collect(),
         Some(named) => named
             .iter()
             .filter_map(|named| {
                 let topic = image.topic_by_name(&named.name)?;
-                Some(moves(topic, |index| named.partition_indexes.contains(&index)))
+                Some(moves(topic, BTreeSet::from_iter(named.partition_indexes.iter().copied())))
             })
             .collect::<Vec<_>>(),
     };
@@ -36,8 +37,8 @@ pub async fn handle(
     Ok(ListPartitionReassignmentsResponse { topics, error_message: None, ..Default::default() })
 }
 
-fn moves(topic: &TopicImage, wanted: impl Fn(i32) -> bool) -> OngoingTopicReassignment {
-    let moving = |(index, p): &(&i32, &std::sync::Arc<PartitionRegistration>)| p.is_reassigning() && wanted(**index);
+fn moves(topic: &TopicImage, indexes: impl IntoIterator<Item = i32>) -> OngoingTopicReassignment {
+    let wanted = indexes.into_iter().filter_map(|index| topic.partitions.get_key_value(&index));
     let partition = |(index, p): (&i32, &std::sync::Arc<PartitionRegistration>)| OngoingPartitionReassignment {
         partition_index: *index,
         replicas: raw(&p.replicas),
@@ -46,6 +47,6 @@ fn moves(topic: &TopicImage, wanted: impl Fn(i32) -> bool) -> OngoingTopicReassi
     };
     OngoingTopicReassignment {
         name: (&*topic.name).into(),
-        partitions: topic.partitions.iter().filter(moving).map(partition).collect(),
+        partitions: wanted.filter(|(_, partition)| partition.is_reassigning()).map(partition).collect(),
     }
 }

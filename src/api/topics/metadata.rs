@@ -1,6 +1,7 @@
 //! Metadata (key 3, v0-13): brokers, topics, leaders; creates topics on demand (KIP-4, 516).
 
 use crate::api::RequestContext;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::api::topics::topic_view::{View, raw};
 use crate::base::topic::{is_internal, validate_topic_name};
@@ -26,29 +27,37 @@ const IDS_FROM: i16 = 12;
 const ERROR_FROM: i16 = 13;
 /// Up to here the response can say what the client may do to the cluster.
 const CLUSTER_OPERATIONS_UPTO: i16 = 10;
+/// The memory for one partition of the response, with its encoded form. A topic takes as much as two.
+const PARTITION_BYTES: usize = 224;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<MetadataResponse, Close> {
     let image = ctx.shard.image();
     let view = View { image: &image, listener: &ctx.connection.listener };
     let named = request.topics.as_deref().filter(|topics| !(ctx.api_version == EMPTY_MEANS_ALL && topics.is_empty()));
-    let mut topics = match named {
+    let found = match named {
         None => image
             .topics()
             .filter(|topic| ctx.is_authorized(Operation::Describe, ResourceType::Topic, &topic.name))
-            .map(|topic| describe(ctx, view, topic))
+            .map(|topic| Ok(&**topic))
             .collect(),
         Some(named) => match wrongly_named(named, ctx.api_version) {
             Some(error) => return Ok(refused(named, ctx.api_version, error)),
             None => asked(ctx, view, named, request.allow_auto_topic_creation),
         },
     };
-    if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::TopicAuthorizationFailed.code()) {
-            if let Some(name) = &topic.name {
-                topic.topic_authorized_operations = ctx.authorized_operations(ResourceType::Topic, name);
-            }
+    ctx.charge_memory(found.iter().flatten().map(|topic| (topic.partitions.len() + 2) * PARTITION_BYTES).sum()).await?;
+    let (mut topics, mut pace) = (Vec::with_capacity(found.len()), Pace::default());
+    for found in found {
+        pace.yield_if_due().await;
+        let mut topic = found.map_or_else(|failed| failed, |topic| describe(ctx, view, topic));
+        if request.include_topic_authorized_operations
+            && topic.error_code != ErrorCode::TopicAuthorizationFailed.code()
+            && let Some(name) = &topic.name
+        {
+            topic.topic_authorized_operations = ctx.authorized_operations(ResourceType::Topic, name);
         }
+        topics.push(topic);
     }
     let brokers = view.live_brokers().map(|(broker, endpoint)| MetadataResponseBroker {
         node_id: broker.id.0,
@@ -96,22 +105,22 @@ fn failed(name: Option<Str>, error: ErrorCode) -> MetadataResponseTopic {
 }
 
 /// The topics a request names, each once. Where it has ids, its names do not count (as in Kafka).
-fn asked(
+fn asked<'a>(
     ctx: &RequestContext,
-    view: View<'_>,
+    view: View<'a>,
     named: &[MetadataRequestTopic],
     may_create: bool,
-) -> Vec<MetadataResponseTopic> {
+) -> Vec<Result<&'a TopicImage, MetadataResponseTopic>> {
     let may_describe = |name: &str| ctx.authorize(Operation::Describe, ResourceType::Topic, name);
     let mut seen = HashSet::new();
     let ids: Vec<Uuid> = named.iter().map(|t| t.topic_id).filter(|id| !id.is_zero() && seen.insert(*id)).collect();
     if !ids.is_empty() {
         let by_id = |id: &Uuid| match view.image.topic_by_id(id) {
             Some(topic) if !may_describe(&topic.name) => {
-                MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::TopicAuthorizationFailed) }
+                Err(MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::TopicAuthorizationFailed) })
             }
-            Some(topic) => describe(ctx, view, topic),
-            None => MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::UnknownTopicId) },
+            Some(topic) => Ok(&**topic),
+            None => Err(MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::UnknownTopicId) }),
         };
         return ids.iter().map(by_id).collect();
     }
@@ -121,19 +130,22 @@ fn asked(
     let mut topics = Vec::new();
     for name in names {
         topics.push(match view.image.topic_by_name(name) {
-            _ if !may_describe(name) => {
-                MetadataResponseTopic { name: Some(name.clone()), ..failed(None, ErrorCode::TopicAuthorizationFailed) }
-            }
-            Some(topic) => describe(ctx, view, topic),
+            _ if !may_describe(name) => Err(MetadataResponseTopic {
+                name: Some(name.clone()),
+                ..failed(None, ErrorCode::TopicAuthorizationFailed)
+            }),
+            Some(topic) => Ok(&**topic),
             None if may_create && !ctx.authorize_topic_creation(name) => {
-                failed(Some(name.clone()), ErrorCode::TopicAuthorizationFailed)
+                Err(failed(Some(name.clone()), ErrorCode::TopicAuthorizationFailed))
             }
-            None if validate_topic_name(name).is_err() => failed(Some(name.clone()), ErrorCode::InvalidTopicException),
+            None if validate_topic_name(name).is_err() => {
+                Err(failed(Some(name.clone()), ErrorCode::InvalidTopicException))
+            }
             None => {
                 if may_create {
                     to_create.push(name.copied());
                 }
-                failed(Some(name.clone()), ErrorCode::UnknownTopicOrPartition)
+                Err(failed(Some(name.clone()), ErrorCode::UnknownTopicOrPartition))
             }
         });
     }

@@ -1,6 +1,7 @@
 //! DescribeProducers (key 61, v0): who writes to partitions, and which transactions are open there (KIP-664).
 
 use crate::api::RequestContext;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::base::topic::validate_topic_name;
 use crate::base::{ErrorCode, TopicIdPartition};
@@ -9,6 +10,9 @@ use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersRespo
 use crate::router::{self, Item};
 use crate::shard::Shard;
 use std::rc::Rc;
+
+/// The memory for one producer of the response, with its encoded form.
+const PRODUCER_BYTES: usize = 2 * size_of::<ProducerState>();
 
 /// Answers one request.
 pub async fn handle(
@@ -21,10 +25,11 @@ pub async fn handle(
     let mut slots = 0;
     for topic in &request.topics {
         let found = image.topic_by_name(&topic.name);
+        let validated = validate_topic_name(&topic.name);
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for &partition in &topic.partition_indexes {
-            let answer = match (validate_topic_name(&topic.name), found.filter(|t| t.partition(partition).is_some())) {
-                (Err(why), _) => failed(partition, ErrorCode::InvalidTopicException, Some(&why)),
+            let answer = match (&validated, found.filter(|t| t.partition(partition).is_some())) {
+                (Err(why), _) => failed(partition, ErrorCode::InvalidTopicException, Some(why)),
                 (Ok(()), None) => failed(partition, ErrorCode::UnknownTopicOrPartition, None),
                 (Ok(()), Some(topic)) => {
                     items.push(Item { slot: slots, id: TopicIdPartition { topic_id: topic.id, partition }, ask: () });
@@ -36,6 +41,10 @@ pub async fn handle(
         }
         topics.push(TopicResponse { name: topic.name.clone(), partitions });
     }
+    // A partition may have any number of producers, and be named any number of times.
+    let counts = router::ask(&ctx.shard, items.clone(), slots, count_here).await;
+    ctx.charge_memory(counts.into_iter().flatten().sum::<usize>() * PRODUCER_BYTES).await?;
+    ctx.shard.until_gate_is_open().await;
     let answers = router::ask(&ctx.shard, items, slots, describe_here).await;
     for (place, answer) in topics.iter_mut().flat_map(|t| &mut t.partitions).zip(answers) {
         if let Some(answer) = answer {
@@ -46,8 +55,16 @@ pub async fn handle(
 }
 
 /// On the owner.
+async fn count_here(shard: Rc<Shard>, items: Vec<Item<()>>) -> Vec<(usize, usize)> {
+    let count = |id| shard.partition(id).map_or(0, |partition| partition.with_log(|log| log.producers().len()));
+    items.iter().map(|item| (item.slot, count(&item.id))).collect()
+}
+
+/// On the owner.
 async fn describe_here(shard: Rc<Shard>, items: Vec<Item<()>>) -> Vec<(usize, PartitionResponse)> {
-    let answer = |item: Item<()>| {
+    let (mut answers, mut pace) = (Vec::with_capacity(items.len()), Pace::default());
+    for item in items {
+        pace.yield_if_due().await;
         let index = item.id.partition;
         let answer = match shard.partition(&item.id) {
             None => failed(index, shard.why_absent(&item.id), None),
@@ -58,9 +75,9 @@ async fn describe_here(shard: Rc<Shard>, items: Vec<Item<()>>) -> Vec<(usize, Pa
                 ..Default::default()
             },
         };
-        (item.slot, answer)
-    };
-    items.into_iter().map(answer).collect()
+        answers.push((item.slot, answer));
+    }
+    answers
 }
 
 fn state((id, entry): (crate::base::ProducerId, &crate::log::producers::ProducerEntry)) -> ProducerState {

@@ -2,7 +2,8 @@
 //! duration (KIP-994) and pattern (KIP-1152).
 
 use crate::api::RequestContext;
-use crate::api::coordinate::{all_partitions, ask_all};
+use crate::api::coordinate::all_partitions;
+use crate::api::coordinator_reads::{Read, list_bytes};
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
 use crate::coordinator::transaction::{Answer, Filter, Request, Transactions, TxnState};
@@ -13,6 +14,8 @@ use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsRespons
 use crate::ring::runtime;
 use crate::security::acl::Operation::Describe;
 use crate::security::acl::ResourceType::TransactionalId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ListTransactionsRequest) -> Result<ListTransactionsResponse, Close> {
@@ -33,19 +36,25 @@ pub async fn handle(ctx: &RequestContext, request: ListTransactionsRequest) -> R
 
 async fn list(ctx: &RequestContext, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {
     let names = &request.state_filters;
-    let filter = Filter {
-        states: (!names.is_empty()).then(|| names.iter().filter_map(|name| TxnState::from_name(name)).collect()),
+    let known: BTreeSet<&str> = names.iter().filter_map(|name| TxnState::from_name(name)).map(TxnState::name).collect();
+    let filter = Arc::new(Filter {
+        states: (!names.is_empty()).then(|| known.into_iter().filter_map(TxnState::from_name).collect()),
         producers: request.producer_id_filters.iter().copied().collect(),
         duration_ms: request.duration_filter,
+    });
+    let keys = all_partitions::<Transactions>(ctx).into_iter().map(|id| (id, filter.clone())).collect();
+    let read: Read<Transactions, Arc<Filter>, _> = Read {
+        request: |filter, _| Request::List(Filter::clone(&filter)),
+        result: |answer| if let Answer::Listed(listed) = answer { Some(listed) } else { None },
+        bytes: list_bytes,
     };
-    let asked = all_partitions::<Transactions>(ctx).into_iter().map(|id| (id, Request::List(filter.clone()))).collect();
     let mut listed = Vec::new();
-    for answer in ask_all::<Transactions>(ctx, asked).await {
-        match answer {
-            Answer::Listed(Ok(states)) => listed.extend(states),
+    for states in read.each(ctx, keys).await.into_iter().flatten() {
+        match states {
+            Ok(states) => listed.extend(states),
             // Half a list would pass for a whole one.
-            Answer::Listed(Err(error @ ErrorCode::CoordinatorLoadInProgress)) => return Err(error),
-            _ => {}
+            Err(error @ (ErrorCode::CoordinatorLoadInProgress | ErrorCode::PolicyViolation)) => return Err(error),
+            Err(_) => {}
         }
     }
     Ok(listed)
@@ -61,7 +70,7 @@ async fn list_matching(
     let slot = ctx.shard.shared.pattern_listings.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let mut listed = list(ctx, request).await?;
     let (requester, image) = (ctx.acl_requester(), ctx.shard.image());
-    runtime::blocking_for_client(move || {
+    runtime::blocking_for_patterns(move || {
         // The job goes on if the client disconnects, and keeps the slot until it ends.
         let _slot = slot;
         // First, or the error for too much effort would tell of ids that the client may not see.

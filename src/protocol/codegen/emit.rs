@@ -24,6 +24,7 @@ pub fn messages(messages: &[Message]) -> String {
     }
     catalog(messages, &mut out);
     requests(messages, &mut out);
+    request_codecs(messages, &mut out);
     out
 }
 
@@ -41,6 +42,32 @@ fn requests(messages: &[Message], out: &mut String) {
         }
         out.push_str("}\n");
     }
+}
+
+fn request_codecs(messages: &[Message], out: &mut String) {
+    out.push_str("/// The codec of an API's requests.\n");
+    out.push_str(
+        "pub(crate) const fn request_codec(key: crate::protocol::ApiKey) -> crate::protocol::RequestCodec {\n",
+    );
+    out.push_str(
+        "    use crate::protocol::{ApiKey, RequestCodec, encode_to_bytes, footprint::measure};\n    match key {\n",
+    );
+    for response in messages.iter().filter(|message| message.kind == "response") {
+        let api = response.name.strip_suffix("Response").expect("a response's name ends in Response");
+        let error_response = match response.fields.iter().find(|field| field.name == "ErrorCode") {
+            None => "|_, _| None".to_string(),
+            Some(Field { versions: Versions { low, high }, .. }) => {
+                let rest = if response.fields.len() > 1 { ", ..Default::default()" } else { "" };
+                let encoded = format!("encode_to_bytes(&{api}Response {{ error_code{rest} }}, v).ok()");
+                format!("|error_code, v| {encoded}.filter(|_| ({low}..={high}).contains(&v))")
+            }
+        };
+        let _ = writeln!(
+            out,
+            "        ApiKey::{api} => RequestCodec {{ measure: measure::<{api}Request>, error_response: {error_response} }},"
+        );
+    }
+    out.push_str("    }\n}\n");
 }
 
 fn catalog(messages: &[Message], out: &mut String) {

@@ -168,7 +168,9 @@ impl View<'_> {
         if self.nullable() {
             arguments.push(self.null_condition().text().to_string());
         }
-        format!("e.{}({})", self.method(), arguments.join(", "))
+        let is_error_message = self.response && self.nullable() && self.field.name.ends_with("ErrorMessage");
+        let method = if is_error_message { "error_message".to_string() } else { self.method() };
+        format!("e.{method}({})", arguments.join(", "))
     }
 
     /// The fewest bytes of the field in any version in which the struct around it occurs.

@@ -53,7 +53,7 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
 
 async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
     if sim::is_active() {
-        return Ok(Stream::new(Socket::Simulated(sim::Socket::connect(address).await?).into()));
+        return Ok(Stream::outbound(Socket::Simulated(sim::Socket::connect(address).await?).into()));
     }
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket::socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
@@ -64,7 +64,7 @@ async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
         Err(e) => return Err(e.into()),
     }
     let socket = Socket::new(fd);
-    let stream = Stream::new(socket.clone());
+    let stream = Stream::outbound(socket.clone());
     stream.writable().await?;
     match socket.tcp().take_error()? {
         Some(error) => Err(error),

@@ -17,6 +17,9 @@ use std::time::Duration;
 /// A frame claimed to be larger gets room as its bytes arrive, doubling.
 const ROOM_AT_ONCE_BYTES_MAX: usize = 4 << 20;
 
+/// How often a frame that is not arriving looks whether others wait for its memory.
+const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// While a large frame arrives, the core is woken only for so much of it (or its end): a peer on this machine, or a fast
 /// network, would else wake it for each 64 KiB.
 const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
@@ -34,9 +37,9 @@ pub struct LargeFrame {
 }
 
 impl LargeFrame {
-    /// An empty frame that will have `len` bytes.
-    pub fn new(len: usize) -> Self {
-        let ticket = Core::with(|core| core.budget.begin());
+    /// An empty frame of `stream` that will have `len` bytes.
+    pub fn new(stream: &Stream, len: usize) -> Self {
+        let ticket = Core::with(|core| core.budget.begin(len, stream.is_outbound()));
         let mut buffer = Buffer::with_capacity(len.min(ROOM_AT_ONCE_BYTES_MAX));
         buffer.charge_to(ticket.charge());
         Self { buffer, len, ticket }
@@ -84,7 +87,7 @@ impl Stream {
         }
         let chunk = match self.try_recv() {
             Some(chunk) => chunk,
-            None => self.unless_stalled(self.recv(), Core::with(|core| core.config.large_frame_stalls_after)).await??,
+            None => self.unless_stalled(self.recv(), &frame.ticket).await??,
         };
         if chunk.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(chunk) }
     }
@@ -98,7 +101,7 @@ impl Stream {
         let (core, mut piece) = (Core::with(Clone::clone), Buffer::with_capacity(want));
         while piece.is_empty() {
             // Not beyond the frame: the rest would keep this buffer while the connection is paused.
-            piece = self.recv_into(&core, piece, want.min(frame.missing()), want.min(owed)).await?;
+            piece = self.recv_into(&core, &frame.ticket, piece, want.min(frame.missing()), want.min(owed)).await?;
         }
         self.socket().readable_from(1);
         Ok(piece.freeze())
@@ -112,14 +115,15 @@ impl Stream {
     ///
     /// # Errors
     /// `UnexpectedEof` when the peer ends the stream within the frame, `TimedOut` when nothing of it arrives for
-    /// [`RingConfig::large_frame_stalls_after`](crate::ring::runtime::RingConfig), `OutOfMemory`, those of the
+    /// [`RingConfig::large_frame_stalls_after`](crate::ring::runtime::RingConfig) or it is incomplete after half of that
+    /// time while others wait for memory, `OutOfMemory`, those of the
     /// connection. Close the connection after each.
     pub async fn recv_exact(&self, len: usize, already: Vec<Bytes>) -> io::Result<Bytes> {
         if self.simulated().is_some() {
             return self.recv_exact_by_copying(len, already).await;
         }
         let core = Core::with(Clone::clone);
-        let LargeFrame { mut buffer, ticket, .. } = LargeFrame::new(len);
+        let LargeFrame { mut buffer, ticket, .. } = LargeFrame::new(self, len);
         self.receive().disarm().await;
         self.receive().enter_large_mode();
         for chunk in already {
@@ -135,7 +139,7 @@ impl Stream {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
             let want = piece.min(buffer.spare().1).min(len - buffer.len());
-            buffer = self.recv_into(&core, buffer, want, want.min(WOKEN_FOR_BYTES_MAX)).await?;
+            buffer = self.recv_into(&core, &ticket, buffer, want, want.min(WOKEN_FOR_BYTES_MAX)).await?;
         }
         self.socket().readable_from(1);
         Ok(buffer.freeze())
@@ -143,13 +147,20 @@ impl Stream {
 
     /// One receive of up to `want` bytes, which begins when `awaited` are there. The peer must still owe that many, and
     /// the caller sets the socket's threshold back afterwards.
-    async fn recv_into(&self, core: &Rc<Core>, mut buffer: Buffer, want: usize, awaited: usize) -> io::Result<Buffer> {
+    async fn recv_into(
+        &self,
+        core: &Rc<Core>,
+        ticket: &Ticket,
+        mut buffer: Buffer,
+        want: usize,
+        awaited: usize,
+    ) -> io::Result<Buffer> {
         let (room, spare) = buffer.spare();
         self.socket().readable_from(awaited);
         let request =
             Request::Socket(self.socket().fd(), SocketCall::ReceiveInto { room, len: want.min(spare) as u32 });
         let receive = Op::new(core, request, Keep::Buffer(buffer), Owner::socket(self.socket().clone()));
-        let (result, keep) = self.unless_stalled(receive, core.config.large_frame_stalls_after).await?;
+        let (result, keep) = self.unless_stalled(receive, ticket).await?;
         let Keep::Buffer(mut buffer) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
         match errno::of(result) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -173,22 +184,27 @@ impl Stream {
         Ok(buffer.freeze())
     }
 
-    /// The operation's outcome, or `TimedOut` when `limit` passes in which nothing arrives.
-    async fn unless_stalled<T>(&self, receive: impl Future<Output = T>, limit: Duration) -> io::Result<T> {
-        let mut receive = pin!(receive);
-        let mut left = limit;
+    /// The operation's outcome, or `TimedOut` when nothing arrives for too long or the frame is overdue.
+    async fn unless_stalled<T>(&self, receive: impl Future<Output = T>, ticket: &Ticket) -> io::Result<T> {
+        let limit = Core::with(|core| core.config.large_frame_stalls_after);
+        let (mut receive, mut waited) = (pin!(receive), Duration::ZERO);
         loop {
-            let mut limit_passed = pin!(sleep(left));
+            if ticket.is_overdue(limit / 2) {
+                let why = "a large request arrives too slowly while other requests wait for its memory";
+                return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+            }
+            let interval = OVERDUE_CHECK_INTERVAL.min(limit);
+            let mut interval_passed = pin!(sleep(interval));
             let outcome = poll_fn(|cx| match receive.as_mut().poll(cx) {
                 Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-                Poll::Pending => limit_passed.as_mut().poll(cx).map(|()| None),
+                Poll::Pending => interval_passed.as_mut().poll(cx).map(|()| None),
             });
             if let Some(outcome) = outcome.await {
                 return Ok(outcome);
             }
+            waited += interval;
             // Something may have arrived that is not yet as much as the receive waits for.
-            left = limit.saturating_sub(self.silent_for());
-            if left.is_zero() {
+            if waited >= limit && self.silent_for() >= limit {
                 return Err(io::ErrorKind::TimedOut.into());
             }
         }

@@ -67,12 +67,21 @@ pub struct Stream(Rc<Inner>);
 struct Inner {
     socket: Rc<Socket>,
     receive: Rc<Receive>,
+    is_outbound: bool,
 }
 
 impl Stream {
     pub(super) fn new(socket: Rc<Socket>) -> Self {
-        let receive = Receive::new(socket.clone());
-        Self(Rc::new(Inner { socket, receive }))
+        Self(Rc::new(Inner { receive: Receive::new(socket.clone()), socket, is_outbound: false }))
+    }
+
+    /// A connection that this node has opened.
+    pub(super) fn outbound(socket: Rc<Socket>) -> Self {
+        Self(Rc::new(Inner { receive: Receive::new(socket.clone()), socket, is_outbound: true }))
+    }
+
+    pub(super) fn is_outbound(&self) -> bool {
+        self.0.is_outbound
     }
 
     pub(super) fn socket(&self) -> &Rc<Socket> {

@@ -80,7 +80,7 @@ impl Hosted for Groups {
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
         let cache = shard.shared.subscription_patterns.clone();
-        let outcome = runtime::blocking_for_client(move || scan.run(&cache, ScanLimits::default()));
+        let outcome = runtime::blocking_for_patterns(move || scan.run(&cache, ScanLimits::default()));
         runtime::spawn(async move { coordinator.report(Request::RegexScanned(outcome.await), clock::now()) }).detach();
     }
 }

@@ -7,6 +7,7 @@ mod respond;
 mod wait;
 
 use crate::api::RequestContext;
+use crate::api::limits::ELEMENT_BYTES;
 use crate::api::reply::{Close, Reply};
 use crate::api::throttle::FetchAllowance;
 use crate::base::ErrorCode;
@@ -35,6 +36,13 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         && access::may_replicate(&ctx)
     {
         return Box::pin(follower::handle(&ctx, request, id, epoch)).await;
+    }
+    // An incremental fetch names few partitions and works on all of its session.
+    if request.session_epoch > 0 {
+        let session = ctx.shard.fetch_sessions.borrow_mut().get_mut(request.session_id).map(|it| it.partition_count());
+        if let Err(over) = ctx.charge_memory(session.unwrap_or(0) * ELEMENT_BYTES).await {
+            return ctx.refuse(over);
+        }
     }
     let plan = match Plan::make(&ctx, &request) {
         Ok(plan) => plan,

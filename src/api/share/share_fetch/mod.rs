@@ -4,6 +4,7 @@ mod respond;
 mod rounds;
 
 use crate::api::RequestContext;
+use crate::api::limits::ELEMENT_BYTES;
 use crate::api::reply::{Close, Reply};
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error};
 use crate::api::throttle::FetchAllowance;
@@ -44,6 +45,11 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         Ok(who) => who,
         Err(error) => return respond::failed(&ctx, error),
     };
+    // An incremental fetch names few partitions and works on all of its session.
+    let session = ctx.shard.share_queues.sessions.borrow().get(&who.group, &who.member).map(|it| it.partitions.len());
+    if let Err(over) = ctx.charge_memory(session.unwrap_or(0) * ELEMENT_BYTES).await {
+        return ctx.refuse(over);
+    }
     let acknowledged = acknowledged(&request);
     let plan = match plan(&ctx, &who, &request, !acknowledged.is_empty()) {
         Ok(plan) => plan,

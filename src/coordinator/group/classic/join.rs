@@ -9,6 +9,7 @@ use crate::coordinator::group::in_flight::{StaticRejoin, Then};
 use crate::coordinator::group::request::{Caller, Request};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Groups, Step, str_of};
+use crate::protocol::MAX_STRING;
 use crate::protocol::Str;
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -107,8 +108,10 @@ impl Groups {
         if !group.supports(&request.protocol_type, request.protocols.iter().map(|p| &*p.name)) {
             return step.answer(join_error("", ErrorCode::InconsistentGroupProtocol));
         }
-        let prefix = request.group_instance_id.as_deref().unwrap_or(&caller.client_id);
-        let member_id: Arc<str> = format!("{prefix}-{}", java_uuid(step.random)).into();
+        let prefix = Str::from(request.group_instance_id.as_deref().unwrap_or(&caller.client_id));
+        let suffix = format!("-{}", java_uuid(step.random));
+        // The id must fit a string of the protocol, or no response could name the member.
+        let member_id: Arc<str> = format!("{}{suffix}", prefix.truncated(MAX_STRING - suffix.len())).into();
         match request.group_instance_id.as_deref() {
             Some(instance) if group.static_member(instance).is_some() => {
                 self.rejoin_static(id, caller, &request, member_id, step);

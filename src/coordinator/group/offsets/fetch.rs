@@ -90,7 +90,7 @@ fn known(partition_index: i32, committed: &OffsetAndMetadata) -> OffsetFetchResp
         partition_index,
         committed_offset: committed.offset,
         committed_leader_epoch: committed.leader_epoch,
-        metadata: Some(str_of(&committed.metadata)),
+        metadata: Some(Str::shared(&committed.metadata)),
         error_code: 0,
     }
 }
