@@ -3,6 +3,7 @@
 use crate::base::Instant;
 use crate::ring::clock;
 use crate::ring::plain::Socket;
+use crate::security::tls::TlsError;
 pub(super) use crate::security::tls::advice;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
@@ -72,7 +73,7 @@ impl Transport {
             };
             let processed = tls.process_new_packets();
             let flushed = flush(tls, &mut socket);
-            processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+            processed.map_err(TlsError::of_client)?;
             match flushed {
                 // The peer has closed. Its alert, which says why, can still be read.
                 Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {}

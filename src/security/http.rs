@@ -1,5 +1,6 @@
 //! A blocking HTTP client for OAuth providers. Its TLS is configured by Kafka's `ssl.*` keys.
 
+use super::tls::TlsError;
 use crate::config::SecuritySettings;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -71,12 +72,12 @@ impl Transport for TlsTransport {
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         self.stream.sock.set_timeout(timeout);
-        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
+        Ok(self.stream.write_all(&self.buffers.output()[..amount]).map_err(TlsError::explain)?)
     }
 
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         self.stream.sock.set_timeout(timeout);
-        let received = self.stream.read(self.buffers.input_append_buf())?;
+        let received = self.stream.read(self.buffers.input_append_buf()).map_err(TlsError::explain)?;
         self.buffers.input_appended(received);
         Ok(received > 0)
     }

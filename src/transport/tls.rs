@@ -5,7 +5,7 @@ use crate::base::local::Lock;
 use crate::ring::net::{Detached, FileChunks, LargeFrame, Stream};
 use crate::ring::runtime;
 use crate::security::Principal;
-use crate::security::tls::ServerTls;
+use crate::security::tls::{ServerTls, TlsError};
 use bytes::{Buf, Bytes};
 use futures_lite::future;
 use rustls::pki_types::ServerName;
@@ -55,7 +55,7 @@ impl TlsStream {
     /// # Errors
     /// `InvalidData` where TLS fails, `TimedOut` after `timeout`, `UnexpectedEof` where the client leaves.
     pub async fn accept(stream: Stream, tls: &ServerTls, timeout: Duration) -> io::Result<Self> {
-        let this = Self::new(stream, Box::new(tls.session().map_err(invalid)?.into()), Bytes::new());
+        let this = Self::new(stream, Box::new(tls.session().map_err(io::Error::other)?.into()), Bytes::new());
         let expires = async {
             runtime::sleep(timeout).await;
             Err(io::Error::new(ErrorKind::TimedOut, format!("timed out after {} ms", timeout.as_millis())))
@@ -73,10 +73,10 @@ impl TlsStream {
     /// Does the client's side of the handshake with the server on `host`.
     ///
     /// # Errors
-    /// `InvalidData` with the error of rustls where TLS fails, `UnexpectedEof` where the server leaves.
+    /// `InvalidData` with a [`TlsError`] where TLS fails, `UnexpectedEof` where the server leaves.
     pub async fn connect(stream: Stream, config: Arc<ClientConfig>, host: &str) -> io::Result<Self> {
         let name = ServerName::try_from(host.to_owned()).map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
-        let session = ClientConnection::new(config, name).map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
+        let session = ClientConnection::new(config, name).map_err(TlsError::of_client)?;
         let this = Self::new(stream, Box::new(session.into()), Bytes::new());
         this.send_by_ring(0).await?;
         // A heartbeat must not queue behind the handshakes of clients.
@@ -269,25 +269,5 @@ fn feed(session: &mut Connection, received: &mut Bytes) -> io::Result<()> {
         taken if taken == received.len() => *received = Bytes::new(),
         taken => received.advance(taken),
     }
-    session.process_new_packets().map(drop).map_err(|error| match session {
-        Connection::Server(_) => invalid(error),
-        Connection::Client(_) => io::Error::new(ErrorKind::InvalidData, error),
-    })
-}
-
-fn invalid(error: rustls::Error) -> io::Error {
-    use rustls::AlertDescription::{BadCertificate, CertificateUnknown, UnknownCA};
-    use rustls::{CertificateError, Error, InvalidMessage};
-    let hint = match &error {
-        Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            " (is the client's security.protocol without TLS?)"
-        }
-        Error::AlertReceived(BadCertificate | CertificateUnknown | UnknownCA) => {
-            " (the client does not trust this listener's certificate, or expects another host name in it)"
-        }
-        Error::InvalidCertificate(CertificateError::UnknownIssuer) => " (its authority is not in the trust store)",
-        Error::NoCertificatesPresented => " (ssl.client.auth is required)",
-        _ => "",
-    };
-    io::Error::new(ErrorKind::InvalidData, format!("{error}{hint}"))
+    session.process_new_packets().map(drop).map_err(|error| TlsError::of(session, error).into())
 }

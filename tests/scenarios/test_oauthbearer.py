@@ -126,7 +126,7 @@ def test_keys_outlive_an_outage_of_the_provider_and_are_revoked_in_the_backgroun
 
 UNUSABLE = {
     "503": None, "not JSON": "<html>", "has no RSA": jwt.jwks(), "more than 256 keys": json.dumps({"keys": [{}] * 257}),
-    "limit": " " * (2 << 20), "UnknownIssuer": "{}", "does not allow": "{}",
+    "limit": " " * (2 << 20), "not in the trust store": "{}", "does not allow": "{}",
 }
 
 
@@ -134,7 +134,7 @@ UNUSABLE = {
 @pytest.mark.parametrize("reason", UNUSABLE, ids=range(len(UNUSABLE)))
 def test_an_unusable_jwks_refuses_the_start(make_broker, reason):
     broker = make_broker(sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms=0)
-    untrusted = certificates.authority(broker.directory).issue("provider") if reason == "UnknownIssuer" else None
+    untrusted = certificates.authority(broker.directory).issue("provider") if reason == "not in the trust store" else None
     with jwt.Provider(UNUSABLE[reason], untrusted) as provider:
         add_listener(broker, "OAUTH", {"OAUTHBEARER": {}}, jwt.validator_keys(provider.url))
         jwt.allow_urls(broker, "file:other" if reason == "does not allow" else provider.url)

@@ -81,7 +81,7 @@ def inline(key, chain):
 
 
 def encrypted(own, *options):
-    key = own.directory / f"encrypted{options[0]}.key"
+    key = own.directory / f"encrypted{''.join(options)}.key"
     openssl("pkcs8", "-topk8", *options, "-in", own.key, "-out", key, "-passout", "pass:key-secret")
     return inline(key, own.certificate) | {"ssl.key.password": "key-secret"}
 
@@ -91,6 +91,25 @@ def jks(own):
     keytool("-importkeystore", "-srckeystore", own.pkcs12(), "-srcstorepass", PASSWORD, "-srcalias", own.name, "-destkeystore", path,
             "-deststoretype", "JKS", "-deststorepass", PASSWORD, "-destkeypass", "key-secret")
     return store(path, "JKS") | {"ssl.key.password": "key-secret"}
+
+
+def in_ber(encoded, rewrites_content):
+    """DER elements with indefinite lengths and long strings in pieces, as Bouncy Castle writes a store. With `rewrites_content`
+    also the elements inside OCTET STRINGs, down to certificates; that would break a MAC."""
+    if not encoded:
+        return b""
+    tag, size = encoded[0], encoded[1] & 0x7F if encoded[1] > 0x7F else 0
+    end = 2 + size + (int.from_bytes(encoded[2 : 2 + size], "big") if size else encoded[1])
+    own, content = encoded[:end], encoded[2 + size : end]
+    if tag & 0x20:
+        own = bytes([tag, 0x80]) + in_ber(content, rewrites_content) + b"\0\0"
+    elif tag in (0x04, 0x80) and len(content) > 100:
+        # A list of safes or bags: two SEQUENCEs, then an OID of PKCS.
+        if rewrites_content and content[0] == 0x30 and b"\x2a\x86\x48\x86\xf7\x0d\x01" in content[8:17]:
+            content = in_ber(content, True)
+        pieces = (content[at : at + 100] for at in range(0, len(content), 100))
+        own = bytes([tag | 0x20, 0x80]) + b"".join(bytes([0x04, len(piece)]) + piece for piece in pieces) + b"\0\0"
+    return own + in_ber(encoded[end:], rewrites_content)
 
 
 def create_topic(broker, name, partitions):
@@ -140,6 +159,57 @@ def test_stores_of_every_format_serve_and_certificates_name_their_principals(mak
         assert connection.socket.cipher()[0] == "ECDHE-RSA-AES128-GCM-SHA256"
     shown = repr(admin.describe(broker.address, (admin.BROKER, "1"))) + broker.log.read_text()
     assert not any(text in shown for text in (PASSWORD, "key-secret", "PRIVATE KEY", "unknown keys"))
+
+
+def test_unusual_stores_that_java_reads_are_read(make_broker, ca, tmp_path):
+    middle = ca.issue("middle", extensions=["basicConstraints=critical,CA:TRUE"])
+    own, single, ada = middle.issue("broker"), ca.issue("single", key="rsa"), ca.issue("ada")
+    legacy = ("-provider", "legacy", "-provider", "default")
+
+    def changed(name, path, change):
+        (tmp_path / name).write_bytes(change(path.read_bytes()))
+        return tmp_path / name
+
+    in_jks = jks(own)
+    keys = {
+        "line": store(changed("line", own.pkcs12(), lambda content: content + b"\n"), "PKCS12"),
+        "jksline": in_jks | {"ssl.keystore.location": changed("jksline", in_jks["ssl.keystore.location"], lambda content: content + b"\r\n")},
+        "ber": store(changed("ber", own.pkcs12(), lambda content: in_ber(content, False)), "PKCS12"),
+        "berinside": store(changed("berinside", own.pkcs12("-nomac", "-certpbe", "aes-256-cbc"), lambda content: in_ber(content, True)), "PKCS12"),
+        **{f"mac{at}": store(own.pkcs12("-macalg", digest), "PKCS12") for at, digest in enumerate(["sha224", "sha384", "sha512", "sha512-224", "sha512-256"])},
+        "once": store(own.pkcs12("-nomaciter", "-noiter"), "PKCS12"),
+    }
+    for at, scheme in enumerate(["PBE-MD5-DES", "PBE-SHA1-RC2-128", "PBE-SHA1-RC2-40", "PBE-SHA1-RC4-128", "PBE-SHA1-RC4-40"]):
+        keys[f"pem{at}"] = encrypted(single, "-v1", scheme, *legacy)
+        keys[f"pkcs{at}"] = store(own.pkcs12("-legacy", "-keypbe", scheme, "-certpbe", scheme), "PKCS12")
+    keytool("-J-Dkeystore.pkcs12.certProtectionAlgorithm=NONE", "-importcert", "-file", ca.certificate, "-keystore", tmp_path / "open",
+            "-storetype", "PKCS12", "-storepass", PASSWORD)
+    openssl("x509", "-in", ca.certificate, "-addtrust", "clientAuth", "-setalias", "ours", "-out", tmp_path / "marked")
+    trusted = {
+        "open": {"ssl.truststore.type": "PKCS12", "ssl.truststore.location": tmp_path / "open"},
+        "marked": {"ssl.truststore.type": "PEM", "ssl.truststore.location": tmp_path / "marked"},
+    }
+    listeners = {name: settings | ca.trust_store() for name, settings in keys.items()}
+    listeners |= {name: settings | own.key_store() for name, settings in trusted.items()}
+    broker = with_listeners(make_broker(ssl_client_auth="required"), **listeners).start()
+    assert [name for name in listeners if principal(broker, name, ca, ada) != "CN=ada"] == []
+
+
+@pytest.mark.corelog
+def test_the_log_says_why_a_handshake_failed(make_broker, ca, tmp_path):
+    settings = ca.issue("broker").key_store() | ca.trust_store() | {"ssl.client.auth": "required", "ssl.enabled.protocols": "TLSv1.3"}
+    other = authority(tmp_path, "other")
+    broker = with_listeners(make_broker(), outer=settings).start()
+    for how, logged in [
+        ({"ca": ca}, "the client sent no certificate"),
+        ({"ca": ca, "own": other.issue("eve")}, 'the certificate "CN=eve" is issued by "CN=other", which is not in the trust store'),
+        ({"ca": ca, "own": ca.issue("late", days=-1)}, "the client's certificate expired at 20"),
+        ({"ca": ca, "own": ca.issue("odd", extensions=["1.2.3.4=critical,ASN1:NULL"])}, 'unsupported critical extension "1.2.3.4"'),
+        ({"ca": ca, "version": TLS12}, "the client supports no version in ssl.enabled.protocols"),
+        ({"ca": other}, "the client does not trust this listener's certificate"),
+    ]:
+        assert principal(broker, "outer", **how) is None
+        until_logs(logged, broker.log, 0, broker.process, within=30)
 
 
 @pytest.mark.corelog
@@ -236,6 +306,11 @@ def test_what_cannot_be_honoured_refuses_the_start_and_names_its_key(make_broker
         (in_jks | {"ssl.keystore.password": "other-secret"}, "store's password is wrong"),
         (in_jks | {"ssl.key.password": "other-secret"}, "ssl.key.password is wrong"),
         (aes | {"ssl.key.password": "other-secret"}, "ssl.key.password is wrong"),
+        (encrypted(own, "-v1", "PBE-SHA1-RC4-128", "-provider", "legacy", "-provider", "default") | {"ssl.key.password": "other-secret"},
+         "ssl.key.password is wrong"),
+        (encrypted(own, "-v1", "PBE-SHA1-2DES"), "the algorithm 1.2.840.113549.1.12.1.4 is not supported"),
+        ({"ssl.keystore.location": own.pkcs12()}, "needs a password"),
+        (pem | {"ssl.client.auth": "required", "ssl.truststore.location": own.pkcs12()}, "needs a password"),
         (inline(ca.key, own.certificate), "does not belong"),
         (pem | {"ssl.enabled.protocols": "TLSv1.1"}, "supports TLSv1.3, TLSv1.2"),
         (pem | {"ssl.cipher.suites": "TLS_RSA_WITH_AES_128_CBC_SHA"}, "TLS_AES_256_GCM_SHA384"),

@@ -1,9 +1,9 @@
 //! What a certificate says: its names as Java writes them, and how long it is valid.
 
-use super::der::{self, Element};
+use super::der::{self, Element, PRINTABLE_STRING, UTF8_STRING};
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use x509_parser::asn1_rs::{FromDer, Oid};
+use x509_parser::asn1_rs::FromDer;
 use x509_parser::certificate::X509Certificate;
 
 const DAY_SECONDS: i64 = 86_400;
@@ -69,8 +69,19 @@ pub(super) fn parse(encoded: &[u8]) -> Result<X509Certificate<'_>, String> {
     }
 }
 
+/// The keyword of the attribute with this OID, if RFC 2253 has one.
+pub(super) fn keyword(oid: &str) -> Option<&'static str> {
+    KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword)
+}
+
+/// The most specific common name of the subject.
+pub(super) fn common_name(certificate: &X509Certificate) -> Option<String> {
+    let value = certificate.subject().iter_common_name().last()?.attr_value();
+    text_of(u8::try_from(value.tag().0).ok()?, value.data)
+}
+
 /// The last component first, as RFC 2253 has it.
-fn rfc2253(name: &[u8]) -> Option<String> {
+pub(super) fn rfc2253(name: &[u8]) -> Option<String> {
     let component = |set: &Element| {
         let attributes: Option<Vec<_>> = der::children(set.encoded)?.iter().map(attribute).collect();
         Some(attributes?.join("+"))
@@ -81,9 +92,9 @@ fn rfc2253(name: &[u8]) -> Option<String> {
 
 fn attribute(pair: &Element) -> Option<String> {
     let [oid, value] = der::children(pair.encoded)?[..] else { return None };
-    let oid = Oid::from_der(oid.encoded).ok()?.1.to_id_string();
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
-    if let Some((keyword, text)) = keyword.zip(text_of(value)) {
+    let oid = der::oid(oid)?;
+    let keyword = keyword(&oid);
+    if let Some((keyword, text)) = keyword.zip(text_of(value.tag(), value.content)) {
         return Some(format!("{keyword}={}", escaped(&text)));
     }
     let mut out = format!("{}=#", keyword.unwrap_or(&oid));
@@ -91,18 +102,16 @@ fn attribute(pair: &Element) -> Option<String> {
     Some(out)
 }
 
-fn text_of(value: Element) -> Option<String> {
-    const UTF8: u8 = 0x0C;
-    const PRINTABLE: u8 = 0x13;
+fn text_of(tag: u8, content: &[u8]) -> Option<String> {
     const T61: u8 = 0x14;
     const IA5: u8 = 0x16;
     const GENERAL: u8 = 0x1B;
     const BMP: u8 = 0x1E;
-    match *value.encoded.first()? {
-        UTF8 | PRINTABLE | IA5 | GENERAL => String::from_utf8(value.content.to_vec()).ok(),
-        T61 => Some(value.content.iter().copied().map(char::from).collect()),
+    match tag {
+        UTF8_STRING | PRINTABLE_STRING | IA5 | GENERAL => String::from_utf8(content.to_vec()).ok(),
+        T61 => Some(content.iter().copied().map(char::from).collect()),
         BMP => {
-            let units = value.content.chunks(2).map(|unit| Some(u16::from_be_bytes(unit.try_into().ok()?)));
+            let units = content.chunks(2).map(|unit| Some(u16::from_be_bytes(unit.try_into().ok()?)));
             String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
         }
         _ => None,

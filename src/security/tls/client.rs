@@ -1,5 +1,6 @@
 //! The side that connects.
 
+use super::failure::TlsError;
 use super::keys::Keys;
 use super::server::ServerTls;
 use super::stores;
@@ -7,7 +8,6 @@ use super::suites::Suites;
 use super::trust::Trust;
 use crate::config::SecuritySettings;
 use rustls::{ClientConfig, ClientConnection, Connection};
-use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -52,28 +52,11 @@ fn handshake_in_memory(client: Arc<ClientConfig>, server: &ServerTls) -> Result<
         while from.write_tls(&mut flight)? > 0 {}
         let mut unread = &flight[..];
         while !unread.is_empty() && to.read_tls(&mut unread)? > 0 {
-            to.process_new_packets()?;
+            if let Err(error) = to.process_new_packets() {
+                return Err(TlsError::of(&to, error).into());
+            }
         }
         std::mem::swap(&mut from, &mut to);
     }
     Ok(())
-}
-
-/// The keys to look at after a failed handshake, as the end of a message.
-pub fn advice(error: &io::Error) -> &'static str {
-    use rustls::AlertDescription::{BadCertificate, CertificateRequired, CertificateUnknown, UnknownCA};
-    use rustls::CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
-    use rustls::Error::{AlertReceived, InvalidCertificate};
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(InvalidCertificate(UnknownIssuer | BadSignature)) => {
-            "; the broker's CA must be in ssl.truststore.location"
-        }
-        Some(InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-            "; ssl.endpoint.identification.algorithm requires a name of the certificate"
-        }
-        Some(AlertReceived(BadCertificate | CertificateRequired | CertificateUnknown | UnknownCA)) => {
-            "; ssl.keystore.location must hold a certificate that the broker trusts"
-        }
-        _ => "",
-    }
 }

@@ -16,8 +16,11 @@ const DAMAGED: &str = "the JKS file is damaged or incomplete";
 /// Reads a store. As in Java, its integrity is checked only where there is a `password`. Without a `key_password` it is
 /// read as a trust store, where an entry with a private key stands for its certificate.
 pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
-    let (content, digest) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
-    let entries = Reader(content).entries().ok_or(DAMAGED)?;
+    let mut reader = Reader(bytes);
+    let entries = reader.entries().ok_or(DAMAGED)?;
+    let content = bytes.get(..bytes.len() - reader.0.len()).ok_or(DAMAGED)?;
+    // Java does not look at what follows the digest, such as a line end that a secret store has added.
+    let digest = reader.take(SHA1_OUTPUT_LEN).ok_or(DAMAGED)?;
     if password.is_some_and(|password| sha1(&[&utf16(password), INTEGRITY_SALT, content]).as_ref() != digest) {
         return Err(WRONG_STORE_PASSWORD.into());
     }
@@ -39,7 +42,7 @@ struct Entry<'a> {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn entries(mut self) -> Option<Vec<Entry<'a>>> {
+    fn entries(&mut self) -> Option<Vec<Entry<'a>>> {
         self.take(MAGIC.len())?;
         let version = self.int().filter(|version| matches!(version, 1 | 2))?;
         (0..self.int()?).map(|_| self.entry(version)).collect()

@@ -4,12 +4,19 @@
 mod certificate;
 mod client;
 mod der;
+mod distinguished_name;
+mod failure;
+mod host_name;
 mod jks;
 mod keys;
 mod listeners;
+mod path;
+mod pbe;
 mod pem;
+mod pkcs12;
 mod principal_rules;
 mod server;
+mod signature;
 mod stores;
 mod suites;
 #[cfg(test)]
@@ -17,7 +24,8 @@ mod tests;
 mod trust;
 
 pub use certificate::CertificateInfo;
-pub use client::{advice, client_config};
+pub use client::client_config;
+pub use failure::{TlsError, advice};
 pub use listeners::TlsListeners;
 pub use server::ServerTls;
 pub(super) use stores::fingerprint;

@@ -1,7 +1,7 @@
 //! PEM as Kafka takes it: in a properties file its lines are joined by spaces, or by nothing.
 
-use super::der::{self, EXPLICIT_0, OCTET_STRING, OID, SEQUENCE};
 use super::stores::WRONG_KEY_PASSWORD;
+use super::{der, pbe};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
@@ -11,8 +11,15 @@ pub const BEGIN: &str = "-----BEGIN";
 /// All certificates, in their order; at least one.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = sections(text)?.into_iter().filter(|(label, _)| label.ends_with("CERTIFICATE"));
-    let found: Vec<CertificateDer> = found.map(|(_, body)| decode(body).map(Into::into)).collect::<Result<_, _>>()?;
+    let found: Vec<CertificateDer> =
+        found.map(|(_, body)| decode(body).map(without_trailer)).collect::<Result<_, _>>()?;
     if found.is_empty() { Err("there is no -----BEGIN CERTIFICATE----- in it".into()) } else { Ok(found) }
+}
+
+/// OpenSSL appends its trust settings to a `TRUSTED CERTIFICATE`. Java ignores them.
+fn without_trailer(mut bytes: Vec<u8>) -> CertificateDer<'static> {
+    bytes.truncate(der::first(&bytes).map_or(bytes.len(), |certificate| certificate.encoded.len()));
+    bytes.into()
 }
 
 /// The one private key.
@@ -30,7 +37,8 @@ pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'
         "EC PRIVATE KEY" => PrivateKeyDer::Sec1(bytes.into()),
         "ENCRYPTED PRIVATE KEY" => {
             let password = password.ok_or("the private key is encrypted, and ssl.key.password is not set")?;
-            PrivateKeyDer::Pkcs8(decrypt(&bytes, password)?.into())
+            let key = pbe::decrypt_key(&bytes, password).map_err(|error| error.message(WRONG_KEY_PASSWORD))?;
+            PrivateKeyDer::Pkcs8(key.to_vec().into())
         }
         _ => PrivateKeyDer::Pkcs8(bytes.into()),
     })
@@ -50,32 +58,4 @@ fn decode(body: &str) -> Result<Vec<u8>, String> {
     let mut joined = Zeroizing::new(body.to_owned());
     joined.retain(|c| !c.is_whitespace());
     BASE64_STANDARD.decode(joined.as_bytes()).map_err(|_| "a PEM section is not valid base64".into())
-}
-
-fn decrypt(encrypted: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    if let Ok(info) = pkcs8::EncryptedPrivateKeyInfoRef::try_from(encrypted)
-        && info.encryption_algorithm.pbes2().is_some()
-    {
-        return info.decrypt(password).map(|key| key.as_bytes().to_vec()).map_err(|_| WRONG_KEY_PASSWORD.into());
-    }
-    // Keys made for Java often use a scheme of PKCS#12 (`-v1 PBE-SHA1-3DES`), which only the PKCS#12 library knows.
-    match p12_keystore::Pkcs12Archive::from_pkcs12(&as_pkcs12(encrypted), password) {
-        Ok(archive) if !archive.keys.is_empty() => Ok(archive.keys[0].key.as_der().to_vec()),
-        Err(p12_keystore::error::Error::UnsupportedEncryptionScheme) => {
-            Err("the key's encryption is not supported: convert it with openssl pkcs8 -topk8 -v2 aes256".into())
-        }
-        _ => Err(WRONG_KEY_PASSWORD.into()),
-    }
-}
-
-/// A PKCS#12 file that holds nothing but this encrypted key (RFC 7292).
-fn as_pkcs12(encrypted: &[u8]) -> Vec<u8> {
-    const VERSION_3: &[u8] = &[0x02, 1, 3];
-    const DATA: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 7, 1];
-    const SHROUDED_KEY_BAG: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 12, 10, 1, 2];
-    let typed = |oid: &[u8], value: &[u8]| {
-        der::encode(SEQUENCE, &[&der::encode(OID, &[oid]), &der::encode(EXPLICIT_0, &[value])])
-    };
-    let list_of = |item: &[u8]| typed(DATA, &der::encode(OCTET_STRING, &[&der::encode(SEQUENCE, &[item])]));
-    der::encode(SEQUENCE, &[VERSION_3, &list_of(&list_of(&typed(SHROUDED_KEY_BAG, encrypted)))])
 }

@@ -1,12 +1,11 @@
 //! Key stores and trust stores: PEM inline and in files, PKCS12, JKS. A file's format is told by its content, as Java
 //! does between JKS and PKCS12.
 
-use super::{certificate, der, jks, pem};
+use super::{certificate, der, jks, pem, pkcs12};
 use crate::base::file_text;
 use crate::config::SecuritySettings;
 use crate::ring::fs;
 use aws_lc_rs::digest::{SHA256, digest};
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -109,7 +108,7 @@ pub fn parse(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
         return jks::read(bytes, password, key_password);
     }
     if matches!(bytes, [der::SEQUENCE, 0x80..=0x84, ..]) {
-        return pkcs12(bytes, password);
+        return pkcs12::read(bytes, password, key_password);
     }
     let text = file_text::decode(bytes)?;
     if !text.contains(pem::BEGIN) {
@@ -119,28 +118,4 @@ pub fn parse(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
     let key = key_password.map(|password| pem::private_key(&text, Some(password).filter(|text| !text.is_empty())));
     let entry = key.transpose()?.map(|key| KeyEntry { key, chain: trusted.clone() });
     Ok(Store { keys: entry.into_iter().collect(), trusted })
-}
-
-fn pkcs12(bytes: &[u8], password: Option<&str>) -> Result<Store, String> {
-    use p12_keystore::error::Error::MacError;
-    let read = KeyStore::from_pkcs12(bytes, password.unwrap_or_default(), Pkcs12ImportPolicy::Strict);
-    let read = read.map_err(|e| match e {
-        MacError(_) if password.is_none() => "the store needs a password, and none is set".to_owned(),
-        MacError(_) => WRONG_STORE_PASSWORD.to_owned(),
-        other => format!("the file cannot be read as PKCS12 ({other}); keytool -importkeystore rewrites it"),
-    })?;
-    let owned = |certificate: &p12_keystore::Certificate| CertificateDer::from(certificate.as_der().to_vec());
-    let mut store = Store::default();
-    for (_, entry) in read.entries() {
-        match entry {
-            KeyStoreEntry::Certificate(certificate) => store.trusted.push(owned(certificate)),
-            KeyStoreEntry::PrivateKeyChain(entry) => {
-                let key = PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into());
-                store.trusted.extend(entry.certs().first().map(owned));
-                store.keys.push(KeyEntry { key, chain: entry.certs().iter().map(owned).collect() });
-            }
-            KeyStoreEntry::Secret(_) => {}
-        }
-    }
-    Ok(store)
 }

@@ -1,11 +1,13 @@
-//! Stores that openssl and keytool wrote, and real clients, are in tests/scenarios/test_tls.py.
+//! Stores that openssl and keytool wrote, and real clients, are in tests/scenarios/test_tls.py. The rules for
+//! certificate paths are in tests/scenarios/test_certificate_paths.py.
 
 use super::principal_rules::PrincipalRules;
 use super::*;
 use crate::config::SecuritySettings;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, SigningKey};
-use rustls::{ClientConnection, Connection};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use std::sync::Arc;
 
 type Pairs = Vec<(&'static str, String)>;
 
@@ -64,21 +66,36 @@ fn set(key: &'static str, value: &str) -> Pairs {
     vec![(key, value.to_owned())]
 }
 
+fn exchange(
+    client: Arc<ClientConfig>,
+    server: ServerConnection,
+    host: &'static str,
+) -> Result<[Connection; 2], String> {
+    let client = ClientConnection::new(client, host.try_into().unwrap()).unwrap();
+    let mut sides = [Connection::from(client), server.into()];
+    for from in [0, 1, 0, 1] {
+        let mut sent = Vec::new();
+        while sides[from].write_tls(&mut sent).unwrap() > 0 {}
+        let (mut sent, to) = (&sent[..], &mut sides[1 - from]);
+        while !sent.is_empty() {
+            to.read_tls(&mut sent).unwrap();
+            to.process_new_packets().map(drop).map_err(|e| TlsError::of(to, e).to_string())?;
+        }
+    }
+    Ok(sides)
+}
+
+fn seeded() -> StdRng {
+    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    println!("SEED={seed}");
+    StdRng::seed_from_u64(seed)
+}
+
 /// The principal that the server sees.
 fn handshake(server: &[Pairs], client: &[Pairs], host: &'static str) -> Result<String, String> {
     let tls = ServerTls::load(&SecuritySettings::of_properties(server.concat()))?;
     let client = client_config(&SecuritySettings::of_properties(client.concat()))?;
-    let client = ClientConnection::new(client, host.try_into().unwrap()).unwrap();
-    let mut sides = [Connection::from(client), tls.session().unwrap().into()];
-    for from in [0, 1, 0, 1] {
-        let mut sent = Vec::new();
-        while sides[from].write_tls(&mut sent).unwrap() > 0 {}
-        let mut sent = &sent[..];
-        while !sent.is_empty() {
-            sides[1 - from].read_tls(&mut sent).unwrap();
-            sides[1 - from].process_new_packets().map_err(|e| e.to_string())?;
-        }
-    }
+    let sides = exchange(client, tls.session().unwrap(), host)?;
     let Connection::Server(session) = &sides[1] else { unreachable!() };
     assert!(!session.is_handshaking());
     tls.principal(session).map(|principal| principal.name().to_owned())
@@ -91,7 +108,7 @@ fn a_client_certificate_counts_only_with_a_valid_path_to_the_trust_store() {
     let expired = |params: &mut CertificateParams| params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let last = |params: &mut CertificateParams| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     let last_authority = Identity::new("last", Some(&ca), last);
-    let deep = (0..6).fold(Identity::authority("a", Some(&ca)), |up, n| Identity::authority(&n.to_string(), Some(&up)));
+    let deep = (0..9).fold(Identity::authority("a", Some(&ca)), |up, n| Identity::authority(&n.to_string(), Some(&up)));
     let issuers = [
         ("the root", &ca, true),
         ("an intermediate", &last_authority, true),
@@ -104,7 +121,7 @@ fn a_client_certificate_counts_only_with_a_valid_path_to_the_trust_store() {
             &Identity::new("gone", Some(&ca), |params| _ = (last(params), expired(params))),
             false,
         ),
-        ("seven intermediates", &deep, false),
+        ("ten intermediates", &deep, false),
     ];
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let server = [broker.presents(), ca.is_trusted(), set("ssl.client.auth", "required")];
@@ -125,7 +142,9 @@ fn a_client_certificate_counts_only_with_a_valid_path_to_the_trust_store() {
             );
         }
         assert!(
-            connect(&Identity::new("ada", Some(&ca), expired).into_version_1(&ca)).unwrap_err().contains("Expired")
+            connect(&Identity::new("ada", Some(&ca), expired).into_version_1(&ca))
+                .unwrap_err()
+                .contains("expired at 2001-01-01")
         );
         assert_eq!(connect(&ca).unwrap(), "CN=ca", "it is in the trust store itself");
     }
@@ -151,6 +170,153 @@ fn a_server_is_known_by_its_listed_names_and_else_by_its_common_name() {
         assert_eq!(handshake(&[server.presents()], &unchecked, host).unwrap(), "ANONYMOUS");
     }
     assert!(handshake(&[Identity::new("stranger", None, |_| {}).presents()], &unchecked, "stranger").is_err());
+}
+
+#[test]
+fn wildcards_and_addresses_match_as_in_java() {
+    let ca = Identity::authority("ca", None);
+    for (listed, host, is_known) in [
+        ("kafka-*.example.org", "kafka-1.example.org", true),
+        ("kafka-*.example.org", "other-1.example.org", false),
+        ("k*-*a.example", "kafka-1a.example", true),
+        ("ab*ba.example", "aba.example", false),
+        ("*.example", "a.example.", true),
+        ("*.example", "a.b.example", false),
+        ("*.*.example", "a.b.example", true),
+        ("a.*", "a.example", false),
+        ("*", "kafka", false),
+        ("kafka", "KAFKA", true),
+        ("kafka", "kafka.example", false),
+        ("10.0.0.1", "10.0.0.1", true),
+        ("10.0.0.1", "10.0.0.2", false),
+        ("::1", "::1", true),
+    ] {
+        let server = Identity::new("broker", Some(&ca), |params| {
+            params.subject_alt_names = CertificateParams::new([listed.to_owned()]).unwrap().subject_alt_names;
+        });
+        let refusal = handshake(&[server.presents()], &[ca.is_trusted()], host).err();
+        let wanted = format!("the certificate \"CN=broker\" is not valid for the host {host}: it lists {listed:?}");
+        assert_eq!(refusal, (!is_known).then_some(wanted), "{listed}, {host}");
+    }
+}
+
+#[test]
+fn a_certificate_counts_only_with_its_private_key() {
+    let ca = Identity::authority("ca", None);
+    let (own, provider) =
+        (Identity::new("localhost", Some(&ca), |_| {}), rustls::crypto::aws_lc_rs::default_provider());
+    let other_key = rustls::pki_types::PrivateKeyDer::Pkcs8(KeyPair::generate().unwrap().serialize_der().into());
+    let other_key = provider.key_provider.load_private_key(other_key).unwrap();
+    let copied = rustls::sign::CertifiedKey::new(vec![own.chain[0].clone().into()], other_key);
+    let copied = Arc::new(keys::Keys(vec![Arc::new(copied)]));
+    let server = ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(copied.clone());
+    let server = Arc::new(server);
+    for protocol in ["TLSv1.2", "TLSv1.3"] {
+        let settings = [
+            own.presents(),
+            ca.is_trusted(),
+            set("ssl.client.auth", "required"),
+            set("ssl.enabled.protocols", protocol),
+        ];
+        let settings = SecuritySettings::of_properties(settings.concat());
+        let mut client = ClientConfig::clone(&client_config(&settings).unwrap());
+        client.client_auth_cert_resolver = copied.clone();
+        let honest_server = ServerTls::load(&settings).unwrap().session().unwrap();
+        for (client, server) in [
+            (Arc::new(client), honest_server),
+            (client_config(&settings).unwrap(), ServerConnection::new(server.clone()).unwrap()),
+        ] {
+            let refusal = exchange(client, server, "localhost").map(drop).unwrap_err();
+            assert!(refusal.contains("does not match the key that signed the handshake"), "{protocol}: {refusal}");
+        }
+    }
+}
+
+#[test]
+fn a_client_finds_its_certificate_where_the_authority_is_spelt_differently() {
+    let ca = Identity::authority("ca", None);
+    let (broker, client) = (Identity::new("localhost", Some(&ca), |_| {}), Identity::new("ada", Some(&ca), |_| {}));
+    let mut again = ca.params.clone();
+    again.distinguished_name.push(DnType::CommonName, rcgen::DnValue::PrintableString("CA".try_into().unwrap()));
+    let trusted = set("ssl.truststore.certificates", &as_pem(again.self_signed(&ca.key).unwrap().der()));
+    let server = [broker.presents(), trusted, set("ssl.client.auth", "required")];
+    assert_eq!(handshake(&server, &[client.presents(), ca.is_trusted()], "localhost").unwrap(), "CN=ada");
+}
+
+#[test]
+fn damaged_extensions_in_a_signed_chain_cause_no_panic() {
+    use der::{SEQUENCE, encode};
+    let (mut random, ca) = (seeded(), Identity::authority("ca", None));
+    let name = der::first(certificate::parse(&ca.chain[0]).unwrap().subject().as_raw()).unwrap().encoded.to_vec();
+    let forms: [(u8, &[u8]); 5] = [(0x81, b"a@b"), (0x82, b".b"), (0x86, b"a://b"), (0x87, &[0; 8]), (0xA4, &name)];
+    let names = forms.map(|(tag, value)| encode(tag, &[value]));
+    let subtrees = names.clone().map(|name| encode(SEQUENCE, &[&name])).concat();
+    let policy = b"\x06\x02\x2A\x03";
+    let samples = [
+        (17, encode(SEQUENCE, &[&names.concat()])),
+        (30, encode(SEQUENCE, &[&encode(0xA1, &[&subtrees])])),
+        (32, encode(SEQUENCE, &[&encode(SEQUENCE, &[policy])])),
+        (33, encode(SEQUENCE, &[&encode(SEQUENCE, &[policy, policy])])),
+        (36, encode(SEQUENCE, &[b"\x80\x01\x01"])),
+        (15, b"\x03\x02\x02\x84".to_vec()),
+    ];
+    let mut damage = |params: &mut CertificateParams| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        for (id, mut value) in samples.clone() {
+            if random.random_ratio(1, 4) {
+                let at = random.random_range(0..value.len());
+                value[at] = random.random();
+            }
+            params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, id], value));
+        }
+    };
+    let broker = Identity::new("localhost", Some(&ca), |_| {});
+    let server = [broker.presents(), ca.is_trusted(), set("ssl.client.auth", "required")];
+    for _ in 0..200 {
+        let issuer = Identity::new("issuer", Some(&ca), &mut damage);
+        let client = Identity::new("ada", Some(&issuer), &mut damage);
+        let _ = handshake(&server, &[client.presents(), ca.is_trusted()], "localhost");
+    }
+}
+
+#[test]
+fn the_work_for_a_store_is_bounded() {
+    use der::{OCTET_STRING, SEQUENCE, encode};
+    let nested = |levels: usize| [b"\x30\x80".repeat(levels), b"\x05\0".to_vec(), b"\0\0".repeat(levels)].concat();
+    assert_eq!(der::from_ber(&nested(32)), Some((0..32).fold(vec![5, 0], |inner, _| encode(SEQUENCE, &[&inner]))));
+    assert_eq!(der::from_ber(&nested(33)), None);
+    assert_eq!(der::from_ber(&nested(1 << 20)), None);
+
+    let pkcs = |rest: &[u8]| encode(0x06, &[b"\x2A\x86\x48\x86\xF7\x0D\x01", rest]);
+    let (salt, too_many) = (encode(OCTET_STRING, &[&[0; 16]]), encode(0x02, &[&5_000_001u32.to_be_bytes()[1..]]));
+    let counted = encode(SEQUENCE, &[&salt, &too_many]);
+    let aes = encode(SEQUENCE, &[b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x01\x2A", &salt]);
+    let pbes2 = |kdf: &[&[u8]]| [pkcs(&[5, 13]), encode(SEQUENCE, &[&encode(SEQUENCE, kdf), &aes])].concat();
+    let scrypt = encode(SEQUENCE, &[&salt, b"\x02\x03\x20\0\0\x02\x01\x08\x02\x01\x01"]);
+    for algorithm in [
+        [pkcs(&[12, 1, 3]), counted.clone()].concat(),
+        pbes2(&[&pkcs(&[5, 12]), &counted]),
+        pbes2(&[b"\x06\x09\x2B\x06\x01\x04\x01\xDA\x47\x04\x0B", &scrypt]),
+    ] {
+        let key = encode(SEQUENCE, &[&encode(SEQUENCE, &[&algorithm]), &salt]);
+        assert_eq!(pbe::decrypt_key(&key, "secret").unwrap_err(), pbe::PbeError::TooCostly);
+    }
+}
+
+/// A PKCS#12 file without encryption or MAC.
+fn as_pkcs12(identity: &Identity) -> Vec<u8> {
+    use der::{EXPLICIT_0, OCTET_STRING, SEQUENCE, encode};
+    let typed = |oid: &[u8], value: &[u8]| {
+        encode(SEQUENCE, &[&encode(0x06, &[b"\x2A\x86\x48\x86\xF7\x0D\x01", oid]), &encode(EXPLICIT_0, &[value])])
+    };
+    let data = |items: &[&[u8]]| typed(&[7, 1], &encode(OCTET_STRING, &[&encode(SEQUENCE, items)]));
+    let certificate = typed(&[12, 10, 1, 3], &typed(&[9, 22, 1], &encode(OCTET_STRING, &[&identity.chain[0]])));
+    let key = typed(&[12, 10, 1, 1], &identity.key.serialize_der());
+    encode(SEQUENCE, &[&[2, 1, 3], &data(&[&data(&[&key, &certificate])])])
 }
 
 #[test]
@@ -196,16 +362,16 @@ fn a_certificate_expires_soon_in_its_last_month_or_its_last_quarter() {
 
 #[test]
 fn damaged_input_is_refused_or_read_without_a_panic() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
-    let mut random = StdRng::seed_from_u64(seed);
+    let mut random = seeded();
     let ca = Identity::authority("ca", None);
     let own = &ca.chain[0];
     let head = b"\0\0\0\x02\0\0\0\x01\0\0\0\x02\0\x01a12345678\0\x05X.509";
     let jks = [jks::MAGIC, head, &(own.len() as u32).to_be_bytes(), own, &[0; 20]].concat();
     assert_eq!(*stores::parse(&jks, None, None).unwrap().trusted[0], own[..]);
     let pem = (ca.key.serialize_pem() + &as_pem(own)).into_bytes();
-    let samples = [own.clone(), jks, pem, br"RULE:CN=(?<a>.),\/?/$1${a}\$/L,DEFAULT".to_vec()];
+    let pkcs12 = as_pkcs12(&ca);
+    assert_eq!(*stores::parse(&pkcs12, None, Some("")).unwrap().keys[0].chain[0], own[..]);
+    let samples = [own.clone(), jks, pem, pkcs12, br"RULE:CN=(?<a>.),\/?/$1${a}\$/L,DEFAULT".to_vec()];
     for sample in samples.iter().cycle().take(2000) {
         let mut bytes = sample.clone();
         for _ in 0..random.random_range(1..4) {
