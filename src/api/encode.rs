@@ -36,7 +36,8 @@ impl LargeResponse {
             if self.size > RESPONSE_BYTES_MAX {
                 return ctx.refuse(OverLimit::Memory);
             }
-            match ctx.charge_memory(self.size.saturating_sub(ctx.charged_bytes.get())).await {
+            // No waiting for memory: the response would be held meanwhile.
+            match ctx.try_charge(self.size.saturating_sub(ctx.charged_bytes.get())) {
                 Ok(()) => runtime::blocking_for_requests(self.encode).await,
                 Err(over) => ctx.refuse(over),
             }

@@ -96,6 +96,7 @@ impl RequestContext {
             return Err(OverLimit::Memory);
         }
         if !self.connection.memory.try_add(budget, bytes) {
+            budget.report_shortage(self.shard.now().mono);
             return Err(OverLimit::BudgetFull);
         }
         self.charged_bytes.set(total);
@@ -134,11 +135,9 @@ impl RequestContext {
     async fn wait_for_memory(&self, bytes: usize) -> Result<(), OverLimit> {
         let deadline = self.shard.now().mono.plus(WAIT_MAX);
         loop {
-            let now = self.shard.now().mono;
-            self.shard.shared.request_budget.report_shortage(now);
             runtime::sleep(RETRY_INTERVAL).await;
             match self.try_charge(bytes) {
-                Err(OverLimit::BudgetFull) if now < deadline => {}
+                Err(OverLimit::BudgetFull) if self.shard.now().mono < deadline => {}
                 outcome => return outcome,
             }
         }

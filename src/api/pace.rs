@@ -4,6 +4,8 @@ use crate::base::Instant;
 use crate::ring::{clock, runtime};
 use std::time::Duration;
 
+/// Steps of about a microsecond read the clock once in so many.
+const SHORT_STEPS: usize = 256;
 /// How long a handler runs before the core's other tasks have their turn.
 const SLICE: Duration = Duration::from_millis(5);
 
@@ -14,9 +16,16 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Whether the slice is used up. Call it before each step.
-    pub fn is_due(&mut self) -> bool {
-        self.is_due_at(clock::mono())
+    /// Whether the loop has run for longer than `slice`. Call it before each step.
+    pub fn has_run_for(&mut self, slice: Duration) -> bool {
+        self.is_past(slice, clock::mono())
+    }
+
+    /// As [`Self::yield_if_due`], before the step with this number in a loop of short steps.
+    pub async fn yield_if_due_at_step(&mut self, step: usize) {
+        if step % SHORT_STEPS == SHORT_STEPS - 1 {
+            self.yield_if_due().await;
+        }
     }
 
     /// Yields when the slice is used up. The ordered work of a request must be done before.
@@ -26,13 +35,13 @@ impl Pace {
 
     /// The same for a caller that has just read the clock.
     pub async fn yield_if_due_at(&mut self, now: Instant) {
-        if self.is_due_at(now) {
+        if self.is_past(SLICE, now) {
             runtime::yield_now().await;
             self.slice_ends = None;
         }
     }
 
-    fn is_due_at(&mut self, now: Instant) -> bool {
-        now >= *self.slice_ends.get_or_insert(now.plus(SLICE))
+    fn is_past(&mut self, slice: Duration, now: Instant) -> bool {
+        now >= *self.slice_ends.get_or_insert(now.plus(slice))
     }
 }

@@ -19,11 +19,12 @@ METADATA_CHANGES = {"AlterConfigs", "IncrementalAlterConfigs", "DeleteTopics", "
 GROUPS = {"JoinGroup": "g-join", "ConsumerGroup": "g-consumer", "ShareGroup": "g-share", "ShareFetch": "g-share",
           "ShareAcknowledge": "g-share", "StreamsGroup": "g-streams", "DescribeGroups": "g-classic", "DeleteGroups": "g-none"}
 VALUES = {
-    "Acks": 1, "ReplicaId": -1, "MaxBytes": 1 << 20, "PartitionMaxBytes": 1 << 20, "MaxRecords": 10, "BatchSize": 10,
+    "Acks": 1, "ReplicaId": -1, "MaxBytes": 50 << 20, "PartitionMaxBytes": 200, "MaxRecords": 10, "BatchSize": 10,
     "SessionTimeoutMs": 1, "RebalanceTimeoutMs": 1, "TransactionTimeoutMs": 1000, "TimeoutMs": 1000, "Timestamp": -1,
     "ResourceType": 2, "ResourceName": "t", "TransactionalId": "x", "V3AndBelowTransactionalId": "x", "TransactionalIds": "x",
     "ProtocolType": "p", "ProcessId": "p", "ValidateOnly": True, "validateOnly": True, "NumPartitions": -1, "ReplicationFactor": -1,
     "IncludeSynonyms": True, "IncludeDocumentation": True, "IncludeAuthorizedOperations": True, "AcknowledgeTypes": 1,
+    "PrincipalType": "User", "OwnerPrincipalName": "",
 }
 #: Left at their defaults, because a value would get the request refused before its handler does anything.
 UNSET = {"ServerAssignor", "SubscribedTopicRegex", "SourceTopicRegex", "GroupInstanceId", "InstanceId", "Cursor", "ClusterId",

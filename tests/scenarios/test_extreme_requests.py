@@ -20,8 +20,10 @@ OTHER_VERSIONS_SCALE = 0.005
 RECORDS = batch([(b"k", b"v")])
 
 
-def create_groups(node):
+def create_state(node):
     """State that a small request can ask for many times."""
+    for _ in range(100):
+        node.admin.ask(0, 8, Acks=1, TopicData=[{"Name": "t", "PartitionData": [{"Index": index, "Records": RECORDS} for index in range(4)]}])
     with node.connect("alice") as alice:
         join = dict(GroupId="g-classic", SessionTimeoutMs=1_800_000, RebalanceTimeoutMs=1000, ProtocolType="p")
         member = alice.ask(11, 2, **join, Protocols=[{"Name": "p", "Metadata": bytes(900_000)}])
@@ -75,8 +77,8 @@ class Sender:
 
 @pytest.mark.parametrize("user", ["bob", "alice", "admin"])
 def test_no_request_takes_a_broker_down(make_broker, seed, user):
-    node = CappedNode(make_broker(), auto_create_topics_enable="false")
-    create_groups(node)
+    node = CappedNode(make_broker(), auto_create_topics_enable="false", delegation_token_secret_key="secret")
+    create_state(node)
     resident_before = node.broker.resident_mib()
     send = Sender(node.watcher, lambda: node.connect(user))
     sweep(send, node.admin.ask(18, 0)["ApiKeys"], node.topic_id, seed)

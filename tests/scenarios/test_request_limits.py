@@ -19,7 +19,7 @@ from harness.extremes import Encoded, Writer
 pytestmark = pytest.mark.corelog
 
 PRODUCE, FETCH, METADATA, COMMIT, OFFSET_FETCH, FIND_COORDINATOR, JOIN, SYNC, DESCRIBE_GROUPS, LIST_GROUPS = 0, 1, 3, 8, 9, 10, 11, 14, 15, 16
-DESCRIBE_CONFIGS, POLICY_VIOLATION, GROUP_NOT_FOUND, INVALID_RECORD = 32, 44, 69, 87
+DESCRIBE_CONFIGS, CREATE_TOKEN, POLICY_VIOLATION, GROUP_NOT_FOUND, INVALID_RECORD = 32, 38, 44, 69, 87
 MB = 1_000_000
 
 
@@ -243,3 +243,12 @@ def test_a_produce_that_waits_for_followers_holds_no_records(make_cluster):
     for producer in producers * 5:
         response = producer._read(struct.unpack(">i", producer._read(4))[0])
         assert wire.decode(PRODUCE, 8, response[4:])["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+
+def test_delegation_tokens_are_bounded_in_bytes(make_broker):
+    node = CappedNode(make_broker(), delegation_token_secret_key="secret")
+    renewers = Encoded(2000, b"\5User\2r\0" * 2000)
+    with node.connect("bob") as bob:
+        create = lambda: wire.decode(CREATE_TOKEN, 2, bob.ask_bytes(CREATE_TOKEN, 2, encode(CREATE_TOKEN, 2, Renewers=renewers)))["ErrorCode"]
+        errors = [create() for _ in range(300)]
+    assert 0 < errors.count(0) < 300 and set(errors[errors.count(0):]) == {POLICY_VIOLATION}

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::by_topic::by_topic;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use crate::partition::{DEBUGGING_REPLICA, OffsetAnswer, OffsetAsk, Reader};
@@ -101,7 +102,9 @@ async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usi
     // Those that are here when the request comes stay until all are answered.
     let items: Vec<_> = items.into_iter().map(|item| (shard.partition(&item.id), item)).collect();
     let mut answers = Vec::with_capacity(items.len());
+    let mut pace = Pace::default();
     for (partition, item) in items {
+        pace.yield_if_due().await;
         let answer = match partition {
             Some(partition) => {
                 let answer = partition.list_offset(item.ask).await;

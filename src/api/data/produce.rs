@@ -27,6 +27,7 @@ use crate::shard::{Shard, ShardIndex};
 use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The admin client's way to write internal topics, as Kafka allows it.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -36,6 +37,8 @@ const BY_TOPIC_ID: i16 = 13;
 const WITH_LEADER: i16 = 10;
 /// The most invalid records that one response names.
 const RECORD_ERRORS_MAX: usize = 1_000;
+/// How long the batches of one request may be checked on a core. Each further one costs a trip to another thread.
+const CHECKS_ON_CORE_MAX: Duration = Duration::from_millis(20);
 
 /// Answers one produce request. The frame is dropped before anything is awaited: the wait for followers may be long.
 pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
@@ -259,7 +262,7 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardI
     // The order of a partition's batches forbids a yield, so what exceeds the time slice is checked off the core.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
     let begin = |mut item: Item<AppendAsk>| {
-        item.ask.check_off_core = has_several && pace.is_due();
+        item.ask.check_off_core = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
         (item.slot, item.id, shard.append(&item.id, item.ask, from, now))
     };
     let begun: Vec<_> = items.into_iter().map(begin).collect();

@@ -4,13 +4,14 @@ use super::token_requests::{self, REQUESTER_FROM};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::base::ErrorCode;
-use crate::protocol::Str;
+use crate::base::request_budget::OverLimit;
 use crate::protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use crate::protocol::messages::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
 };
+use crate::protocol::{Encoder, Str};
 use crate::ring::runtime;
 use crate::security::acl::{Operation, ResourceType};
 use crate::security::delegation_token::{TokenConfig, split_principal};
@@ -25,8 +26,15 @@ pub async fn handle(
     ctx: &RequestContext,
     request: DescribeDelegationTokenRequest,
 ) -> Result<DescribeDelegationTokenResponse, Close> {
-    Ok(match visible_tokens(ctx, &request).await {
-        Ok(tokens) => DescribeDelegationTokenResponse { tokens, ..Default::default() },
+    let config = match token_requests::is_allowed(ctx) {
+        true => token_requests::config(ctx),
+        false => Err(ErrorCode::DelegationTokenRequestNotAllowed),
+    };
+    Ok(match config {
+        Ok(config) => DescribeDelegationTokenResponse {
+            tokens: visible_tokens(ctx, &request, &config).await?,
+            ..Default::default()
+        },
         Err(error) => DescribeDelegationTokenResponse { error_code: error.code(), ..Default::default() },
     })
 }
@@ -34,11 +42,9 @@ pub async fn handle(
 async fn visible_tokens(
     ctx: &RequestContext,
     request: &DescribeDelegationTokenRequest,
-) -> Result<Vec<DescribedDelegationToken>, ErrorCode> {
-    if !token_requests::is_allowed(ctx) {
-        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
-    }
-    let (config, image) = (token_requests::config(ctx)?, ctx.shard.image());
+    config: &TokenConfig,
+) -> Result<Vec<DescribedDelegationToken>, OverLimit> {
+    let image = ctx.shard.image();
     let wanted: Option<HashSet<_>> =
         request.owners.as_ref().map(|owners| owners.iter().map(|o| (&*o.principal_type, &*o.principal_name)).collect());
     let mut tokens = Vec::new();
@@ -46,7 +52,9 @@ async fn visible_tokens(
         let is_wanted =
             wanted.as_ref().is_none_or(|wanted| parties(token).any(|p| wanted.contains(&split_principal(p))));
         if is_wanted && may_see(ctx, token) {
-            tokens.push(describe(token, &config, ctx.api_version));
+            let described = describe(token, config, ctx.api_version);
+            ctx.charge_memory(Encoder::memory_bytes(&described, ctx.api_version)).await?;
+            tokens.push(described);
         }
         if done % TOKENS_AT_ONCE == TOKENS_AT_ONCE - 1 {
             runtime::yield_now().await;

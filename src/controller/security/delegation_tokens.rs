@@ -13,6 +13,10 @@ const METADATA_VERSION_MIN: i16 = 14;
 const SWEPT_MAX: usize = 1000;
 /// Every user may create tokens, so the size of one is bounded: its owner and its renewers together.
 const PRINCIPALS_BYTES_MAX: usize = 16 << 10;
+/// All tokens together may have so many bytes of principals for each token that is allowed.
+const AVERAGE_BYTES_MAX: usize = 320;
+/// What a principal takes in memory beside its text.
+const PRINCIPAL_OVERHEAD_BYTES: usize = 64;
 
 /// A token that is asked for.
 pub struct NewToken {
@@ -47,7 +51,12 @@ pub fn create(
         return Decision::unchanged(Err(ErrorCode::UnsupportedVersion));
     }
     let bytes: usize = new.renewers.iter().chain([&new.owner]).map(|principal| principal.as_str().len()).sum();
-    if bytes > PRINCIPALS_BYTES_MAX || image.delegation_tokens().count() >= config.tokens_max {
+    let stored = image.delegation_tokens().flat_map(|token| token.renewers.iter().chain([&token.owner]));
+    let stored_bytes: usize = stored.map(|principal| principal.as_bytes().len() + PRINCIPAL_OVERHEAD_BYTES).sum();
+    if bytes > PRINCIPALS_BYTES_MAX
+        || image.delegation_tokens().count() >= config.tokens_max
+        || stored_bytes > config.tokens_max.saturating_mul(AVERAGE_BYTES_MAX).max(PRINCIPALS_BYTES_MAX)
+    {
         return Decision::unchanged(Err(ErrorCode::PolicyViolation));
     }
     let max_timestamp = now.0.saturating_add(capped(new.lifetime_ms_max, config.lifetime_ms_max));

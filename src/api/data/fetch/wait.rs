@@ -3,6 +3,7 @@
 //! Each owner registers the watch before it reads, so no append falls between. An owner on another
 //! core tells the fetch's home core once; the home asks it again, for the changed partitions only.
 
+use crate::api::pace::Pace;
 use crate::base::local::join_all;
 use crate::base::{ErrorCode, Instant};
 use crate::partition::{ConsumerAsk, Fetched, Watch};
@@ -187,7 +188,9 @@ async fn read_here(
     let mut nothing_yet = true;
     let mut answers = Vec::with_capacity(items.len());
     let mut found = Found::All;
-    for &Item { slot, id, ref ask } in items {
+    let mut pace = Pace::default();
+    for (step, &Item { slot, id, ref ask }) in items.iter().enumerate() {
+        pace.yield_if_due_at_step(step).await;
         // In later rounds only what changed is read: the rest still stands at home.
         if !first_round && changed.as_ref().is_some_and(|c| !c.contains(&slot)) {
             continue;
