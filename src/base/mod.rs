@@ -4,6 +4,7 @@
 pub mod duration;
 pub mod error_code;
 pub mod file_text;
+pub mod footprint;
 pub mod histogram;
 pub mod id_map;
 pub mod ids;
@@ -13,6 +14,7 @@ pub mod local;
 pub mod logging;
 pub mod request_budget;
 pub mod scram;
+pub mod state_budget;
 pub mod time;
 pub mod topic;
 pub mod uuid;

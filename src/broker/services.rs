@@ -4,6 +4,7 @@ use super::Failure;
 use super::bind::{self, Held};
 use crate::audit::AuditLog;
 use crate::base::request_budget::RequestBudget;
+use crate::base::state_budget::{self, StateBudget};
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, LiveSettings};
 use crate::log::dir::LogDir;
@@ -97,6 +98,7 @@ impl Server {
             share_sessions: slots(config.share.sessions_max),
             pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
             subscription_patterns: Arc::default(),
+            state_budget: state_budget(&config),
             moves: MoveLimits::default(),
             quotas: quota_registry(&config),
             audit,
@@ -106,4 +108,11 @@ impl Server {
         };
         (Arc::new(services), held)
     }
+}
+
+fn state_budget(config: &Config) -> StateBudget {
+    StateBudget::new(match config.settings.number(state_budget::KEY) {
+        0 => crate::ring::process::limits::part_of_memory(4),
+        configured => configured,
+    })
 }

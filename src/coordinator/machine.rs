@@ -3,6 +3,7 @@
 //! In: requests, outcomes of appends, time. Out: [`Effects`], that is records to append, answers, and work that only
 //! the broker can do. A machine reads no clock, draws no random number, performs nothing.
 
+use crate::base::state_budget::StateBudget;
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 use crate::log::Verification;
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -179,6 +180,13 @@ pub trait Machine: Sized + 'static {
     /// New numbers, in force from the next step on.
     fn configure(&mut self, config: &Self::Config);
 
+    /// Gives it the budget that its state is charged to, before anything is loaded.
+    fn set_budget(&mut self, budget: &StateBudget);
+
+    /// The log cannot take an append with more bytes in its records. For machines whose records can be much larger
+    /// than the request.
+    fn set_append_bytes_max(&mut self, _bytes: usize) {}
+
     /// Takes one entry of the log, in order. `began`: when loading did.
     ///
     /// # Errors
@@ -238,6 +246,11 @@ pub trait Machine: Sized + 'static {
 
     /// True where the answer to `request` waits for the log at most.
     fn waits_for_log(request: &Self::Request) -> bool;
+
+    /// True where `request` may cause an append and can be asked to come again.
+    fn may_write(request: &Self::Request) -> bool {
+        Self::waits_for_log(request)
+    }
 
     /// True where `request` may need random bytes.
     fn wants_random(request: &Self::Request) -> bool;

@@ -6,6 +6,7 @@
 //! [`group`] is the machine of groups and offsets, [`transaction`] that of transactions, [`share`] that of
 //! share groups' progress.
 
+mod backlog;
 mod codec;
 pub mod group;
 mod load;

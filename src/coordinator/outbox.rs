@@ -74,7 +74,7 @@ fn take_if(waiting: &mut VecDeque<Append>, may: impl Fn(&Append) -> bool) -> Opt
 }
 
 /// At most, in a batch.
-fn size_of(append: &Append) -> usize {
+pub fn size_of(append: &Append) -> usize {
     append.records.iter().map(|r| r.key.len() + r.value.as_ref().map_or(0, Bytes::len) + 32).sum()
 }
 

@@ -5,6 +5,7 @@
 //! outcome of each append is told to the machine in that order ([`Pipeline`] knows what may go when, and what fails
 //! with what). No borrow is held across an await.
 
+use super::backlog::Backlog;
 use super::load::{self, LoadError};
 use super::log::{CoordinatorLog, Pending};
 use super::machine::{Effects, Entry, Machine, Step, Token, Unreadable};
@@ -12,6 +13,7 @@ use super::outbox::{How, Outcome};
 use super::pipeline::Pipeline;
 use super::stall::Stall;
 use crate::base::local::{self, Event, Receiver, Sender};
+use crate::base::state_budget::{StateBudget, StateKind};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Uuid};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::record::Compression;
@@ -28,6 +30,8 @@ use std::time::Duration;
 /// Before a log that could not be read is read again; twice as long each time, up to the longest.
 const RELOAD_PAUSE: Duration = Duration::from_millis(250);
 const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// With a codec, records may be this many times the size of the largest batch.
+const COMPRESSION_RATIO_MAX: usize = 16;
 
 /// What a coordinator is started with.
 #[derive(Clone)]
@@ -42,6 +46,8 @@ pub struct CoordinatorConfig<C> {
     pub compression: Compression,
     /// Draws random bytes for member ids.
     pub random: fn() -> [u8; 16],
+    /// The node's memory for client state.
+    pub budget: StateBudget,
 }
 
 /// Where a coordinator stands in its life.
@@ -79,6 +85,7 @@ struct State<M: Machine> {
     late: VecDeque<(Instant, Token)>,
     pipeline: Pipeline,
     stall: Stall,
+    backlog: Backlog,
     last_token: u64,
     /// The newest image so far, while the log is being read.
     image_while_loading: Option<Arc<MetadataImage>>,
@@ -101,6 +108,7 @@ impl<M: Machine> Coordinator<M> {
             late: VecDeque::new(),
             pipeline: Pipeline::default(),
             stall: Stall::default(),
+            backlog: Backlog::new(config.budget.of(StateKind::CoordinatorWrites).clone()),
             last_token: 0,
             image_while_loading: None,
             deleted_while_loading: Vec::new(),
@@ -147,10 +155,15 @@ impl<M: Machine> Coordinator<M> {
     /// Takes a request now; the answer comes through the receiver. A dropped receiver does no harm.
     pub fn ask(&self, request: M::Request, now: Now) -> Receiver<M::Answer> {
         let (sender, receiver) = local::oneshot();
+        let may_write = M::may_write(&request);
         let refused = match self.phase.get() {
             Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
             Phase::Resigned => Some(ErrorCode::NotCoordinator),
-            Phase::Active => self.state.borrow().stall.is_full().then_some(ErrorCode::CoordinatorNotAvailable),
+            Phase::Active => {
+                let state = self.state.borrow();
+                let is_full = state.stall.is_full() || (may_write && !state.backlog.admits());
+                is_full.then_some(ErrorCode::CoordinatorNotAvailable)
+            }
         };
         if let Some(error) = refused {
             sender.send(M::refuse(&request, error));
@@ -159,6 +172,10 @@ impl<M: Machine> Coordinator<M> {
         let waits_for_log = M::waits_for_log(&request);
         let random = if M::wants_random(&request) { (self.config.random)() } else { [0; 16] };
         let mut state = self.state.borrow_mut();
+        if may_write {
+            let ratio = if self.config.compression == Compression::None { 1 } else { COMPRESSION_RATIO_MAX };
+            state.machine.set_append_bytes_max(self.log.batch_bytes_max().saturating_mul(ratio));
+        }
         state.last_token += 1;
         let token = Token(state.last_token);
         state.waiting.insert(token, sender);
@@ -269,6 +286,7 @@ impl<M: Machine> Coordinator<M> {
     async fn load(&self) -> bool {
         let began = clock::now();
         let mut machine = M::new(&self.config.machine);
+        machine.set_budget(&self.config.budget);
         let mut records = 0u64;
         let take = |entry: Entry<'_>| {
             records += 1;
@@ -381,6 +399,7 @@ impl<M: Machine> Coordinator<M> {
         self.state.borrow_mut().stall.end();
         let told = self.state.borrow_mut().pipeline.done(outcome);
         for (id, outcome) in told {
+            self.state.borrow_mut().backlog.done(id);
             self.step(now, |machine, step| machine.on_append(id, outcome, step));
         }
     }
@@ -449,6 +468,7 @@ impl<M: Machine> State<M> {
                 sender.send(answer);
             }
         }
+        fx.appends.iter().for_each(|append| self.backlog.add(append));
         self.pipeline.push(fx.appends);
         fx.work
     }

@@ -1,6 +1,6 @@
 //! Deadlines on the monotonic clock, by key; a key has at most one.
 
-use crate::base::Instant;
+use crate::base::{Instant, footprint};
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 
@@ -29,6 +29,7 @@ impl<T: Clone + Eq + Hash + Ord> Timers<T> {
     pub fn cancel(&mut self, timer: &T) {
         if let Some(at) = self.by_key.remove(timer) {
             self.by_time.remove(&(at, timer.clone()));
+            footprint::shrink(&mut self.by_key);
         }
     }
 
@@ -39,6 +40,7 @@ impl<T: Clone + Eq + Hash + Ord> Timers<T> {
         }
         let (_, timer) = self.by_time.pop_first()?;
         self.by_key.remove(&timer);
+        footprint::shrink(&mut self.by_key);
         Some(timer)
     }
 

@@ -152,8 +152,15 @@ impl Log {
         if total > self.config.segment_bytes as usize {
             return Err(AppendError::LargerThanSegment { size: total, max: self.config.segment_bytes });
         }
+        if origin == AppendOrigin::Client {
+            for batch in incoming.iter().filter(|batch| batch.header.has_producer()) {
+                self.producers.admit(batch.header.producer_id(), &self.config.producer_budget)?;
+            }
+        }
         if verification != Verification::Off {
-            check_verified(&mut self.producers, &incoming, verification, now.mono)?;
+            let verified = check_verified(&mut self.producers, &incoming, verification, now.mono);
+            self.charge_producers();
+            verified?;
         }
         if let Some(original) = check_producers(&self.producers, &incoming, origin)? {
             return Ok(self.repeat_of(&original));
@@ -184,9 +191,12 @@ impl Log {
     /// where it is open here.
     ///
     /// # Errors
-    /// INVALID_PRODUCER_EPOCH.
+    /// INVALID_PRODUCER_EPOCH, [`AppendError::TooManyProducers`].
     pub fn begin_verification(&mut self, seen: Seen) -> Result<Option<Guard>, AppendError> {
-        self.producers.begin_verification(seen)
+        self.producers.admit(seen.producer, &self.config.producer_budget)?;
+        let guard = self.producers.begin_verification(seen);
+        self.charge_producers();
+        guard
     }
 
     fn repeat_of(&self, original: &ProducerBatch) -> AppendInfo {
@@ -215,6 +225,7 @@ impl Log {
             self.accept_roll(meta.base, now.wall);
         }
         let (undo, aborted) = note_producer(&mut self.producers, header, max_timestamp, marker);
+        self.charge_producers();
         self.accepted.advance(&meta, self.config.index_interval_bytes);
         self.queue.push_back(Queued::Batch(QueuedBatch { head: parts.0, rest: parts.1, meta, undo, aborted }));
     }

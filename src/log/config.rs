@@ -1,6 +1,7 @@
 //! The numbers a log runs by. Plain values: whoever opens a log resolves topic and broker settings into these.
 
 use crate::base::Offset;
+use crate::base::state_budget::Budget;
 pub use crate::config::topic::CompressionChoice;
 
 /// What stands in a batch's max timestamp (`message.timestamp.type`).
@@ -73,6 +74,8 @@ pub struct LogConfig {
     pub min_insync_replicas: i32,
     /// `producer.id.expiration.ms`: a silent producer's state is forgotten after this.
     pub producer_id_expiration_ms: i64,
+    /// The node's memory for the state of producers.
+    pub producer_budget: Budget,
 }
 
 impl LogConfig {
@@ -120,6 +123,7 @@ impl Default for LogConfig {
             trust_compressed: false,
             min_insync_replicas: 1,
             producer_id_expiration_ms: 86_400_000,
+            producer_budget: Budget::default(),
         }
     }
 }

@@ -249,6 +249,12 @@ impl Log {
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: Now) {
         self.producers.expire(now.mono, self.config.producer_id_expiration_ms);
+        self.charge_producers();
+    }
+
+    /// To be called after the set of producers may have changed.
+    pub(super) fn charge_producers(&mut self) {
+        self.producers.charge_to(&self.config.producer_budget);
     }
 
     /// The first offset that read_committed may not pass at this high watermark; `None`: no transaction holds it.

@@ -132,6 +132,8 @@ pub enum AppendError {
     InvalidTxnState(ProducerId),
     /// The transaction coordinator has to be asked first, under this guard (INVALID_TXN_STATE 48 where nobody asks).
     Unverified(Guard),
+    /// The state budget has no room for another producer (THROTTLING_QUOTA_EXCEEDED 89).
+    TooManyProducers,
     /// A marker of an older transaction coordinator (TRANSACTION_COORDINATOR_FENCED 52).
     TransactionCoordinatorFenced {
         /// What came.
@@ -194,6 +196,9 @@ impl std::fmt::Display for AppendError {
             }
             Self::InvalidTxnState(producer) => write!(f, "Expected transactional write from producer {producer}"),
             Self::Unverified(_) => f.write_str("Record was not part of an ongoing transaction"),
+            Self::TooManyProducers => {
+                write!(f, "The broker has no memory for more producer ids ({})", crate::base::state_budget::KEY)
+            }
             Self::TransactionCoordinatorFenced { incoming, current } => {
                 write!(f, "Invalid coordinator epoch: {incoming} (zombie), {current} (current)")
             }

@@ -4,7 +4,8 @@
 use super::append::AppendOrigin;
 use super::error::AppendError;
 use super::verification::{Guard, Seen, Verification, Verifications};
-use crate::base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use crate::base::state_budget::{Budget, Charge, Claim};
+use crate::base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, footprint};
 use crate::record::BatchHeader;
 use crate::record::control::EndTxnMarker;
 use crate::record::header::sequence_plus;
@@ -12,6 +13,11 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// How many of a producer's last batches are kept to recognise repeats.
 pub const BATCHES_KEPT: usize = 5;
+/// The memory of one producer with all its batches.
+const PRODUCER_BYTES: usize =
+    footprint::slot(size_of::<(i64, ProducerEntry)>()) + footprint::block(BATCHES_KEPT * size_of::<ProducerBatch>());
+/// A log with this many producers cannot take the last part of the budget, so a flood of ids spares other partitions.
+const MANY_PRODUCERS: usize = 1_000;
 
 /// One batch of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +90,8 @@ impl ProducerEntry {
         if self.batches.len() == BATCHES_KEPT {
             self.batches.pop_front();
         }
+        // Doubling would leave room for eight.
+        self.batches.reserve_exact(BATCHES_KEPT.saturating_sub(self.batches.len()));
         self.batches.push_back(batch);
     }
 }
@@ -126,6 +134,7 @@ pub struct Producers {
     /// First and last offsets of ended transactions that the high watermark has not passed.
     ended: BTreeMap<i64, i64>,
     verifying: Verifications,
+    charge: Charge,
 }
 
 impl Producers {
@@ -147,6 +156,29 @@ impl Producers {
     /// True when there is none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Brings the charge up to date. It does not change while known producers write.
+    pub fn charge_to(&mut self, budget: &Budget) {
+        let bytes = self.entries.len() * PRODUCER_BYTES + self.verifying.bytes(self.entries.len());
+        budget.set(&mut self.charge, bytes);
+    }
+
+    /// Whether a client may write as `producer`: it is known, or `budget` has room for it.
+    ///
+    /// # Errors
+    /// [`AppendError::TooManyProducers`].
+    pub fn admit(&self, producer: ProducerId, budget: &Budget) -> Result<(), AppendError> {
+        if self.entries.contains_key(&producer.0) {
+            return Ok(());
+        }
+        let held = self.charge.bytes();
+        let room = budget.admit(Claim::Growth(held), PRODUCER_BYTES);
+        let room = match held >= MANY_PRODUCERS * PRODUCER_BYTES {
+            true => room.and_then(|()| budget.admit(Claim::New, PRODUCER_BYTES)),
+            false => room,
+        };
+        room.map_err(|_| AppendError::TooManyProducers)
     }
 
     /// Sets an entry, as read from a snapshot.
@@ -399,6 +431,7 @@ impl Producers {
             let silent_since = *entry.silent_since.get_or_insert(now);
             entry.txn_first_offset.is_some() || silent_since.plus_ms(expiration_ms) > now
         });
+        footprint::shrink(&mut self.entries);
         self.verifying.expire(now, expiration_ms);
     }
 

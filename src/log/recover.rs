@@ -154,6 +154,7 @@ impl UnrecoveredLog {
             offline: false,
             health: DirHealth::default(),
         };
+        log.charge_producers();
         log.check_order();
         log.flush_recovered()?;
         Ok(log)

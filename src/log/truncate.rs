@@ -148,6 +148,7 @@ impl Log {
         self.epoch_begun = false;
         (self.unsynced.dir, self.unsynced.epochs) = (true, true);
         self.hints.clear();
+        self.charge_producers();
         self.reset_accepted();
         self.check_order();
     }

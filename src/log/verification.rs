@@ -7,7 +7,7 @@
 
 use super::error::AppendError;
 use super::producers::ProducerEntry;
-use crate::base::{Instant, ProducerEpoch, ProducerId};
+use crate::base::{Instant, ProducerEpoch, ProducerId, footprint};
 use crate::record::BatchHeader;
 use std::collections::HashMap;
 
@@ -112,6 +112,11 @@ impl Verifications {
         }
     }
 
+    /// The memory of the attempts beyond one for each of the `known` producers, whose own charge covers that.
+    pub(super) fn bytes(&self, known: usize) -> usize {
+        self.by_producer.len().saturating_sub(known) * footprint::slot(size_of::<(i64, Verifying)>())
+    }
+
     /// Forgets all attempts; their guards stay used.
     pub(super) fn clear(&mut self) {
         self.by_producer.clear();
@@ -120,5 +125,6 @@ impl Verifications {
     /// Forgets attempts nobody came back to.
     pub(super) fn expire(&mut self, now: Instant, expiration_ms: i64) {
         self.by_producer.retain(|_, v| v.since.plus_ms(expiration_ms) > now);
+        footprint::shrink(&mut self.by_producer);
     }
 }

@@ -248,6 +248,7 @@ impl Log {
         for one in undo.into_iter().rev() {
             self.producers.undo(one);
         }
+        self.charge_producers();
         self.reset_accepted();
         self.epochs.pull_back(self.written_offset());
         self.epochs_unwritten = true;

@@ -19,6 +19,7 @@ pub const fn append_code(error: &AppendError) -> ErrorCode {
         AppendError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         AppendError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         AppendError::InvalidTxnState(_) | AppendError::Unverified(_) => ErrorCode::InvalidTxnState,
+        AppendError::TooManyProducers => ErrorCode::ThrottlingQuotaExceeded,
         AppendError::TransactionCoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         AppendError::Unexpected(_) | AppendError::OffsetsOutOfOrder | AppendError::UnexpectedOffset { .. } => {
             ErrorCode::UnknownServerError
@@ -49,6 +50,7 @@ const fn tells_log_start(error: &AppendError) -> bool {
         | AppendError::UnsupportedMagic(_)
         | AppendError::NotOneBatch(_)
         | AppendError::Unverified(_)
+        | AppendError::TooManyProducers
         | AppendError::Offline
         | AppendError::DiskFull => false,
     }

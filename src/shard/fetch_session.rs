@@ -1,9 +1,10 @@
 //! Incremental fetch sessions (KIP-227): the broker remembers a client's partitions, the client
 //! sends what changed, the broker answers what changed. Pure; one cache per core, whose sessions take their slots from
-//! those of the whole broker.
+//! those of the whole broker. A client whose session does not fit the state budget fetches without one.
 
 use super::slots::{Slot, Slots};
-use crate::base::{Instant, Offset, Uuid};
+use crate::base::state_budget::{Budget, Charge, Claim, Exceeded};
+use crate::base::{Instant, Offset, Uuid, footprint};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,13 @@ pub struct Key {
     pub topic_id: Uuid,
     /// The partition's index.
     pub partition: i32,
+}
+
+impl Key {
+    /// The memory of the partition in a session. Each partition may have come with its own copy of the name.
+    fn bytes(&self) -> usize {
+        footprint::slot(size_of::<(Self, u64, Cached)>()) + footprint::slot(size_of::<(u64, Self)>()) + self.topic.len()
+    }
 }
 
 /// What a client asks of one partition, and what it was told last.
@@ -72,20 +80,31 @@ pub struct Session {
     created: Instant,
     last_used: Instant,
     slot: Slot,
+    /// The sum of [`Key::bytes`].
+    bytes: usize,
+    charge: Charge,
 }
 
 impl Session {
     fn new(uses_ids: bool, slot: Slot, now: Instant) -> Self {
         let (order, partitions) = (BTreeMap::new(), HashMap::new());
-        Self { epoch: 1, uses_ids, order, partitions, next_order: 0, created: now, last_used: now, slot }
+        let (bytes, charge) = (0, Charge::default());
+        Self { epoch: 1, uses_ids, order, partitions, next_order: 0, created: now, last_used: now, slot, bytes, charge }
+    }
+
+    /// False where the session does not have the partition.
+    fn update(&mut self, key: &Key, asked: &Cached) -> bool {
+        let Some((_, cached)) = self.partitions.get_mut(key) else { return false };
+        let told = (cached.told_high_watermark, cached.told_log_start);
+        *cached = Cached { told_high_watermark: told.0, told_log_start: told.1, ..*asked };
+        true
     }
 
     fn upsert(&mut self, key: Key, asked: Cached) {
-        if let Some((_, cached)) = self.partitions.get_mut(&key) {
-            let told = (cached.told_high_watermark, cached.told_log_start);
-            *cached = Cached { told_high_watermark: told.0, told_log_start: told.1, ..asked };
+        if self.update(&key, &asked) {
             return;
         }
+        self.bytes += key.bytes();
         self.order.insert(self.next_order, key.clone());
         self.partitions.insert(key, (self.next_order, asked));
         self.next_order += 1;
@@ -94,6 +113,8 @@ impl Session {
     fn forget(&mut self, key: &Key) {
         if let Some((order, _)) = self.partitions.remove(key) {
             self.order.remove(&order);
+            self.bytes -= key.bytes();
+            footprint::shrink(&mut self.partitions);
         }
     }
 
@@ -133,6 +154,7 @@ impl Session {
 pub struct SessionCache {
     sessions: HashMap<i32, Session>,
     slots: Arc<Slots>,
+    budget: Budget,
     look_again_at: Instant,
     /// The partitions of a session for which no slot was found.
     without_slot: Option<usize>,
@@ -158,14 +180,14 @@ pub enum SessionPlan {
     Sessionless(Vec<(Key, Cached)>),
     /// A new session under this id: all is answered.
     Full(i32),
-    /// A known session: only changes are answered.
-    Incremental(i32),
+    /// A known session, and how many partitions were added at its end: only changes are answered.
+    Incremental(i32, usize),
 }
 
 impl SessionCache {
     /// An empty cache; `slots` are those of all cores (`max.incremental.fetch.session.cache.slots`).
-    pub fn new(slots: Arc<Slots>) -> Self {
-        Self { sessions: HashMap::new(), slots, look_again_at: Instant::default(), without_slot: None }
+    pub fn new(slots: Arc<Slots>, budget: Budget) -> Self {
+        Self { sessions: HashMap::new(), slots, budget, look_again_at: Instant::default(), without_slot: None }
     }
 
     /// How many sessions this core has, and how many all cores may have together.
@@ -174,20 +196,21 @@ impl SessionCache {
     }
 
     /// Applies `request`; a new session gets `fresh_id` (not 0), unless all slots are taken by
-    /// sessions in use.
+    /// sessions in use or there is no memory for it. A session that outgrows the budget ends.
     pub fn begin(&mut self, request: SessionRequest, fresh_id: i32, now: Instant) -> Result<SessionPlan, SessionError> {
         if request.epoch == FINAL_EPOCH || request.epoch == INITIAL_EPOCH {
             self.sessions.remove(&request.id);
             if request.epoch == FINAL_EPOCH || request.asked.is_empty() || fresh_id == NO_SESSION {
                 return Ok(SessionPlan::Sessionless(request.asked));
             }
-            let Some(slot) = self.slot_for(request.asked.len(), now) else {
+            let Some(slot) = self.slot_for(&request.asked, now) else {
                 return Ok(SessionPlan::Sessionless(request.asked));
             };
             let mut session = Session::new(request.uses_ids, slot, now);
             for (key, asked) in request.asked {
                 session.upsert(key, asked);
             }
+            self.budget.set(&mut session.charge, session.bytes);
             self.sessions.insert(fresh_id, session);
             return Ok(SessionPlan::Full(fresh_id));
         }
@@ -203,14 +226,24 @@ impl SessionCache {
         for key in &request.forgotten {
             session.forget(key);
         }
-        for (key, asked) in request.asked {
+        let mut added = request.asked;
+        added.retain(|(key, asked)| !session.update(key, asked));
+        let held = session.charge.bytes();
+        let more = (session.bytes + bytes_of(&added)).saturating_sub(held);
+        if self.budget.admit(Claim::Growth(held), more).is_err() {
+            self.sessions.remove(&request.id);
+            return Err(SessionError::IdNotFound);
+        }
+        let before = session.partitions.len();
+        for (key, asked) in added {
             session.upsert(key, asked);
         }
+        self.budget.set(&mut session.charge, session.bytes);
         if session.partitions.is_empty() {
             self.sessions.remove(&request.id);
             return Ok(SessionPlan::Sessionless(Vec::new()));
         }
-        Ok(SessionPlan::Incremental(request.id))
+        Ok(SessionPlan::Incremental(request.id, session.partitions.len() - before))
     }
 
     /// The session `id` while it lives.
@@ -249,20 +282,28 @@ impl SessionCache {
         self.without_slot.take()
     }
 
-    /// A slot for a session of so many partitions: a free one, or that of a session that may go.
-    fn slot_for(&mut self, partitions: usize, now: Instant) -> Option<Slot> {
-        if let Some(slot) = self.slots.take() {
+    /// A slot and memory for a session of these partitions: free ones, or those of a session that may go.
+    fn slot_for(&mut self, asked: &[(Key, Cached)], now: Instant) -> Option<Slot> {
+        let bytes = bytes_of(asked);
+        let room = self.budget.check(Claim::New, bytes);
+        if let Some(slot) = room.ok().and_then(|()| self.slots.take()) {
             return Some(slot);
         }
         if now < self.look_again_at {
             return None;
         }
-        let Some(id) = self.evictable(partitions, now) else {
+        let can_fit = room != Err(Exceeded::Owner);
+        let Some(id) = self.evictable(asked.len(), now).filter(|_| can_fit) else {
             self.look_again_at = now.plus(LOOK_AGAIN_AFTER);
-            self.without_slot = (self.slots.max() > 0).then_some(partitions);
+            self.without_slot = (self.slots.max() > 0 && can_fit).then_some(asked.len());
+            if let Err(exceeded) = room {
+                self.budget.count_refusal(exceeded);
+            }
             return None;
         };
-        self.sessions.remove(&id).map(|session| session.slot)
+        // If that frees too little, the client's next fetch evicts another one.
+        let slot = self.sessions.remove(&id).map(|session| session.slot);
+        slot.filter(|_| self.budget.check(Claim::New, bytes).is_ok())
     }
 
     /// The session that goes for one of so many partitions (`FetchSessionCache.tryEvict`): the one unused for longest, if
@@ -276,6 +317,10 @@ impl SessionCache {
         let (id, smallest) = old.min_by_key(|(id, session)| (session.partitions.len(), **id))?;
         (smallest.partitions.len() < partitions).then_some(*id)
     }
+}
+
+fn bytes_of(partitions: &[(Key, Cached)]) -> usize {
+    partitions.iter().map(|(key, _)| key.bytes()).sum()
 }
 
 fn next_epoch(epoch: i32) -> i32 {
@@ -313,7 +358,7 @@ mod tests {
     }
 
     fn cache(slots: usize) -> SessionCache {
-        SessionCache::new(Slots::new(slots))
+        SessionCache::new(Slots::new(slots), Budget::default())
     }
 
     fn at(seconds: u64) -> Instant {
@@ -337,7 +382,7 @@ mod tests {
     fn a_session_remembers_adds_and_forgets() {
         let mut cache = cache(10);
         assert!(matches!(cache.begin(request(0, 0, &[1, 2, 3], &[]), 77, Instant(0)), Ok(SessionPlan::Full(77))));
-        assert!(matches!(cache.begin(request(77, 1, &[4], &[2]), 0, Instant(0)), Ok(SessionPlan::Incremental(77))));
+        assert!(matches!(cache.begin(request(77, 1, &[4], &[2]), 0, Instant(0)), Ok(SessionPlan::Incremental(77, 1))));
         assert_eq!(order(&mut cache, 77), vec![1, 3, 4]);
     }
 
@@ -371,7 +416,7 @@ mod tests {
             for id in [5, 6] {
                 let epoch = second as i32;
                 let fetched = cache.begin(request(id, epoch, &[], &[]), 0, at(second));
-                assert!(matches!(fetched, Ok(SessionPlan::Incremental(_))), "second {second}");
+                assert!(matches!(fetched, Ok(SessionPlan::Incremental(..))), "second {second}");
             }
             assert_eq!(open(&mut cache, 7, &[1], at(second)), 0, "second {second}");
         }
@@ -407,7 +452,8 @@ mod tests {
     #[test]
     fn all_slots_may_be_taken_on_one_core_and_sessions_of_another_go() {
         let slots = Slots::new(3);
-        let (mut here, mut there) = (SessionCache::new(slots.clone()), SessionCache::new(slots));
+        let (mut here, mut there) =
+            (SessionCache::new(slots.clone(), Budget::default()), SessionCache::new(slots, Budget::default()));
         assert_eq!([5, 6, 7].map(|id| open(&mut here, id, &[1], at(0))), [5, 6, 7]);
         assert_eq!((open(&mut there, 8, &[1], at(100)), there.take_without_slot()), (0, Some(1)));
         assert!(!here.make_room(1, at(100)));
@@ -425,11 +471,27 @@ mod tests {
         let session = here.take(77).expect("just opened");
         assert_eq!(here.begin(request(77, 1, &[], &[]), 0, Instant(0)).err(), Some(SessionError::IdNotFound));
         assert!(there.put(77, session));
-        assert!(matches!(there.begin(request(77, 1, &[], &[1]), 0, Instant(0)), Ok(SessionPlan::Incremental(77))));
+        assert!(matches!(there.begin(request(77, 1, &[], &[1]), 0, Instant(0)), Ok(SessionPlan::Incremental(77, 0))));
         assert_eq!(order(&mut there, 77), vec![2]);
         let _ = here.begin(request(0, 0, &[5], &[]), 77, Instant(0));
         assert!(!there.put(77, here.take(77).expect("another")), "taken");
         assert_eq!(order(&mut there, 77), vec![2]);
+    }
+
+    #[test]
+    fn sessions_stay_within_the_budget_and_idle_ones_make_room() {
+        let budget = Budget::new(crate::base::state_budget::StateKind::FetchSessions, 1_000 * key(0).bytes());
+        let mut cache = SessionCache::new(Slots::new(10), budget.clone());
+        let partitions = |range: std::ops::Range<i32>| range.collect::<Vec<_>>();
+        assert_eq!(open(&mut cache, 4, &partitions(0..501), at(0)), 0, "too large for one session");
+        assert_eq!([5, 6, 7].map(|id| open(&mut cache, id, &partitions(0..300), at(2))), [5, 6, 0]);
+        let _full = budget.charge(400 * key(0).bytes());
+        assert!(cache.begin(request(5, 1, &[0, 300], &[1]), 0, at(3)).is_ok(), "it does not grow");
+        assert_eq!(cache.begin(request(5, 2, &[301], &[]), 0, at(3)).err(), Some(SessionError::IdNotFound));
+        assert_eq!(open(&mut cache, 7, &partitions(0..300), at(200)), 7);
+        assert!(!cache.contains(6) && budget.refusals() == 3);
+        drop(cache);
+        assert_eq!(budget.used(), 400 * key(0).bytes());
     }
 
     #[test]

@@ -45,6 +45,7 @@ pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, ShardStats};
 
 use crate::base::local::Event;
+use crate::base::state_budget::StateKind;
 use crate::base::{IdMap, Now, TopicIdPartition};
 use crate::config::LiveSettings;
 use crate::metadata::MetadataImage;
@@ -123,6 +124,9 @@ impl Shard {
             series_per_instance_max: SERIES_PER_INSTANCE_MAX,
             push_bytes_max: usize::try_from(shared.telemetry_bytes_max()).unwrap_or(0),
         };
+        let [fetch_budget, share_budget, telemetry_budget] =
+            [StateKind::FetchSessions, StateKind::Share, StateKind::Telemetry]
+                .map(|it| shared.state_budget.of(it).clone());
         let live = LiveSettings::new(&shared.config, &BTreeMap::new(), &BTreeMap::new());
         Rc::new(Self {
             index,
@@ -142,9 +146,9 @@ impl Shard {
             replication: replication::Replication::default(),
             waits: waits::Waits::default(),
             coordinators: coordination::coordinators::Coordinators::default(),
-            share_queues: share::ShareQueues::new(index, share_sessions),
-            fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions)),
-            telemetry: RefCell::new(Telemetry::new(telemetry)),
+            share_queues: share::ShareQueues::new(index, share_sessions, share_budget),
+            fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions, fetch_budget)),
+            telemetry: RefCell::new(Telemetry::new(telemetry, telemetry_budget)),
             membership: cluster::membership::Membership::default(),
             writer: changes::Writer::default(),
             auto_create: auto_create::AutoCreate::default(),

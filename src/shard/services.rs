@@ -5,6 +5,7 @@ use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
 use crate::audit::AuditLog;
 use crate::base::request_budget::RequestBudget;
+use crate::base::state_budget::StateBudget;
 use crate::base::{BrokerId, Uuid};
 use crate::config::{Config, TopicDefaults, dynamic};
 use crate::metadata::MetadataImage;
@@ -76,6 +77,8 @@ pub struct SharedServices {
     pub subscription_patterns: Arc<Re2Cache>,
     /// The memory of requests in progress.
     pub request_budget: Arc<RequestBudget>,
+    /// Memory for state that clients create.
+    pub state_budget: StateBudget,
     /// Client quotas and their usage.
     pub quotas: QuotaRegistry,
     /// `None` where it is off.

@@ -2,6 +2,7 @@
 
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
+use crate::base::state_budget::StateKind;
 use crate::config::{LiveSettings, TopicConfig, topic};
 use crate::log::{LogConfig, TimestampType};
 use crate::metadata::{MetadataDelta, MetadataImage, ResourceType};
@@ -101,6 +102,7 @@ impl Shard {
             trust_compressed: self.shared.config.trust_compressed,
             min_insync_replicas: topic.min_insync_replicas,
             producer_id_expiration_ms: self.live.borrow().settings.number("producer.id.expiration.ms"),
+            producer_budget: self.shared.state_budget.of(StateKind::Producers).clone(),
         }
     }
 }

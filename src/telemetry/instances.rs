@@ -5,7 +5,8 @@ use super::attributes::ClientAttributes;
 use super::otlp;
 use super::series::{ClientSeries, Newest};
 use super::subscription::Subscription;
-use crate::base::{ErrorCode, Instant, Uuid};
+use crate::base::state_budget::{Budget, Charge, Claim};
+use crate::base::{ErrorCode, Instant, Uuid, footprint};
 use crate::record::compression::{Compression, unpack};
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -18,7 +19,7 @@ pub struct TelemetryConfig {
     pub instances_max: usize,
     /// Series of one client instance; further ones are left out.
     pub series_per_instance_max: usize,
-    /// `telemetry.max.bytes`: of one push, as sent and unpacked ten times as much.
+    /// `telemetry.max.bytes`: of one push, as sent and unpacked four times as much.
     pub push_bytes_max: usize,
 }
 
@@ -39,7 +40,8 @@ pub struct Push {
 }
 
 struct ClientInstance {
-    attributes: ClientAttributes,
+    /// `None` where no subscription asks for its metrics: then only the times of its requests are kept.
+    attributes: Option<Box<ClientAttributes>>,
     subscription: Subscription,
     /// What of the subscriptions it was made from.
     version: u64,
@@ -50,18 +52,20 @@ struct ClientInstance {
     /// The last answer asked it to come again at once.
     may_return: bool,
     newest: Newest,
+    charge: Charge,
 }
 
 /// The client instances of one core.
 pub struct Telemetry {
     config: TelemetryConfig,
+    budget: Budget,
     instances: HashMap<Uuid, ClientInstance>,
 }
 
 impl Telemetry {
     /// Without instances.
-    pub fn new(config: TelemetryConfig) -> Self {
-        Self { config, instances: HashMap::new() }
+    pub fn new(config: TelemetryConfig, budget: Budget) -> Self {
+        Self { config, budget, instances: HashMap::new() }
     }
 
     /// GetTelemetrySubscriptions: what the client is asked for, unless it comes too often. `version` changes with any
@@ -73,17 +77,10 @@ impl Telemetry {
         subscribe: impl FnOnce(&ClientAttributes) -> Subscription,
         now: Instant,
     ) -> Result<Subscription, ErrorCode> {
-        let instance = self.instance(client, version, subscribe, now);
-        let interval = interval(&instance.subscription);
-        let last = instance.asked.max(instance.pushed);
-        if last.is_some_and(|last| now.since(last) < interval) && !instance.may_return {
-            return Err(ErrorCode::ThrottlingQuotaExceeded);
-        }
-        if last.is_none_or(|last| now.since(last) >= interval) {
-            instance.asked = Some(now);
-        }
-        instance.may_return = false;
-        Ok(instance.subscription.clone())
+        let mut instance = self.take_instance(&client, version, subscribe, now);
+        let answer = instance.ask(now);
+        self.keep(client.instance_id, instance, now);
+        answer
     }
 
     /// PushTelemetry: takes the values, or tells why not.
@@ -95,20 +92,20 @@ impl Telemetry {
         push: &Push,
         now: Instant,
     ) -> Result<(), ErrorCode> {
-        let config = self.config;
-        let instance = self.instance(client, version, subscribe, now);
-        let taken = instance.take(push, config, now);
+        let mut instance = self.take_instance(&client, version, subscribe, now);
+        let taken = instance.take(push, self.config, &self.budget, now);
         instance.may_return =
             matches!(taken, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
         instance.terminating = push.terminating;
+        self.keep(client.instance_id, instance, now);
         taken
     }
 
     /// The newest value of every series of every client instance.
     pub fn series(&self) -> impl Iterator<Item = ClientSeries<'_>> {
-        self.instances.values().flat_map(|instance| {
-            let client = &instance.attributes;
-            instance.newest.iter().map(move |(series, value)| ClientSeries { client, series, value })
+        let subscribed = self.instances.values().filter_map(|it| Some((it.attributes.as_deref()?, &it.newest)));
+        subscribed.flat_map(|(client, newest)| {
+            newest.iter().map(move |(series, value)| ClientSeries { client, series, value })
         })
     }
 
@@ -122,20 +119,31 @@ impl Telemetry {
         self.instances.is_empty()
     }
 
-    fn instance(
+    /// Forgets the instances that have been silent for long.
+    pub fn expire(&mut self, now: Instant) {
+        self.instances
+            .retain(|_, instance| now.since(instance.seen) < SILENCE.max(interval(&instance.subscription) * 3));
+        footprint::shrink(&mut self.instances);
+    }
+
+    /// Takes the client's instance out of the table, or makes one for the subscriptions of `version`.
+    fn take_instance(
         &mut self,
-        client: ClientAttributes,
+        client: &ClientAttributes,
         version: u64,
         subscribe: impl FnOnce(&ClientAttributes) -> Subscription,
         now: Instant,
-    ) -> &mut ClientInstance {
-        let id = client.instance_id;
-        if !self.instances.contains_key(&id) {
-            self.make_room(now);
-        }
-        let made = |client: ClientAttributes, newest| ClientInstance {
-            subscription: subscribe(&client),
-            attributes: client,
+    ) -> ClientInstance {
+        let mut newest = match self.instances.remove(&client.instance_id) {
+            Some(known) if known.version == version => return ClientInstance { seen: now, ..known },
+            Some(old) => old.newest,
+            None => Newest::default(),
+        };
+        let subscription = subscribe(client);
+        newest.retain(&subscription, &self.budget);
+        ClientInstance {
+            attributes: (!subscription.metrics.is_empty()).then(|| Box::new(client.kept())),
+            subscription,
             version,
             asked: None,
             pushed: None,
@@ -143,28 +151,27 @@ impl Telemetry {
             terminating: false,
             may_return: false,
             newest,
-        };
-        let instance = match self.instances.remove(&id) {
-            None => made(client, Newest::default()),
-            // Its values stay: only what it is asked for is new.
-            Some(old) if old.version != version => made(old.attributes, old.newest),
-            Some(known) => known,
-        };
-        let instance = self.instances.entry(id).or_insert(instance);
-        instance.seen = now;
-        instance
+            charge: Charge::default(),
+        }
     }
 
-    /// Forgets who is silent; where all speak, the one that was silent longest.
-    fn make_room(&mut self, now: Instant) {
-        if self.instances.len() < self.config.instances_max {
-            return;
+    /// Puts an instance into the table. A new one displaces silent ones, or else the one that was silent longest. If
+    /// that makes no room, the client is served without being remembered.
+    fn keep(&mut self, id: Uuid, mut instance: ClientInstance, now: Instant) {
+        let bytes = instance.bytes();
+        let more = bytes.saturating_sub(instance.charge.bytes());
+        let is_full =
+            |it: &Self| it.instances.len() >= it.config.instances_max || it.budget.check(Claim::New, more).is_err();
+        if is_full(self) {
+            self.expire(now);
         }
-        self.instances
-            .retain(|_, instance| now.since(instance.seen) < SILENCE.max(interval(&instance.subscription) * 3));
-        if self.instances.len() >= self.config.instances_max {
+        if is_full(self) {
             let silent = self.instances.iter().min_by_key(|(_, instance)| instance.seen).map(|(id, _)| *id);
             silent.and_then(|id| self.instances.remove(&id));
+        }
+        if self.budget.admit(Claim::Growth(0), more).is_ok() {
+            self.budget.set(&mut instance.charge, bytes);
+            self.instances.insert(id, instance);
         }
     }
 }
@@ -174,7 +181,25 @@ fn interval(subscription: &Subscription) -> Duration {
 }
 
 impl ClientInstance {
-    fn take(&mut self, push: &Push, config: TelemetryConfig, now: Instant) -> Result<(), ErrorCode> {
+    /// Without its series, which have a charge of their own.
+    fn bytes(&self) -> usize {
+        let prefixes = self.subscription.metrics.iter().map(|prefix| size_of::<String>() + footprint::text(prefix));
+        let attributes = self.attributes.as_ref().map_or(0, |attributes| attributes.bytes());
+        footprint::slot(size_of::<(Uuid, Self)>()) + attributes + prefixes.sum::<usize>()
+    }
+
+    fn ask(&mut self, now: Instant) -> Result<Subscription, ErrorCode> {
+        let is_due = self.asked.max(self.pushed).is_none_or(|last| now.since(last) >= interval(&self.subscription));
+        if is_due {
+            self.asked = Some(now);
+        } else if !self.may_return {
+            return Err(ErrorCode::ThrottlingQuotaExceeded);
+        }
+        self.may_return = false;
+        Ok(self.subscription.clone())
+    }
+
+    fn take(&mut self, push: &Push, config: TelemetryConfig, budget: &Budget, now: Instant) -> Result<(), ErrorCode> {
         if self.terminating {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -193,16 +218,23 @@ impl ClientInstance {
         if push.metrics.len() > config.push_bytes_max {
             return Err(ErrorCode::TelemetryTooLarge);
         }
-        if push.metrics.is_empty() {
+        if push.metrics.is_empty() || self.attributes.is_none() {
             return Ok(());
         }
         let data = unpack(codec, &push.metrics, config.push_bytes_max.saturating_mul(UNPACKED_MAX));
         let data = data.map_err(|_| ErrorCode::InvalidRecord)?;
-        let newest = &mut self.newest;
-        otlp::read(&data, &mut |point| newest.put(point, config.series_per_instance_max))
-            .map_err(|_| ErrorCode::InvalidRecord)
+        let mut refused = None;
+        let read = otlp::read(&data, &mut |point| {
+            if self.subscription.wants(&point.series.name) {
+                refused = self.newest.put(point, config.series_per_instance_max, budget).err().or(refused);
+            }
+        });
+        if let Some(exceeded) = refused {
+            budget.count_refusal(exceeded);
+        }
+        read.map_err(|_| ErrorCode::InvalidRecord)
     }
 }
 
 /// Unpacked, a push may be so many times as long as it is allowed to be packed.
-const UNPACKED_MAX: usize = 10;
+const UNPACKED_MAX: usize = 4;

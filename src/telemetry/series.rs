@@ -2,6 +2,9 @@
 
 use super::attributes::ClientAttributes;
 use super::otlp::Point;
+use super::subscription::Subscription;
+use crate::base::footprint;
+use crate::base::state_budget::{Budget, Charge, Claim, Exceeded};
 use std::collections::BTreeMap;
 
 /// What tells one series from another.
@@ -26,22 +29,46 @@ pub struct ClientSeries<'a> {
     pub value: f64,
 }
 
+impl Series {
+    fn bytes(&self) -> usize {
+        let labels = self.labels.iter().map(|(name, value)| footprint::text(name) + footprint::text(value));
+        let table = footprint::block(self.labels.capacity() * size_of::<(String, String)>());
+        2 * size_of::<(Self, f64)>() + footprint::text(&self.name) + table + labels.sum::<usize>()
+    }
+}
+
 /// By series the newest value; what was pushed as a difference is added up.
-#[derive(Clone, Debug, Default)]
-pub struct Newest(BTreeMap<Series, f64>);
+#[derive(Debug, Default)]
+pub struct Newest {
+    values: BTreeMap<Series, f64>,
+    charge: Charge,
+}
 
 impl Newest {
     /// Takes a point; a new series beyond `series_max` is left out.
-    pub fn put(&mut self, point: Point, series_max: usize) {
-        if let Some(value) = self.0.get_mut(&point.series) {
+    ///
+    /// # Errors
+    /// A new series is left out for lack of memory.
+    pub fn put(&mut self, point: Point, series_max: usize, budget: &Budget) -> Result<(), Exceeded> {
+        if let Some(value) = self.values.get_mut(&point.series) {
             *value = if point.is_delta { *value + point.value } else { point.value };
-        } else if self.0.len() < series_max {
-            self.0.insert(point.series, point.value);
+        } else if self.values.len() < series_max {
+            let (held, more) = (self.charge.bytes(), point.series.bytes());
+            budget.check(Claim::Growth(held), more)?;
+            budget.set(&mut self.charge, held + more);
+            self.values.insert(point.series, point.value);
         }
+        Ok(())
+    }
+
+    /// Drops the series that `subscription` does not ask for.
+    pub fn retain(&mut self, subscription: &Subscription, budget: &Budget) {
+        self.values.retain(|series, _| subscription.wants(&series.name));
+        budget.set(&mut self.charge, self.values.keys().map(Series::bytes).sum());
     }
 
     /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = (&Series, f64)> {
-        self.0.iter().map(|(series, value)| (series, *value))
+        self.values.iter().map(|(series, value)| (series, *value))
     }
 }

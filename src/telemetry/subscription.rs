@@ -17,6 +17,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// True where the metric `name` is asked for.
+    pub(super) fn wants(&self, name: &str) -> bool {
+        self.metrics.iter().any(|prefix| prefix == ALL_METRICS || name.starts_with(prefix))
+    }
+
     /// What `client` is asked for.
     pub fn of(image: &MetadataImage, client: &ClientAttributes) -> Self {
         let instance_id = client.instance_id.to_string();

@@ -103,6 +103,14 @@ def test_a_fetch_session_follows_the_acls(cluster):
         assert (partition["ErrorCode"], bool(partition["Records"])) == (0 if allowed else TOPIC_DENIED, allowed)
 
 
+@pytest.mark.corelog
+def test_a_fetch_session_keeps_no_denied_partition(cluster):
+    wanted = topics(cluster, dict(PartitionMaxBytes=1), ["a-topic"])
+    cluster.set_acls("alice", acl("alice", "Describe Topic"))
+    denied = cluster.ask("alice", "Fetch", 17, SessionEpoch=0, Topics=wanted)
+    assert (denied["SessionId"], errors(denied)) == (0, {TOPIC_DENIED})
+
+
 def test_a_share_session_follows_the_acls(cluster):
     member = dict(GroupId="a-share", MemberId="alice", MaxRecords=1, BatchSize=1)
     cluster.set_acls("alice", acl("alice", "Read Topic"), acl("alice", "Read Group"))

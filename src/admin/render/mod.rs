@@ -13,6 +13,7 @@ mod quotas;
 mod replication;
 mod requests;
 mod share;
+mod state;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -25,6 +26,7 @@ use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use crate::audit::AuditCounts;
 use crate::base::request_budget::RequestBudgetUsage;
+use crate::base::state_budget::StateBudget;
 use crate::base::{BrokerId, TimestampMs};
 use crate::config::Role;
 use crate::log::dirs::LogDirs;
@@ -72,6 +74,7 @@ pub(super) struct Snapshot {
     pooled_idle_bytes: usize,
     request_budget: RequestBudgetUsage,
     quotas: QuotaUsage,
+    state_budget: StateBudget,
     audit: AuditCounts,
 }
 
@@ -107,6 +110,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             pooled_idle_bytes: stats::pooled_idle_bytes(),
             request_budget: shared.request_budget.usage(),
             quotas,
+            state_budget: shared.state_budget.clone(),
             audit,
         };
         let text = text(&snapshot);
@@ -159,6 +163,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     share::write(snapshot, &mut out);
     clients::write(&snapshot.cores, &mut out);
     quotas::write(&snapshot.quotas, &mut out);
+    state::write(&snapshot.state_budget, &mut out);
     out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
     out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);
     cores::write(snapshot, &mut out);

@@ -123,6 +123,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         pooled_idle_bytes: 0,
         request_budget: Default::default(),
         quotas: QuotaUsage::default(),
+        state_budget: StateBudget::new(1 << 20),
         audit: AuditCounts::default(),
     }
 }

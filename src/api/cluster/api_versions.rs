@@ -10,6 +10,7 @@ use crate::protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use crate::protocol::{ApiKey, Str, decode_request};
+use crate::telemetry::ClientAttributes;
 use bytes::Bytes;
 use std::rc::Rc;
 
@@ -32,8 +33,8 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         return send(&ApiVersionsResponse { error_code: code, ..ApiVersionsResponse::default() }, ctx.api_version);
     }
     if ctx.api_version >= 3 {
-        let software = (request.client_software_name.to_string(), request.client_software_version.to_string());
-        *ctx.connection.software.borrow_mut() = Some(software);
+        let software = [&request.client_software_name, &request.client_software_version];
+        *ctx.connection.software.borrow_mut() = Some(software.map(|text| ClientAttributes::shortened(text)).into());
     }
     let mut response = answer(&ctx);
     ctx.throttle(&mut response);

@@ -3,7 +3,7 @@
 use super::in_flight::{Removed, Then};
 use super::request::{Caller, Request};
 use super::{Groups, Step, str_of};
-use crate::base::{ErrorCode, Uuid};
+use crate::base::{ErrorCode, Uuid, footprint};
 use crate::coordinator::group::classic::group::ClassicGroup;
 use crate::coordinator::group::classic::member::Member;
 use crate::coordinator::group::classic::state::State;
@@ -85,24 +85,36 @@ impl Groups {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(groups.len());
         let next = self.next_append();
+        // Tombstones in `records`, and in all.
+        let (mut bytes, mut total_bytes) = (0, 0);
         for id in &groups {
-            let outcome = self.deletable(id);
+            // The client retries the groups that are left.
+            let is_enough = total_bytes > DELETED_BYTES_MAX;
+            let outcome = if is_enough { Err(ErrorCode::CoordinatorNotAvailable) } else { self.deletable(id) };
+            let keys = outcome.as_ref().map(|id| self.all_keys(id)).unwrap_or_default();
+            let own_bytes = keys.iter().map(tombstone_bytes).sum::<usize>() + id.len() + TOMBSTONE_OVERHEAD_BYTES;
+            total_bytes += if outcome.is_ok() { own_bytes } else { 0 };
             if let Ok(id) = &outcome
                 && self.consumers.contains_key(id)
             {
-                self.remove_offsets(self.all_keys(id), step);
+                self.remove_offsets(keys, step);
                 self.end_consumer(id, step);
             } else if let Ok(id) = &outcome
                 && self.streams.contains_key(id)
             {
-                self.remove_offsets(self.all_keys(id), step);
+                self.remove_offsets(keys, step);
                 self.end_streams(id, step);
             } else if let Ok(id) = &outcome
                 && self.shares.contains_key(id)
             {
                 self.end_share(id, step);
+            } else if let Ok(id) = &outcome
+                && bytes + own_bytes > TOMBSTONE_BYTES_PER_APPEND
+            {
+                self.remove_offsets(keys, step);
+                self.remove_groups(std::slice::from_ref(id), step);
             } else if let Ok(id) = &outcome {
-                let keys = self.all_keys(id);
+                bytes += own_bytes;
                 records.extend(keys.iter().map(super::records::offset_tombstone));
                 records.push(super::records::group_tombstone(id));
                 removed.offsets.extend(keys);
@@ -153,7 +165,7 @@ impl Groups {
     }
 
     /// Committed, about to be committed, and in open transactions.
-    fn all_keys(&self, group: &Arc<str>) -> Vec<Key> {
+    pub(super) fn all_keys(&self, group: &Arc<str>) -> Vec<Key> {
         let topics = self.offsets.group(group).into_iter().flatten();
         let committed = topics.flat_map(|(topic, p)| p.keys().map(move |&i| (topic.clone(), i)));
         let pending = self.offsets.pending_keys(group).into_iter().chain(self.commits_in_flight(group));
@@ -170,6 +182,7 @@ impl Groups {
         if let Some(group) = self.groups.get_mut(id) {
             group.transition(State::Dead, step.now);
         }
+        self.settle(id);
     }
 
     /// The tombstones are in the log, or could not be written.
@@ -189,6 +202,7 @@ impl Groups {
         for id in removed.groups {
             self.groups.remove(&id);
         }
+        footprint::shrink(&mut self.groups);
     }
 
     /// These topics are gone, and the offsets in them with them.
@@ -202,16 +216,51 @@ impl Groups {
 
     /// Writes tombstones for offsets, in appends of a bounded size.
     pub(super) fn remove_offsets(&mut self, keys: Vec<Key>, step: &mut Step) {
-        for chunk in keys.chunks(TOMBSTONES_PER_APPEND) {
+        for chunk in appends_of(&keys, tombstone_bytes) {
             let records = chunk.iter().map(super::records::offset_tombstone).collect();
             let removed = Removed { offsets: chunk.to_vec(), groups: Vec::new() };
             self.append(records, Then::Removed(removed), step.fx);
         }
     }
+
+    /// Writes tombstones for classic groups, in appends of a bounded size.
+    pub(super) fn remove_groups(&mut self, groups: &[Arc<str>], step: &mut Step) {
+        for chunk in appends_of(groups, |id| id.len() + TOMBSTONE_OVERHEAD_BYTES) {
+            for id in chunk {
+                self.bury(id, step);
+            }
+            let records = chunk.iter().map(|id| super::records::group_tombstone(id)).collect();
+            let removed = Removed { offsets: Vec::new(), groups: chunk.to_vec() };
+            self.append(records, Then::Removed(removed), step.fx);
+        }
+    }
 }
 
-/// A key is at most some 500 bytes: these fit a batch.
-pub(super) const TOMBSTONES_PER_APPEND: usize = 1_000;
+/// One append of tombstones, which has to fit a batch.
+const TOMBSTONES_PER_APPEND: usize = 1_000;
+const TOMBSTONE_BYTES_PER_APPEND: usize = 512 << 10;
+/// A tombstone without the names in its key.
+const TOMBSTONE_OVERHEAD_BYTES: usize = 32;
+/// One DeleteGroups takes no further group once its tombstones exceed this.
+const DELETED_BYTES_MAX: usize = 4 << 20;
+
+fn tombstone_bytes(key: &Key) -> usize {
+    key.group.len() + key.topic.len() + TOMBSTONE_OVERHEAD_BYTES
+}
+
+/// Cuts `items` into runs whose tombstones fit one append.
+fn appends_of<T>(mut items: &[T], bytes_of: impl Fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = items.iter().take(TOMBSTONES_PER_APPEND).take_while(|item| {
+            bytes += bytes_of(item);
+            bytes <= TOMBSTONE_BYTES_PER_APPEND
+        });
+        let (chunk, rest) = items.split_at_checked(fitting.count().max(1))?;
+        items = rest;
+        Some(chunk)
+    })
+}
 
 fn described(group: &ClassicGroup) -> DescribedGroup {
     let protocol = group.protocol_name.as_deref().filter(|_| group.state() == State::Stable);

@@ -8,6 +8,7 @@ use super::effects::{Append, AppendId, Batch, Effects, Record, Subject, Token};
 use super::request::{Answer, Request, TxnEnd};
 use super::write::Write;
 use super::{Groups, Step};
+use crate::base::state_budget::Charge;
 use crate::base::{ErrorCode, Offset, ProducerId};
 use crate::coordinator::group::classic::member::Member;
 use crate::coordinator::group::offsets::committed::{Key, OffsetAndMetadata};
@@ -65,6 +66,8 @@ pub(super) struct StaticRejoin {
 pub(super) struct Commit {
     pub group: Arc<str>,
     pub entries: Vec<(Arc<str>, i32, OffsetAndMetadata)>,
+    /// Memory for the new offsets and for a new group, until they take effect.
+    pub _reserved: [Charge; 2],
 }
 
 /// See [`Then::Removed`].
@@ -160,8 +163,16 @@ impl Groups {
         let done = outcome.map(|_| ());
         match then {
             Then::Nothing => {}
-            Then::Assignment(assignment) => self.assignment_done(assignment, done, step),
-            Then::StaticRejoin(rejoin) => self.static_rejoin_done(*rejoin, done, step),
+            Then::Assignment(assignment) => {
+                let id = assignment.group.clone();
+                self.assignment_done(assignment, done, step);
+                self.settle(&id);
+            }
+            Then::StaticRejoin(rejoin) => {
+                let id = rejoin.group.clone();
+                self.static_rejoin_done(*rejoin, done, step);
+                self.settle(&id);
+            }
             Then::Commit(commit) => self.commit_done(commit, outcome, step.now),
             Then::Pending(producer, commit) => self.txn_commit_done(producer, commit, outcome, step.now),
             Then::Ended(token, end) => self.transaction_ended(token, end, done, step),

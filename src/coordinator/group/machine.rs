@@ -3,6 +3,7 @@
 use super::effects::{AppendId, Effects, Step, Token};
 use super::request::{Answer, Request};
 use super::{GroupConfig, Groups, RegexScan};
+use crate::base::state_budget::{StateBudget, StateKind};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, TopicPartition, Uuid};
 use crate::coordinator::machine::{Entry, Machine, Unreadable};
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -22,6 +23,15 @@ impl Machine for Groups {
 
     fn configure(&mut self, config: &GroupConfig) {
         self.config = config.clone();
+    }
+
+    fn set_budget(&mut self, budget: &StateBudget) {
+        self.budget = budget.clone();
+        self.offsets.set_budget(budget.of(StateKind::Offsets).clone());
+    }
+
+    fn set_append_bytes_max(&mut self, bytes: usize) {
+        self.append_bytes_max = bytes;
     }
 
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable> {
@@ -113,6 +123,14 @@ impl Machine for Groups {
             | Request::ShareAlter(..)
             | Request::ShareDelete(..)
             | Request::ShareDeleted(..) => true,
+        }
+    }
+
+    fn may_write(request: &Request) -> bool {
+        match request {
+            Request::Join(..) | Request::Sync(_) => true,
+            Request::Fetch(..) => false,
+            other => Self::waits_for_log(other),
         }
     }
 

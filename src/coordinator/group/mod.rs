@@ -6,6 +6,7 @@
 //! is written into records is wall time. See docs/COORDINATORS.md.
 
 mod admin;
+mod budget;
 mod classic;
 mod config;
 mod consumer;
@@ -33,6 +34,7 @@ pub use request::{Answer, Caller, Request, TxnEnd, WrongAnswer, commit_error, tx
 pub use survey::{Counts, GroupFacts, GroupsFacts};
 
 use crate::base::Instant;
+use crate::base::state_budget::StateBudget;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::Str;
 use classic::group::ClassicGroup;
@@ -78,6 +80,9 @@ pub struct Groups {
     counts: Counts,
     /// Records of no use here, met while loading.
     passed_over: u64,
+    budget: StateBudget,
+    /// The most that the records of one append may have.
+    append_bytes_max: usize,
 }
 
 impl Groups {
@@ -103,11 +108,27 @@ impl Groups {
             last_failed: AppendId(0),
             counts: Counts::default(),
             passed_over: 0,
+            budget: StateBudget::default(),
+            append_bytes_max: usize::MAX,
         }
     }
 
     /// Takes a request; its answer comes under `step.token`, now or in a later step.
     pub fn handle(&mut self, request: Request, step: &mut Step) {
+        let changed = match &request {
+            Request::Join(_, request) => Some(request.group_id.clone()),
+            Request::Sync(request) => Some(request.group_id.clone()),
+            Request::Leave(request) => Some(request.group_id.clone()),
+            // The other kinds of groups are settled when they write.
+            _ => None,
+        };
+        self.dispatch(request, step);
+        if let Some(id) = changed {
+            self.settle(&id);
+        }
+    }
+
+    fn dispatch(&mut self, request: Request, step: &mut Step) {
         match request {
             Request::Join(caller, request) => self.join(&caller, request, step),
             Request::Sync(request) => self.sync(request, step),
@@ -139,6 +160,10 @@ impl Groups {
     /// Does what is due.
     pub fn on_timer(&mut self, step: &mut Step) {
         while let Some(timer) = self.timers.pop_due(step.now.mono) {
+            let changed = match &timer {
+                Timer::Session(group, _) | Timer::Join(group) | Timer::Sync(group) => Some(group.clone()),
+                _ => None,
+            };
             match &timer {
                 Timer::Session(group, _) if self.streams.contains_key(group) => {
                     self.streams_member_timer(&timer, "its session timed out", step);
@@ -162,6 +187,9 @@ impl Groups {
                 Timer::Join(group) => self.join_timer(group, step),
                 Timer::Sync(group) => self.sync_timer(group, step),
                 Timer::Expiry => self.expire_offsets(step),
+            }
+            if let Some(id) = changed {
+                self.settle(&id);
             }
         }
     }

@@ -146,7 +146,7 @@ impl Groups {
         group.leader = value.leader.as_deref().map(Arc::from);
         let since = Some(TimestampMs(value.current_state_timestamp)).filter(|since| *since != TimestampMs::NONE);
         group.state_since = since.map(|since| now.recorded_at(since));
-        group.subscribed_topics = group.read_subscriptions();
+        group.read_subscriptions();
         self.groups.insert(id, group);
     }
 
@@ -169,6 +169,7 @@ impl Groups {
         self.share_loaded(step);
         let ids: Vec<Arc<str>> = self.streams.keys().cloned().collect();
         ids.iter().for_each(|id| self.schedule_streams(id, step.now));
+        self.ids().iter().for_each(|id| self.settle(id));
         self.schedule_expiry(step.now);
         if self.passed_over > 0 {
             tracing::warn!(records = self.passed_over, "skipped records of unsupported types in __consumer_offsets");

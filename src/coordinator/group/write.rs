@@ -143,6 +143,7 @@ impl Groups {
         let (count, newest) = self.writing.entry(id.clone()).or_default();
         (*count, *newest) = (*count + 1, next);
         self.append(records, Then::Group(Box::new(Write { group: id.clone(), done })), fx);
+        self.settle(id);
     }
 
     /// True while something of the group is on its way into the log.
@@ -205,6 +206,7 @@ impl Groups {
             (Err(_), Done::Replaced(before)) => self.restore(&id, before, step),
             (Ok(()), _) => {}
         }
+        self.settle(&id);
         if count == 0 {
             self.writing.remove(&id);
             self.serve_deferred(&id, step);

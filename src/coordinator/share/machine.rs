@@ -5,7 +5,8 @@ use super::request::{Answer, Key, Refusal, Request, Summary, WriteAsk};
 use super::state::{Change, ShareState, Update};
 use super::upkeep::Work;
 use super::{Effects, ShareStateConfig, ShareStates, Step, records};
-use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid};
+use crate::base::state_budget::{Budget, Claim, StateBudget, StateKind};
+use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid, footprint};
 use crate::coordinator::machine::{AppendId, Entry, Machine, Token, Unreadable, append_error};
 use std::collections::{HashMap, VecDeque};
 
@@ -31,6 +32,7 @@ impl Machine for ShareStates {
             upkeep_at: None,
             pruned: Offset(0),
             last_snapshot: None,
+            budget: Budget::default(),
         }
     }
 
@@ -38,12 +40,18 @@ impl Machine for ShareStates {
         self.config = *config;
     }
 
+    fn set_budget(&mut self, budget: &StateBudget) {
+        self.budget = budget.of(StateKind::Share).clone();
+    }
+
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable> {
         let Entry::Record { offset, key, value, .. } = entry else { return Ok(()) };
         // Nobody may write over what cannot be read.
         let read = records::read(key, value, began).map_err(|error| Unreadable { offset, why: error.to_string() })?;
         if let Some((key, change)) = read {
-            self.entries.entry(key.clone()).or_default().replay(&change, offset);
+            let entry = self.entries.entry(key.clone()).or_default();
+            entry.replay(&change, offset);
+            entry.charge_to(&key, &self.budget);
             self.settle(&key, &change, offset);
         }
         Ok(())
@@ -166,6 +174,7 @@ impl ShareStates {
         }
         if self.entries.get(key).is_some_and(super::state::Entry::is_gone) {
             self.entries.remove(key);
+            footprint::shrink(&mut self.entries);
         }
     }
 
@@ -173,6 +182,9 @@ impl ShareStates {
         let before = self.tail(&key);
         if state_epoch != -1 && before.is_some_and(|state| state.state_epoch > state_epoch) {
             return step.answer(Answer::Refused(ErrorCode::FencedStateEpoch.into()));
+        }
+        if before.is_none() && self.budget.admit(Claim::New, super::state::Entry::bytes(&key, 0)).is_err() {
+            return step.answer(Answer::Refused(ErrorCode::CoordinatorNotAvailable.into()));
         }
         let state = ShareState {
             snapshot_epoch: before.map_or(0, |state| state.snapshot_epoch + 1),

@@ -20,6 +20,7 @@ pub use state::ShareState;
 pub use upkeep::Work;
 
 use super::machine::{Append, AppendId, Subject, Token};
+use crate::base::state_budget::Budget;
 use crate::base::{Instant, Offset};
 use state::{Change, Entry};
 use std::collections::{HashMap, VecDeque};
@@ -55,6 +56,7 @@ pub struct ShareStates {
     pruned: Offset,
     /// Where the newest snapshots or tombstones stand.
     last_snapshot: Option<Offset>,
+    budget: Budget,
 }
 
 impl ShareStates {
@@ -65,6 +67,7 @@ impl ShareStates {
         fx.appends.push(append.about(vec![Subject::of(&key)]));
         let entry = self.entries.entry(key.clone()).or_default();
         entry.take(&change);
+        entry.charge_to(&key, &self.budget);
         self.in_flight.push_back(InFlight { id, key, change, answer });
     }
 }

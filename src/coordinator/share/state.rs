@@ -1,7 +1,9 @@
 //! The state of one share partition, and what changes it.
 
 use super::combine::combine;
-use crate::base::{Now, Offset, TimestampMs};
+use super::request::Key;
+use crate::base::state_budget::{Budget, Charge};
+use crate::base::{Now, Offset, TimestampMs, footprint};
 use crate::share::StateBatch;
 
 /// What is known of one share partition (`ShareGroupOffset`).
@@ -56,9 +58,22 @@ pub struct Entry {
     pub updates: u32,
     /// Where the last snapshot stands.
     pub snapshot_at: Option<Offset>,
+    charge: Charge,
 }
 
 impl Entry {
+    /// The memory of a share partition with so many batches. It changes in steps, not with every acknowledgement.
+    pub fn bytes(key: &Key, batches: usize) -> usize {
+        let batches = footprint::block(batches.next_power_of_two().max(4) * size_of::<StateBatch>());
+        footprint::slot(size_of::<(Key, Self)>()) + footprint::text(&key.group) + 2 * batches
+    }
+
+    /// Brings its charge up to date.
+    pub fn charge_to(&mut self, key: &Key, budget: &Budget) {
+        let batches = self.tail.as_ref().map_or(0, |state| state.batches.len());
+        budget.set(&mut self.charge, Self::bytes(key, batches));
+    }
+
     /// Takes a change whose record is being appended.
     pub fn take(&mut self, change: &Change) {
         apply(&mut self.tail, change);

@@ -284,3 +284,16 @@ fn whatever_the_log_fails_memory_says_what_it_says() {
         }
     }
 }
+
+#[test]
+fn with_a_full_budget_known_share_partitions_go_on_and_new_ones_are_refused() {
+    use crate::base::state_budget::{StateBudget, StateKind};
+    let (mut h, budget) = (Harness::new(), StateBudget::new(1 << 20));
+    h.machine.set_budget(&budget);
+    assert_eq!(h.done(Request::Initialize(key(0), 1, 0)), Answer::Done);
+    let full = budget.of(StateKind::Share).charge(1 << 20);
+    assert_eq!(h.refused(Request::Initialize(key(1), 1, 0)), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(h.done(Request::Write(key(0), write(0, &[batch(0, 9, 0, 1)]))), Answer::Done);
+    assert_eq!(h.done(Request::Delete(key(0))), Answer::Done);
+    assert_eq!(budget.of(StateKind::Share).used(), full.bytes());
+}

@@ -120,6 +120,7 @@ fn start(log: &Rc<MemoryLog>) -> Rc<Coordinator<Groups>> {
         commit_timeout: Duration::from_millis(50),
         compression: Compression::None,
         random: || [7; 16],
+        budget: Default::default(),
     };
     let coordinator =
         Coordinator::new(config, Box::new(log.clone()), Box::new(|_, _| panic!("no test here has a pattern")));

@@ -4,7 +4,8 @@
 use super::in_flight::After;
 use super::request::{Add, AddKind, Answer};
 use super::state::TxnState;
-use super::{Step, Transactions};
+use super::{Step, Transaction, Transactions};
+use crate::base::state_budget::Claim;
 use crate::base::{ErrorCode, Instant};
 
 impl Transactions {
@@ -31,6 +32,11 @@ impl Transactions {
         // transaction.version 2 is what tells a client to leave the adding to its writes.
         let client_version = if add.kind == AddKind::Implicit { 2 } else { 0 };
         let to = transaction.metadata.with_partitions(&add.partitions, client_version, step.now.wall);
+        let held = transaction.charge.bytes();
+        let more = Transaction::bytes(&id, Some(&to)).saturating_sub(held);
+        if self.budget.admit(Claim::Growth(held), more).is_err() {
+            return step.answer(Answer::Added(add.all(ErrorCode::CoordinatorNotAvailable)));
+        }
         self.transit(&id, to, After::Added(step.token, add), step);
     }
 

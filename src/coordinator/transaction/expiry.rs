@@ -4,7 +4,7 @@ use super::in_flight::Then;
 use super::state::TxnState;
 use super::timers::Timer;
 use super::{Step, Transactions, records};
-use crate::base::Now;
+use crate::base::{Now, footprint};
 use std::sync::Arc;
 
 /// Tombstones share an append up to this size.
@@ -69,6 +69,7 @@ impl Transactions {
                 self.settled(&id, step);
             }
         }
+        footprint::shrink(&mut self.by_id);
     }
 
     pub(super) fn schedule_expiry(&mut self, now: Now) {

@@ -7,7 +7,7 @@ use super::metadata::{Metadata, NO_EPOCH};
 use super::request::Answer;
 use super::state::TxnState;
 use super::timers::Timer;
-use super::{Step, Transactions, records};
+use super::{Step, Transaction, Transactions, records};
 use crate::base::{ErrorCode, Offset, ProducerId};
 use crate::coordinator::machine::{Append, AppendId, Record, Token, append_error};
 use std::sync::Arc;
@@ -73,6 +73,9 @@ impl Transactions {
         let Some(transaction) = self.by_id.get_mut(id) else { return };
         debug_assert!(transaction.metadata.state.may_become(to.state), "{:?} to {to:?}", transaction.metadata);
         transaction.pending = Some(to.state);
+        let (held, bytes) = (transaction.charge.bytes(), Transaction::bytes(id, Some(&to)));
+        let is_final_size = to.state.decision().is_some();
+        self.budget.set(&mut transaction.charge, if is_final_size { bytes } else { bytes.max(held) });
         self.timers.cancel(&Timer::Timeout(id.clone()));
         let record = records::transaction(id, &to, self.numbers.version);
         self.append(vec![record], Then::Transit(Box::new(Transit { id: id.clone(), to, after })), step);

@@ -5,6 +5,7 @@ use super::metadata::{EPOCH_LAST, Metadata, NO_EPOCH, TIMEOUT_NEVER_MS};
 use super::request::{Answer, Init, Request};
 use super::state::TxnState;
 use super::{Step, Transaction, Transactions, bumps_epochs};
+use crate::base::state_budget::Claim;
 use crate::base::{ErrorCode, ProducerId};
 use std::sync::Arc;
 
@@ -26,12 +27,13 @@ impl Transactions {
         let timeout_ms = if request.enable_2pc { TIMEOUT_NEVER_MS } else { request.timeout_ms };
         let id = request.transactional_id.clone();
         if !self.by_id.contains_key(&id) {
-            if self.by_id.len() >= self.numbers.ids_max {
+            let bytes = Transaction::bytes(&id, None);
+            if self.by_id.len() >= self.numbers.ids_max || self.budget.admit(Claim::New, bytes).is_err() {
                 return step.answer(Answer::Producer(Err(ErrorCode::CoordinatorNotAvailable)));
             }
             let Some(producer) = self.spare.take() else { return self.wait_for_id(Request::Init(request), step) };
             let metadata = Metadata::new(producer, timeout_ms, step.now.wall);
-            self.by_id.insert(id.clone(), Transaction::new(metadata, step.now));
+            self.by_id.insert(id.clone(), Transaction::new(&id, metadata, &self.budget, step.now));
         }
         match self.course(&request, timeout_ms, step) {
             Ok(Course::Begin(to)) => self.transit(&id, to, After::Begun(step.token), step),

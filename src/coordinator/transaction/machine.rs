@@ -3,6 +3,7 @@
 use super::request::{Answer, Request, Work};
 use super::timers::Timer;
 use super::{Effects, Step, TransactionNumbers, Transactions};
+use crate::base::state_budget::{StateBudget, StateKind};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid};
 use crate::coordinator::machine::{AppendId, Entry, Machine, Token, Unreadable};
 
@@ -20,6 +21,10 @@ impl Machine for Transactions {
 
     fn configure(&mut self, config: &TransactionNumbers) {
         self.numbers = config.clone();
+    }
+
+    fn set_budget(&mut self, budget: &StateBudget) {
+        self.budget = budget.of(StateKind::Transactions).clone();
     }
 
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable> {

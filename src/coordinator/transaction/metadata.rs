@@ -1,7 +1,7 @@
 //! What is known of a transactional id (`TransactionMetadata`): plain values, as they stand in its record.
 
 use super::state::TxnState;
-use crate::base::{ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
+use crate::base::{ProducerEpoch, ProducerId, TimestampMs, TopicPartition, footprint};
 use std::collections::BTreeSet;
 
 /// The last epoch a producer may write with; one more is kept to fence it (`isEpochExhausted`).
@@ -54,6 +54,13 @@ impl Metadata {
             updated: now,
             client_version: 0,
         }
+    }
+
+    /// The memory of its partitions.
+    pub fn bytes(&self) -> usize {
+        // Partitions that were added one by one each have their own copy of the topic's name.
+        let names = self.partitions.iter().map(|partition| footprint::text(&partition.topic));
+        footprint::tree(self.partitions.len(), size_of::<TopicPartition>()) + names.sum::<usize>()
     }
 
     /// True when the epoch cannot be raised for another transaction.

@@ -32,7 +32,8 @@ pub use state::TxnState;
 pub use survey::{Counts, TransactionFacts};
 
 use super::machine::{AppendId, Token};
-use crate::base::{Instant, LeaderEpoch, Now, ProducerId};
+use crate::base::state_budget::{Budget, Charge};
+use crate::base::{Instant, LeaderEpoch, Now, ProducerId, footprint};
 use in_flight::Then;
 use metadata::{Metadata, TIMEOUT_NEVER_MS};
 use parked::Parked;
@@ -61,6 +62,7 @@ pub struct Transactions {
     /// Records of unknown versions, met while loading.
     passed_over: u64,
     counts: Counts,
+    budget: Budget,
 }
 
 /// One transactional id.
@@ -79,13 +81,31 @@ struct Transaction {
     marker_tries: u32,
     /// Who waits for `pending` to be over.
     parked: Vec<Parked>,
+    /// Stays at the size of the last transaction, so that the next one like it needs nothing of the budget.
+    charge: Charge,
 }
 
 impl Transaction {
+    /// The memory of `id` with `metadata`, including a timer and the copies of the id that it holds.
+    fn bytes(id: &str, metadata: Option<&Metadata>) -> usize {
+        let own = footprint::slot(size_of::<(Arc<str>, Self)>()) + 2 * footprint::text(id);
+        own + metadata.map_or(0, Metadata::bytes)
+    }
+
     /// As the log says at `now`.
-    fn new(metadata: Metadata, now: Now) -> Self {
+    fn new(id: &str, metadata: Metadata, budget: &Budget, now: Now) -> Self {
+        let charge = budget.charge(Self::bytes(id, Some(&metadata)));
         let (began, changed) = (now.recorded_at(metadata.started).mono, now.recorded_at(metadata.updated).mono);
-        Self { metadata, began, changed, pending: None, fence_failed: false, marker_tries: 0, parked: Vec::new() }
+        Self {
+            metadata,
+            began,
+            changed,
+            pending: None,
+            fence_failed: false,
+            marker_tries: 0,
+            parked: Vec::new(),
+            charge,
+        }
     }
 
     /// Becomes `to`.
@@ -118,6 +138,7 @@ impl Transactions {
             waiting_for_ids: VecDeque::new(),
             passed_over: 0,
             counts: Counts::default(),
+            budget: Budget::default(),
         }
     }
 

@@ -19,7 +19,8 @@ impl Transactions {
     ) -> Result<(), Unreadable> {
         match records::read(key, value) {
             Ok(Replayed::Transaction(id, Some(metadata))) => {
-                self.by_id.insert(id, Transaction::new(metadata, now));
+                let transaction = Transaction::new(&id, metadata, &self.budget, now);
+                self.by_id.insert(id, transaction);
             }
             Ok(Replayed::Transaction(id, None)) => drop(self.by_id.remove(&id)),
             Ok(Replayed::Unknown) => self.passed_over += 1,

@@ -75,7 +75,8 @@ impl Hosted for Groups {
         let settings = &shard.shared.config.groups;
         let machine = shard.group_numbers();
         let commit_timeout = Duration::from_millis(u64::try_from(settings.offsets_commit_timeout_ms).unwrap_or(0));
-        CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random }
+        let budget = shard.shared.state_budget.clone();
+        CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random, budget }
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
@@ -98,7 +99,14 @@ impl Hosted for ShareStates {
         let machine = ShareStateConfig { updates_per_snapshot: settings.updates_per_snapshot.unsigned_abs() };
         let commit_timeout = Duration::from_millis(u64::try_from(settings.write_timeout_ms).unwrap_or(0));
         let compression = codec.unwrap_or(Compression::None);
-        CoordinatorConfig { name, machine, commit_timeout, compression, random }
+        CoordinatorConfig {
+            name,
+            machine,
+            commit_timeout,
+            compression,
+            random,
+            budget: shard.shared.state_budget.clone(),
+        }
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: ShareWork) {

@@ -14,6 +14,8 @@ use std::rc::Rc;
 
 /// So many reasons are kept; those that end soonest go first.
 const FAILURES_MAX: usize = 1_000;
+/// A reason can quote a configuration value of the client.
+const REASON_CHARS_MAX: usize = 500;
 
 /// What this core has asked for and not heard of yet, and what could not be created lately.
 #[derive(Default)]
@@ -27,8 +29,8 @@ pub struct StreamsTopics {
 struct Failures(HashMap<Str, (String, Instant)>);
 
 impl Failures {
-    fn put(&mut self, name: Str, why: String, now: Instant, until: Instant) {
-        self.0.insert(name, (why, until));
+    fn put(&mut self, name: Str, why: &str, now: Instant, until: Instant) {
+        self.0.insert(name, (why.chars().take(REASON_CHARS_MAX).collect(), until));
         self.0.retain(|_, (_, until)| *until > now);
         while self.0.len() > FAILURES_MAX {
             let soonest = self.0.iter().min_by_key(|(_, (_, until))| *until).map(|(name, _)| name.clone());
@@ -92,7 +94,7 @@ impl Shard {
         let now = self.now().mono;
         for (name, why) in failures {
             tracing::warn!(topic = %name, error = %why, "cannot create an internal topic of a streams application");
-            self.streams_topics.failures.borrow_mut().put(name.copied(), why, now, now.plus_ms(keep_failures_ms));
+            self.streams_topics.failures.borrow_mut().put(name.copied(), &why, now, now.plus_ms(keep_failures_ms));
         }
         self.streams_topics.asked.finish(&names);
     }
@@ -106,11 +108,13 @@ mod tests {
     fn reasons_are_kept_for_a_while_and_so_many() {
         let mut failures = Failures::default();
         let at = |ms: i64| Instant(0).plus_ms(ms);
-        failures.put("a".into(), "no".to_owned(), at(0), at(10));
+        failures.put("a".into(), "no", at(0), at(10));
         assert_eq!((failures.get("a", at(9)), failures.get("a", at(10))), (Some("no"), None));
+        failures.put("a".into(), &"x".repeat(32_000), at(0), at(10));
+        assert_eq!(failures.get("a", at(0)).map(str::len), Some(REASON_CHARS_MAX));
         for index in 0..=FAILURES_MAX {
             let until = at(100 + i64::try_from(index).unwrap());
-            failures.put(format!("t{index}").into(), "no".to_owned(), at(20), until);
+            failures.put(format!("t{index}").into(), "no", at(20), until);
         }
         assert_eq!(failures.0.len(), FAILURES_MAX);
         assert_eq!((failures.get("t0", at(20)), failures.get("t1", at(20))), (None, Some("no")));

@@ -34,7 +34,8 @@ impl Hosted for Transactions {
         let commit_timeout = Duration::from_millis(u64::try_from(settings.append_timeout_ms).unwrap_or(0));
         // Kafka writes this log uncompressed whatever the topic says.
         let compression = Compression::None;
-        CoordinatorConfig { name, compression, machine: shard.transaction_numbers(), commit_timeout, random }
+        let budget = shard.shared.state_budget.clone();
+        CoordinatorConfig { name, compression, machine: shard.transaction_numbers(), commit_timeout, random, budget }
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: Work) {

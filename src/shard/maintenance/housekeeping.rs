@@ -58,11 +58,12 @@ impl Shard {
         }
     }
 
-    /// Forgets producers that have been silent for `producer.id.expiration.ms`, for ever.
+    /// Forgets producers that have been silent for `producer.id.expiration.ms`, and silent client instances, for ever.
     pub async fn expire_producers(self: Rc<Self>) {
         loop {
             runtime::sleep(EXPIRY_EVERY).await;
             let now = self.now();
+            self.telemetry.borrow_mut().expire(now.mono);
             for partition in self.open_partitions() {
                 partition.with_log(|log| log.expire_producers(now));
             }

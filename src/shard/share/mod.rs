@@ -17,6 +17,7 @@ pub use acknowledge::Acknowledge;
 pub use fetch::{ShareAsk, ShareBudget, ShareFetched};
 
 use super::{Shard, ShardIndex, Slots};
+use crate::base::state_budget::{self, Budget, Claim, StateKind};
 use crate::base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use crate::config::ShareGroupSettings;
 use crate::coordinator::share::Key;
@@ -29,6 +30,9 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// A queue with its task and some records in flight, without the group id.
+const QUEUE_BYTES: usize = 2 << 10;
+
 /// See the module.
 pub struct ShareQueues {
     queues: RefCell<HashMap<Key, Rc<Queue>>>,
@@ -38,8 +42,8 @@ pub struct ShareQueues {
 
 impl ShareQueues {
     /// No queue yet on core `index`; `sessions` are the slots of all cores.
-    pub fn new(index: ShardIndex, sessions: Arc<Slots>) -> Self {
-        Self { queues: RefCell::default(), sessions: RefCell::new(ShareSessions::new(index, sessions)) }
+    pub fn new(index: ShardIndex, sessions: Arc<Slots>, budget: Budget) -> Self {
+        Self { queues: RefCell::default(), sessions: RefCell::new(ShareSessions::new(index, sessions, budget)) }
     }
 }
 
@@ -109,19 +113,30 @@ impl Shard {
         let found = self.share_queues.queues.borrow().get(key).filter(|queue| queue.epoch == epoch).cloned();
         let queue = match found {
             Some(queue) => queue,
-            None => self.begin_queue(key, epoch, &partition),
+            None => self.begin_queue(key, epoch, &partition)?,
         };
         Ok((queue, partition))
     }
 
-    fn begin_queue(self: &Rc<Self>, key: &Key, epoch: LeaderEpoch, partition: &Rc<Partition>) -> Rc<Queue> {
-        let queue = Queue::new(key.clone(), epoch);
+    fn begin_queue(
+        self: &Rc<Self>,
+        key: &Key,
+        epoch: LeaderEpoch,
+        partition: &Rc<Partition>,
+    ) -> Result<Rc<Queue>, ShareError> {
+        let (budget, bytes) = (self.shared.state_budget.of(StateKind::Share), QUEUE_BYTES + key.group.len());
+        // Share consumers log this error and fetch again.
+        budget.admit(Claim::New, bytes).map_err(|_| ShareError {
+            error: ErrorCode::UnknownServerError,
+            message: Some(format!("The broker has no memory for more share partitions ({}).", state_budget::KEY)),
+        })?;
+        let queue = Queue::new(key.clone(), epoch, budget.charge(bytes));
         let before = self.share_queues.queues.borrow_mut().insert(key.clone(), queue.clone());
         if let Some(before) = before {
             before.end(ErrorCode::NotLeaderOrFollower);
         }
         self.start_queue(queue.clone(), partition);
-        queue
+        Ok(queue)
     }
 
     /// Ends `queue`, unless another has its place: the next fetch begins it anew.

@@ -3,6 +3,7 @@
 use super::persist::PendingWrites;
 use super::session::SessionId;
 use crate::base::local::Event;
+use crate::base::state_budget::Charge;
 use crate::base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::coordinator::share::Key;
 use crate::partition::Watches;
@@ -40,11 +41,12 @@ pub struct Queue {
     phase: RefCell<Phase>,
     reading: Cell<bool>,
     users: RefCell<HashMap<Arc<str>, SessionId>>,
+    _charge: Charge,
 }
 
 impl Queue {
     /// A queue whose state has yet to be read.
-    pub fn new(key: Key, epoch: LeaderEpoch) -> Rc<Self> {
+    pub fn new(key: Key, epoch: LeaderEpoch, charge: Charge) -> Rc<Self> {
         Rc::new(Self {
             key,
             epoch,
@@ -56,6 +58,7 @@ impl Queue {
             phase: RefCell::new(Phase::Starting),
             reading: Cell::new(false),
             users: RefCell::default(),
+            _charge: charge,
         })
     }
 

@@ -44,18 +44,25 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
             return ctx.refuse(over);
         }
     }
-    let plan = match Plan::make(&ctx, &request) {
+    let mut plan = match Plan::make(&ctx, &request) {
         Ok(plan) => plan,
         Err(error) => return respond::failed(&ctx, error_of(&error)),
     };
     // The next request may change the session or end it.
     ctx.connection.holds_up.set(plan.session_id != NO_SESSION);
     let allowance = ctx.fetch_allowance();
-    if allowance == FetchAllowance::Nothing {
+    let is_throttled = allowance == FetchAllowance::Nothing;
+    if is_throttled && !(plan.incremental && plan.added > 0) {
+        return respond::throttled(&ctx, &plan);
+    }
+    let (items, mut early) = plan.items(&ctx, reader(&request), &request.rack_id);
+    if let Err(error) = plan.end_session_if_refused(&ctx.shard, &early) {
+        return respond::failed(&ctx, error_of(&error));
+    }
+    if is_throttled {
         return respond::throttled(&ctx, &plan);
     }
     let limits = limits(&ctx, &request, allowance);
-    let (items, mut early) = plan.items(&ctx, reader(&request), &request.rack_id);
     ctx.connection.traffic.fetches(&ctx.shard, &items, plan.session_id);
     let urgent = early.iter().flatten().next().is_some();
     let limits = if urgent { Limits { min_bytes: 0, ..limits } } else { limits };

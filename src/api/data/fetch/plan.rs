@@ -3,6 +3,7 @@
 use super::BY_TOPIC_ID;
 use super::access::ReadAccess;
 use crate::api::RequestContext;
+use crate::base::topic::validate_topic_name;
 use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use crate::config::ReplicaSelector;
 use crate::metadata::MetadataImage;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 /// First version in which a consumer may fetch from a follower (KIP-392).
 const WITH_RACK: i16 = 11;
+/// Unknown partitions that one request may add to a session. A client can be ahead of this broker's metadata.
+const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
 
 /// The partitions of one fetch, in the order in which they are served.
 pub struct Plan {
@@ -24,6 +27,8 @@ pub struct Plan {
     pub incremental: bool,
     /// The partitions and what is asked of each.
     pub partitions: Vec<(Key, Cached)>,
+    /// How many of them, at the end, this request added to the session.
+    pub added: usize,
 }
 
 impl Plan {
@@ -48,18 +53,37 @@ impl Plan {
         if let Some(partitions) = sessions.take_without_slot() {
             make_room_elsewhere(&ctx.shard, partitions, ctx.shard.shard_count() - 1);
         }
-        let (session_id, incremental) = match planned? {
+        let (session_id, added) = match planned? {
             SessionPlan::Sessionless(partitions) => {
-                return Ok(Self { session_id: NO_SESSION, incremental: false, partitions });
+                return Ok(Self { session_id: NO_SESSION, incremental: false, partitions, added: 0 });
             }
-            SessionPlan::Full(id) => (id, false),
-            SessionPlan::Incremental(id) => (id, true),
+            SessionPlan::Full(id) => (id, None),
+            SessionPlan::Incremental(id, added) => (id, Some(added)),
         };
-        let partitions = sessions
+        let partitions: Vec<_> = sessions
             .get_mut(session_id)
             .map(|session| session.partitions().map(|(k, c)| (k.clone(), c.clone())).collect())
             .unwrap_or_default();
-        Ok(Self { session_id, incremental, partitions })
+        Ok(Self { session_id, incremental: added.is_some(), added: added.unwrap_or(partitions.len()), partitions })
+    }
+
+    /// Ends the session if the request added denied, invalid or very many unknown partitions; `early` is from
+    /// [`items`](Self::items). Leaving them out would stall a client that believes they are in the session. Without a
+    /// session it names all partitions in each fetch, and gets their errors.
+    pub fn end_session_if_refused(&mut self, shard: &Shard, early: &[Option<Fetched>]) -> Result<(), SessionError> {
+        let added = self.partitions.iter().zip(early).rev().take(self.added);
+        let failed = added.filter_map(|((key, _), early)| Some((key, early.as_ref()?.error)));
+        let is_refused = failed.enumerate().any(|(count, (key, error))| {
+            error == ErrorCode::TopicAuthorizationFailed
+                || (key.topic_id.is_zero() && validate_topic_name(&key.topic).is_err())
+                || count >= UNKNOWN_PARTITIONS_MAX
+        });
+        if !is_refused {
+            return Ok(());
+        }
+        drop(shard.fetch_sessions.borrow_mut().take(self.session_id));
+        self.session_id = NO_SESSION;
+        if self.incremental { Err(SessionError::IdNotFound) } else { Ok(()) }
     }
 
     /// What to ask the owners, and the answers that are clear without asking.

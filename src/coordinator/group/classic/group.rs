@@ -1,7 +1,10 @@
 //! A classic group: its members and what they agreed on
 //! (`org.apache.kafka.coordinator.group.classic.ClassicGroup`). Knows no timers and no records.
 
+use crate::base::footprint::{self, block, slot, text, tree};
+use crate::base::state_budget::Charge;
 use crate::base::{ErrorCode, Now};
+use crate::coordinator::group::budget::SUBSCRIPTION_TOPICS_MAX;
 use crate::coordinator::group::classic::member::{Member, Protocol};
 use crate::coordinator::group::classic::state::State;
 use crate::coordinator::group::effects::Token;
@@ -11,6 +14,8 @@ use std::sync::Arc;
 
 /// The protocol type of ordinary consumers; only theirs the broker can look into.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+/// The subscriptions of a group with more bytes in different ones are not read.
+const SUBSCRIPTIONS_READ_BYTES_MAX: usize = 8 << 20;
 
 /// The delay of a first rebalance as it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,9 +60,59 @@ pub struct ClassicGroup {
     pub commits_in_flight: usize,
     /// The assignment of this generation is on its way into the log.
     pub assignment_in_flight: bool,
+    /// The memory of the members and pending members.
+    member_bytes: usize,
+    /// The memory of `subscribed_topics`.
+    subscribed_bytes: usize,
+    /// The memory of the last assignment. It stays charged during a rebalance, so that the next one has room.
+    pub assignment_bytes: usize,
+    /// Its part of the state budget.
+    pub charge: Charge,
 }
 
 impl ClassicGroup {
+    /// The memory of a group that only holds offsets.
+    pub fn empty_bytes(id: &str) -> usize {
+        slot(size_of::<(Arc<str>, Self)>()) + text(id)
+    }
+
+    /// The memory of the table of so many members.
+    pub fn table_bytes(members: usize) -> usize {
+        tree(members, size_of::<(Arc<str>, Member)>())
+    }
+
+    /// Its memory.
+    pub fn bytes(&self) -> usize {
+        let own = Self::empty_bytes(&self.id) + self.protocol_type.as_deref().map_or(0, text);
+        own + Self::table_bytes(self.members.len()) + self.member_bytes + self.subscribed_bytes + self.assignment_bytes
+    }
+
+    /// The least that its record has, without the assignments.
+    pub fn record_bytes(&self) -> usize {
+        let metadata = |member: &Member| {
+            self.protocol_name.as_deref().and_then(|name| member.metadata(name)).map_or(0, Bytes::len)
+        };
+        self.members.values().map(|member| member.id.len() + member.client_id.len() + metadata(member)).sum()
+    }
+
+    /// Counts the assignments that the members have.
+    pub fn count_assignments(&mut self) {
+        self.assignment_bytes = self.members.values().map(|member| block(member.assignment.len())).sum();
+    }
+
+    /// Remembers a member id that was handed out.
+    pub fn add_pending(&mut self, id: &Arc<str>) {
+        if self.pending_join.insert(id.clone()) {
+            self.member_bytes += Member::id_bytes(&self.id, id);
+        }
+    }
+
+    fn remove_pending(&mut self, id: &str) {
+        if self.pending_join.remove(id) {
+            self.member_bytes -= Member::id_bytes(&self.id, id);
+        }
+    }
+
     /// A group without members.
     pub fn new(id: Arc<str>, now: Now) -> Self {
         Self {
@@ -80,6 +135,10 @@ impl ClassicGroup {
             subscribed_topics: None,
             commits_in_flight: 0,
             assignment_in_flight: false,
+            member_bytes: 0,
+            subscribed_bytes: 0,
+            assignment_bytes: 0,
+            charge: Charge::default(),
         }
     }
 
@@ -90,6 +149,7 @@ impl ClassicGroup {
         for member in members {
             group.insert(member);
         }
+        group.count_assignments();
         group.state = if group.members.is_empty() { State::Empty } else { State::Stable };
         group.protocol_type = protocol_type;
         group
@@ -182,7 +242,7 @@ impl ClassicGroup {
         if self.leader.is_none() {
             self.leader = Some(member.id.clone());
         }
-        self.pending_join.remove(&member.id);
+        self.remove_pending(&member.id);
         self.insert(member);
     }
 
@@ -191,7 +251,10 @@ impl ClassicGroup {
             self.static_members.insert(instance.clone(), member.id.clone());
         }
         self.count_protocols(&member.protocols, true);
-        self.members.insert(member.id.clone(), member);
+        self.member_bytes += member.bytes(&self.id);
+        if let Some(replaced) = self.members.insert(member.id.clone(), member) {
+            self.member_bytes -= replaced.bytes(&self.id);
+        }
     }
 
     /// Removes a member or a pending member; a leader's place goes to another member.
@@ -199,6 +262,7 @@ impl ClassicGroup {
         let removed = self.members.remove(id);
         if let Some(member) = &removed {
             self.awaiting_join -= usize::from(member.awaiting_join.is_some());
+            self.member_bytes -= member.bytes(&self.id);
             self.count_protocols(&member.protocols, false);
             if let Some(instance) = &member.instance_id {
                 self.static_members.remove(instance);
@@ -207,8 +271,14 @@ impl ClassicGroup {
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
         }
-        self.pending_join.remove(id);
+        self.remove_pending(id);
         self.pending_sync.remove(id);
+        footprint::shrink(&mut self.static_members);
+        footprint::shrink(&mut self.supporters);
+        if self.members.is_empty() {
+            // An emptied tree keeps its root node.
+            (self.members, self.pending_sync, self.assignment_bytes) = Default::default();
+        }
         removed
     }
 
@@ -219,6 +289,8 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(&old_id) else { return (None, None) };
         self.awaiting_join -= usize::from(member.awaiting_join.is_some());
         let parked = (member.awaiting_join.take(), member.awaiting_sync.take());
+        self.member_bytes =
+            self.member_bytes + Member::id_bytes(&self.id, new_id) - Member::id_bytes(&self.id, &old_id);
         member.id = new_id.clone();
         member.is_new = false;
         self.members.insert(new_id.clone(), member);
@@ -238,6 +310,7 @@ impl ClassicGroup {
         member.rebalance_timeout_ms = rebalance_ms;
         member.session_timeout_ms = session_ms;
         let new = member.protocols.clone();
+        self.member_bytes = self.member_bytes + Protocol::bytes_of(&new) - Protocol::bytes_of(&old);
         self.count_protocols(&old, false);
         self.count_protocols(&new, true);
     }
@@ -307,15 +380,28 @@ impl ClassicGroup {
     pub fn next_generation(&mut self, now: Now) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol_name = self.select_protocol();
-        self.subscribed_topics = self.read_subscriptions();
+        self.read_subscriptions();
         let next = if self.members.is_empty() { State::Empty } else { State::CompletingRebalance };
         self.transition(next, now);
         self.pending_sync.clear();
         self.assignment_in_flight = false;
     }
 
-    /// The topics all members ask for; `None` when that cannot be known.
-    pub fn read_subscriptions(&self) -> Option<BTreeSet<String>> {
+    /// Reads the topics that the members ask for.
+    pub fn read_subscriptions(&mut self) {
+        self.set_subscribed_topics(self.subscriptions());
+    }
+
+    /// `None` keeps all offsets of a consumer group while it has members.
+    pub fn set_subscribed_topics(&mut self, topics: Option<BTreeSet<String>>) {
+        let names = topics.iter().flatten().map(|topic| text(topic));
+        self.subscribed_bytes =
+            tree(topics.as_ref().map_or(0, BTreeSet::len), size_of::<String>()) + names.sum::<usize>();
+        self.subscribed_topics = topics;
+    }
+
+    /// The topics all members ask for; `None` when that cannot be known, or there are too many.
+    fn subscriptions(&self) -> Option<BTreeSet<String>> {
         if !self.is_consumer_group() {
             return None;
         }
@@ -324,8 +410,24 @@ impl ClassicGroup {
         }
         let name = self.protocol_name.as_deref()?;
         let mut topics = BTreeSet::new();
+        let (mut previous, mut bytes_read): (&[u8], usize) = (&[], 0);
         for member in self.members.values() {
-            topics.extend(crate::coordinator::group::classic::subscription::topics(member.metadata(name)?)?);
+            let list = super::subscription::topic_list(member.metadata(name)?)?;
+            if std::mem::replace(&mut previous, list) == list {
+                continue;
+            }
+            bytes_read += list.len();
+            if bytes_read > SUBSCRIPTIONS_READ_BYTES_MAX {
+                return None;
+            }
+            for topic in super::subscription::topics(list) {
+                if !topics.contains(&*topic) {
+                    topics.insert(topic.into_owned());
+                }
+                if topics.len() > SUBSCRIPTION_TOPICS_MAX {
+                    return None;
+                }
+            }
         }
         Some(topics)
     }
@@ -360,6 +462,8 @@ impl ClassicGroup {
     #[cfg(test)]
     pub fn check(&self) {
         let awaiting = self.members.values().filter(|m| m.awaiting_join.is_some()).count();
+        let pending = self.pending_join.iter().map(|id| Member::id_bytes(&self.id, id));
+        assert_eq!(self.member_bytes, self.members.values().map(|m| m.bytes(&self.id)).chain(pending).sum::<usize>());
         assert_eq!(self.awaiting_join, awaiting, "parked joins are counted");
         assert!(self.leader.as_ref().is_none_or(|id| self.members.contains_key(id)), "the leader is a member");
         assert_eq!(self.leader.is_none(), self.members.is_empty(), "members have a leader");

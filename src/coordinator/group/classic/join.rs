@@ -1,6 +1,8 @@
 //! JoinGroup (`GroupMetadataManager.classicGroupJoin*`).
 
 use crate::base::ErrorCode;
+use crate::base::footprint::text;
+use crate::coordinator::group::budget::member_error;
 use crate::coordinator::group::classic::group::ClassicGroup;
 use crate::coordinator::group::classic::member::{Member, Protocol};
 use crate::coordinator::group::classic::state::State;
@@ -20,6 +22,10 @@ use std::sync::Arc;
 pub(in crate::coordinator::group) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 /// Since this version a returning static leader can be told to skip its assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
+/// Protocols of one member. Clients offer two or three.
+const PROTOCOLS_MAX: usize = 100;
+/// A generated member id ends in a hyphen and a UUID.
+const ID_SUFFIX_BYTES: usize = 37;
 
 impl Groups {
     pub(in crate::coordinator::group) fn join(&mut self, caller: &Caller, request: JoinGroupRequest, step: &mut Step) {
@@ -32,6 +38,9 @@ impl Groups {
         }
         if self.join_consumer(&id, caller, &request, step) || self.join_streams(&id, caller, &request, step) {
             return;
+        }
+        if let Err(error) = self.admit_member(&id, caller, &request) {
+            return step.answer(join_error(&request.member_id, error));
         }
         let unknown = request.member_id.is_empty();
         let is_new = !self.groups.contains_key(&id);
@@ -77,10 +86,39 @@ impl Groups {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let metadata_bytes: usize = request.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum();
-        if metadata_bytes > self.config.member_metadata_bytes_max {
+        if metadata_bytes > self.config.member_metadata_bytes_max || request.protocols.len() > PROTOCOLS_MAX {
             return Err(ErrorCode::InvalidRequest);
         }
         Ok(())
+    }
+
+    /// Whether the state budget has room for the member as `request` describes it.
+    fn admit_member(&self, id: &str, caller: &Caller, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+        let group = self.groups.get(id);
+        let instance = request.group_instance_id.as_deref();
+        let known = group.and_then(|group| match &*request.member_id {
+            "" => group.member(group.static_member(instance?)?),
+            member_id => group.member(member_id),
+        });
+        let members = group.map_or(0, |group| group.members().len());
+        let pending = group.map_or(0, |group| group.pending_join.len());
+        let protocols: usize = request.protocols.iter().map(|it| Protocol::bytes(&it.name, &it.metadata)).sum();
+        let prefix = instance.unwrap_or(&caller.client_id);
+        let more = match known {
+            Some(member) => protocols.saturating_sub(Protocol::bytes_of(&member.protocols)),
+            None if request.member_id.is_empty()
+                || group.is_some_and(|it| it.pending_join.contains(&*request.member_id)) =>
+            {
+                let place = ClassicGroup::table_bytes(members + 1) - ClassicGroup::table_bytes(members);
+                let texts = [&*caller.client_id, &caller.client_host, &request.protocol_type].map(text);
+                let ids = Member::id_bytes(id, prefix) + 2 * (ID_SUFFIX_BYTES + instance.map_or(0, text));
+                place + protocols + ids + texts.iter().sum::<usize>()
+            }
+            // It is refused as unknown.
+            None => return Ok(()),
+        };
+        let bytes = group.map_or_else(|| ClassicGroup::empty_bytes(id), ClassicGroup::bytes);
+        self.admit_group(id, bytes + more, members + pending + 1).map_err(member_error)
     }
 
     /// `group.max.size`, and the bound on members of all groups: each has a session timer.
@@ -117,7 +155,7 @@ impl Groups {
                 self.rejoin_static(id, caller, &request, member_id, step);
             }
             None if caller.api_version >= MEMBER_ID_REQUIRED_FROM => {
-                group.pending_join.insert(member_id.clone());
+                group.add_pending(&member_id);
                 let until = step.now.mono.plus_ms(i64::from(request.session_timeout_ms));
                 self.timers.schedule(Timer::Session(id.clone(), member_id.clone()), until);
                 step.answer(join_error(&member_id, ErrorCode::MemberIdRequired));
@@ -227,9 +265,10 @@ impl Groups {
         group.update(&new_id, owned_protocols(request), rebalance_timeout(request), request.session_timeout_ms);
         group.park_join(&new_id, step.token);
         self.restart_session(id, &new_id, step.now);
-        let Some(group) = self.groups.get_mut(id) else { return };
+        let Some(group) = self.groups.get(id) else { return };
+        let fits = || self.check_append(group.record_bytes()).is_ok();
         match group.state() {
-            State::Stable if group.select_protocol() == group.protocol_name => {
+            State::Stable if group.select_protocol() == group.protocol_name && fits() => {
                 let record = crate::coordinator::group::records::group(group, &group.assignments());
                 let rejoin = StaticRejoin {
                     group: id.clone(),

@@ -3,6 +3,8 @@
 //! Everything here is an owned copy: a slice of a request's frame would keep the frame's buffer
 //! from going home for as long as the member lives.
 
+use crate::base::footprint::{block, text};
+use crate::coordinator::group::budget::timer_bytes;
 use crate::coordinator::group::effects::Token;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -14,6 +16,18 @@ pub struct Protocol {
     pub name: Arc<str>,
     /// Opaque to the broker for all but `consumer` groups.
     pub metadata: Bytes,
+}
+
+impl Protocol {
+    /// The memory of a protocol in a member's list.
+    pub fn bytes(name: &str, metadata: &[u8]) -> usize {
+        size_of::<Self>() + text(name) + block(metadata.len())
+    }
+
+    /// The memory of a member's list.
+    pub fn bytes_of(protocols: &[Self]) -> usize {
+        protocols.iter().map(|protocol| Self::bytes(&protocol.name, &protocol.metadata)).sum()
+    }
 }
 
 /// A member, static or dynamic.
@@ -44,6 +58,18 @@ pub struct Member {
 }
 
 impl Member {
+    /// The memory that a member of `group` holds through its id; all of a pending member.
+    pub fn id_bytes(group: &str, id: &str) -> usize {
+        2 * size_of::<Arc<str>>() + text(id) + timer_bytes(group, id)
+    }
+
+    /// Its memory in `group`, without its assignment and its place in the table of members.
+    pub fn bytes(&self, group: &str) -> usize {
+        let instance = self.instance_id.as_deref().map_or(0, |id| 2 * text(id) + 4 * size_of::<Arc<str>>());
+        let client = text(&self.client_id) + text(&self.client_host);
+        Self::id_bytes(group, &self.id) + instance + client + Protocol::bytes_of(&self.protocols)
+    }
+
     /// The subscription for protocol `name`; `None` when the member does not speak it.
     pub fn metadata(&self, name: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|p| &*p.name == name).map(|p| &p.metadata)

@@ -22,7 +22,8 @@ impl Groups {
         fx: &mut Effects,
     ) {
         answer_parked(classic, ErrorCode::RebalanceInProgress, fx);
-        for member_id in std::mem::take(&mut classic.pending_join) {
+        for member_id in classic.pending_join.clone() {
+            classic.remove(&member_id);
             self.timers.cancel(&Timer::Session(id.clone(), member_id));
         }
         self.timers.cancel(&Timer::Join(id.clone()));
@@ -103,7 +104,12 @@ impl Groups {
             self.append(vec![record], Then::Nothing, step.fx);
             return;
         }
-        let until = step.now.mono.plus_ms(group.rebalance_timeout_ms());
+        let (until, bytes) = (step.now.mono.plus_ms(group.rebalance_timeout_ms()), group.bytes());
+        if self.admit_group(id, bytes, 0).is_err()
+            && let Some(group) = self.groups.get_mut(id)
+        {
+            group.set_subscribed_topics(None);
+        }
         self.answer_joins(id, step);
         self.timers.schedule(Timer::Sync(id.clone()), until);
     }

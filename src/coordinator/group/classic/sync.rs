@@ -2,6 +2,7 @@
 //! and only then to the members.
 
 use crate::base::ErrorCode;
+use crate::base::footprint::block;
 use crate::coordinator::group::classic::state::State;
 use crate::coordinator::group::in_flight::{Assignment, Then};
 use crate::coordinator::group::request::Request;
@@ -69,12 +70,25 @@ impl Groups {
             step.fx.answer(old, sync_error(ErrorCode::RebalanceInProgress));
         }
         self.synced(id, &request.member_id);
-        let Some(group) = self.groups.get_mut(id) else { return };
+        let Some(group) = self.groups.get(id) else { return };
         if !leads || group.assignment_in_flight {
             return;
         }
         let mut given: HashMap<&str, &Bytes> =
             request.assignments.iter().map(|a| (&*a.member_id, &a.assignment)).collect();
+        let sizes = || group.members().map(|member| given.get(&*member.id).map_or(0, |share| share.len()));
+        let bytes: usize = sizes().map(block).sum();
+        let fits = self.check_append(group.record_bytes() + sizes().sum::<usize>()).map_err(|refusal| refusal.code);
+        let admit = |()| {
+            self.admit_group(id, group.bytes() - group.assignment_bytes + bytes, 0)
+                .map_err(|_| ErrorCode::CoordinatorNotAvailable)
+        };
+        if let Err(error) = fits.and_then(admit) {
+            self.answer_syncs(id, Err(error), step);
+            return self.rebalance_or_complete(id, step);
+        }
+        let Some(group) = self.groups.get_mut(id) else { return };
+        group.assignment_bytes = bytes;
         let mut assignment = HashMap::with_capacity(group.members().len());
         for member in group.members() {
             let share = given.remove(&*member.id).map(|b| Bytes::copy_from_slice(b)).unwrap_or_default();

@@ -178,18 +178,18 @@ impl Plan {
     }
 
     /// The target of the group's epoch, a new one if it is time; the plan's member's share of it.
-    pub fn retarget(&mut self, ground: &Ground, before: &ConsumerMember) -> (i32, Rc<Partitions>) {
+    pub fn retarget(&mut self, ground: &Ground, before: &ConsumerMember) -> Result<(i32, Rc<Partitions>), Refusal> {
         let group = ground.group;
         let last = group.target_epoch;
         if last.epoch >= self.epoch || !last.is_next_due(ground.assignment_interval_ms, ground.now) {
-            return self.standing_target(ground);
+            return Ok(self.standing_target(ground));
         }
         let members = group.members.len() + usize::from(!self.has_place_in(group));
         let kind = group.subscriptions_with(before, &self.member).kind(members);
         let assignor = group.preferred_assignor(before, &self.member).unwrap_or(ground.config.default_assignor());
-        let target = next_target(group, &self.member, self.epoch, kind, assignor, ground.image, ground.now);
+        let target = next_target(group, &self.member, self.epoch, kind, assignor, ground.image, ground.now)?;
         self.entries.extend(target.entries);
-        (self.epoch, target.of_member)
+        Ok((self.epoch, target.of_member))
     }
 
     /// The last target; that of the plan's member, or of the static member whose place it takes.

@@ -10,6 +10,7 @@ use super::partitions::{self, Partitions};
 use crate::base::{ErrorCode, Uuid};
 use crate::coordinator::codec::prefixed;
 use crate::coordinator::group::Groups;
+use crate::coordinator::group::budget::check_subscription;
 use crate::coordinator::group::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
 use crate::coordinator::group::classic::join::{
     MEMBER_ID_REQUIRED_FROM, join_error, owned_protocols, rebalance_timeout,
@@ -142,6 +143,7 @@ impl Groups {
         let protocol = request.protocols.first().ok_or_else(|| inconsistent("The member has no protocol."))?;
         let subscription = read_subscription(&protocol.metadata)
             .ok_or_else(|| Refusal::new(ErrorCode::UnknownServerError, "The subscription cannot be read."))?;
+        check_subscription(subscription.topics.len())?;
         let downgraded = group.downgrades_with(request).filter(|_| self.may_downgrade(group)).cloned();
         let mut entries = Vec::new();
         let mut replaced = None;
@@ -164,8 +166,12 @@ impl Groups {
         let mut ground = self.ground(group, &settings, &mut hashes, step);
         let planned = Plan::begin(&mut ground, entries, &member, updated).and_then(|mut plan| {
             let standing = group.target_epoch.epoch >= plan.epoch;
-            let target =
-                if downgraded.is_some() { plan.standing_target(&ground) } else { plan.retarget(&ground, &member) };
+            let target = if downgraded.is_some() {
+                self.admit_entries(group, &plan.entries)?;
+                plan.standing_target(&ground)
+            } else {
+                self.admitted_target(&ground, &mut plan, &member, member.epoch == 0)?
+            };
             if downgraded.is_none() || standing {
                 plan.step_to(&ground, target, Some(&owned))?;
             }

@@ -7,7 +7,9 @@ use super::classic_member::{assignment_bytes, read_assignment, read_subscription
 use super::entry::{Entry, GroupEpoch, TargetEpoch};
 use super::member::{ClassicMetadata, ConsumerMember};
 use super::partitions::{self, Partitions};
+use super::size;
 use crate::base::{ErrorCode, Now};
+use crate::coordinator::group::budget::check_subscription;
 use crate::coordinator::group::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
 use crate::coordinator::group::classic::member::Member;
 use crate::coordinator::group::classic::state::State;
@@ -111,9 +113,14 @@ impl Groups {
         let protocol = classic.protocol_name.clone().or_else(|| classic.select_protocol());
         let protocol = protocol.ok_or_else(|| refuse("its members have no protocol in common"))?;
         let mut members = Vec::with_capacity(classic.members().len());
+        let (mut bytes, mut record_bytes) = (0, 0);
         for member in classic.members() {
-            let upgraded = self.upgraded_member(member, &protocol, classic.generation);
-            members.push(Rc::new(upgraded.map_err(refuse)?));
+            record_bytes += 3 * id.len() + member.protocols.iter().map(|it| it.metadata.len()).sum::<usize>();
+            self.check_append(record_bytes)?;
+            let upgraded = self.upgraded_member(member, &protocol, classic.generation).map_err(refuse)?;
+            bytes += size::member_bytes(id, &upgraded) + size::assigned_bytes(&upgraded);
+            self.admit_group(id, bytes, members.len() + 1)?;
+            members.push(Rc::new(upgraded));
         }
         let epoch = classic.generation;
         let mut group = ConsumerGroup::new(id.clone());
@@ -136,6 +143,7 @@ impl Groups {
     fn upgraded_member(&self, member: &Member, protocol: &str, epoch: i32) -> Result<ConsumerMember, &'static str> {
         const MALFORMED: &str = "the embedded consumer protocol is malformed";
         let subscription = member.metadata(protocol).and_then(read_subscription).ok_or(MALFORMED)?;
+        check_subscription(subscription.topics.len()).map_err(|_| "a member subscribes to too many topics")?;
         let assigned = match member.assignment.is_empty() {
             true => Partitions::new(),
             false => {
@@ -209,7 +217,7 @@ impl Groups {
         let first = classic.members().next().map(|member| member.id.clone());
         classic.leader = first;
         classic.protocol_name = classic.select_protocol();
-        classic.subscribed_topics = classic.read_subscriptions();
+        classic.read_subscriptions();
         classic.commits_in_flight = group.commits_in_flight;
         let protocol = classic.protocol_name.clone();
         for (member, target) in &members {
@@ -218,6 +226,7 @@ impl Groups {
             let target = target.clone().unwrap_or_default();
             own.assignment = assignment_bytes(&target, &self.image, &metadata);
         }
+        classic.count_assignments();
         tracing::info!(group = %id, members = members.len(), "converting a consumer group to a classic group");
         let mut written: Vec<Record> = ends.iter().map(|entry| entry.record(id)).collect();
         written.push(records::group(&classic, &classic.assignments()));

@@ -10,6 +10,7 @@ use super::partitions::{self, Owned, Partitions};
 use super::{ConsumerGroup, TopicHashes};
 use crate::base::{ErrorCode, Uuid};
 use crate::coordinator::group::Groups;
+use crate::coordinator::group::budget::check_subscription;
 use crate::coordinator::group::effects::Step;
 use crate::coordinator::group::request::{Answer, Caller, Request};
 use crate::metadata::{ConfigMap, ResourceType};
@@ -96,6 +97,7 @@ impl Groups {
             _ if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
             _ => {}
         }
+        check_subscription(request.subscribed_topic_names.as_ref().map_or(0, Vec::len))?;
         let assignors = &self.config.consumer.assignors;
         match request.server_assignor.as_deref() {
             Some(name) if !assignors.iter().any(|assignor| assignor.name() == name) => {
@@ -193,9 +195,33 @@ impl Groups {
         };
         let updated = updated_member(&member, caller, request);
         let mut plan = Plan::begin(&mut ground, entries, &member, updated)?;
-        let target = plan.retarget(&ground, &member);
+        let target = self.admitted_target(&ground, &mut plan, &member, joins)?;
         plan.step_to(&ground, target, owned.as_ref())?;
         Ok((member, replaced, plan))
+    }
+
+    /// Checks `plan` against the limits, with a new target if one is due. Where only the target exceeds them, a member
+    /// that does not join goes on with the last one.
+    pub(super) fn admitted_target(
+        &self,
+        ground: &Ground,
+        plan: &mut Plan,
+        before: &ConsumerMember,
+        joins: bool,
+    ) -> Result<(i32, Rc<Partitions>), Refusal> {
+        self.admit_entries(ground.group, &plan.entries)?;
+        let own = plan.entries.len();
+        let admit = |target, entries: &[Entry]| match entries.len() > own {
+            true => self.admit_entries(ground.group, entries).map(|()| target),
+            false => Ok(target),
+        };
+        match plan.retarget(ground, before).and_then(|target| admit(target, &plan.entries)) {
+            Err(_) if !joins => {
+                plan.entries.truncate(own);
+                Ok(plan.standing_target(ground))
+            }
+            outcome => outcome,
+        }
     }
 
     /// What a decision about `group` is made on.

@@ -20,6 +20,7 @@ mod partitions;
 mod reconcile;
 mod regex;
 mod regex_scan;
+mod size;
 mod subscription;
 mod target;
 mod timers;
@@ -39,7 +40,8 @@ pub use regex::RegexScans;
 pub use regex_scan::{RegexScan, ScanLimits, ScanOutcome};
 pub use subscription::{Count, SubscriptionType};
 
-use crate::base::{Now, Uuid};
+use crate::base::state_budget::Charge;
+use crate::base::{Now, Uuid, footprint};
 use crate::coordinator::group::refresh::Refresh;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -93,6 +95,9 @@ pub struct ConsumerGroup {
     pub(super) refresh: Option<Refresh>,
     /// Commits accepted but not yet in the log; the group is not deleted below them.
     pub commits_in_flight: usize,
+    size: size::Size,
+    /// Its part of the state budget.
+    pub charge: Charge,
 }
 
 /// What takes an entry back.
@@ -132,6 +137,8 @@ impl ConsumerGroup {
             partition_epochs: HashMap::new(),
             refresh: None,
             commits_in_flight: 0,
+            size: size::Size::default(),
+            charge: Charge::default(),
         }
     }
 
@@ -248,10 +255,13 @@ impl ConsumerGroup {
     }
 
     fn put_target(&mut self, id: &Arc<str>, value: Option<Rc<Partitions>>) -> Option<Rc<Partitions>> {
-        match value {
+        self.size.targets += value.as_deref().map_or(0, size::target_bytes);
+        let old = match value {
             Some(value) => self.target.insert(id.clone(), value),
             None => self.target.remove(id),
-        }
+        };
+        self.size.targets -= old.as_deref().map_or(0, size::target_bytes);
+        old
     }
 
     fn put_regex(&mut self, regex: &Arc<str>, value: Option<Rc<Resolved>>) -> Option<Rc<Resolved>> {
@@ -259,6 +269,8 @@ impl ConsumerGroup {
             Some(value) => self.resolved.insert(regex.clone(), value.clone()),
             None => self.resolved.remove(regex),
         };
+        let bytes = |it: Option<&_>| it.map_or(0, |resolved| size::resolved_bytes(&self.id, regex, resolved));
+        self.size.subscriptions = self.size.subscriptions + bytes(value.as_deref()) - bytes(old.as_deref());
         for topic in old.iter().flat_map(|old| &old.topics) {
             subscription::count_regex(&mut self.subscribed, topic, false);
         }
@@ -291,10 +303,15 @@ impl ConsumerGroup {
                 self.static_members.insert(instance.clone(), id.clone());
             }
         }
+        footprint::shrink(&mut self.static_members);
+        footprint::shrink(&mut self.partition_epochs);
         old
     }
 
     fn count_member(&mut self, member: &ConsumerMember, up: bool) {
+        let change = |total: &mut usize, bytes: usize| *total = if up { *total + bytes } else { *total - bytes };
+        change(&mut self.size.subscriptions, size::member_bytes(&self.id, member));
+        change(&mut self.size.assigned, size::assigned_bytes(member));
         for topic in &*member.topics {
             subscription::count_name(&mut self.subscribed, topic, up);
         }
@@ -309,6 +326,9 @@ impl ConsumerGroup {
             for protocol in &classic.protocols {
                 let count = self.classic_protocols.entry(protocol.name.clone()).or_default();
                 *count = if up { *count + 1 } else { count.saturating_sub(1) };
+                if *count == 0 {
+                    self.classic_protocols.remove(&protocol.name);
+                }
             }
         }
     }

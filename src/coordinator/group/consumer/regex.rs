@@ -81,7 +81,10 @@ impl Groups {
         {
             let entries = group.take_resolved(outcome, &self.image, &mut self.hashes, step.now);
             tracing::debug!(group = %id, patterns = entries.len(), "resolved regular expression subscriptions");
-            self.change(&id, entries, step.fx);
+            // Where the outcome is refused, the patterns keep their topics until the next look-up.
+            if self.consumers.get(&id).is_some_and(|group| self.admit_entries(group, &entries).is_ok()) {
+                self.change(&id, entries, step.fx);
+            }
         }
         self.start_next_scan(step);
     }

@@ -25,9 +25,14 @@ impl Groups {
         if let Some(id) = self.busy_id(&request.group_id) {
             return self.defer(&id, Request::Commit(caller, request), step);
         }
-        if let Err(error) = self.check_commit(&caller, &request, step) {
-            return step.answer(crate::coordinator::group::request::commit_error(&request, error));
-        }
+        let offsets = request.topics.iter().map(|topic| {
+            (&*topic.name, topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref())))
+        });
+        let checked = self.check_commit(&caller, &request, step);
+        let admission = match checked.and_then(|()| self.admit_commit(&request.group_id, offsets)) {
+            Ok(admission) => admission,
+            Err(error) => return step.answer(crate::coordinator::group::request::commit_error(&request, error)),
+        };
         let group: Arc<str> = Arc::from(&*request.group_id);
         let mut records = Vec::new();
         let mut entries = Vec::new();
@@ -36,7 +41,8 @@ impl Groups {
             let name: Arc<str> = Arc::from(&*topic.name);
             let mut answers = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let error = self.check_metadata(partition);
+                let (key, metadata) = ((&*group, &*name, partition.partition_index), &partition.committed_metadata);
+                let error = self.partition_error(&admission, key, metadata.as_deref()).unwrap_or(ErrorCode::None);
                 if error == ErrorCode::None {
                     let committed = committed_offset(&request, topic, partition, step.now);
                     records.push(crate::coordinator::group::records::offset(
@@ -63,7 +69,7 @@ impl Groups {
             return step.answer(response);
         }
         self.count_commit(&group, true);
-        self.append(records, Then::Commit(Commit { group, entries }), step.fx);
+        self.append(records, Then::Commit(Commit { group, entries, _reserved: admission.reserved }), step.fx);
         let refused = Request::Commit(caller, request);
         self.answer_after(self.last_append, step.token, response, refused);
     }
@@ -96,13 +102,9 @@ impl Groups {
         Ok(())
     }
 
-    fn check_metadata(&self, partition: &OffsetCommitRequestPartition) -> ErrorCode {
-        let too_long = self.is_too_long(partition.committed_metadata.as_deref());
-        if too_long { ErrorCode::OffsetMetadataTooLarge } else { ErrorCode::None }
-    }
-
     pub(in crate::coordinator::group) fn is_too_long(&self, metadata: Option<&str>) -> bool {
-        metadata.map_or(0, |m| m.encode_utf16().count()) > self.config.offset_metadata_max
+        let max = self.config.offset_metadata_max;
+        metadata.is_some_and(|text| text.len() > max && text.encode_utf16().count() > max)
     }
 
     /// The commit's records are in the log, the first at `outcome`; or they could not be written.
@@ -135,6 +137,7 @@ impl Groups {
     pub(in crate::coordinator::group) fn hold_group(&mut self, id: &Arc<str>, now: Now) {
         if !self.shares.contains_key(id) && !self.is_other_kind(id) {
             self.groups.insert(id.clone(), ClassicGroup::new(id.clone(), now));
+            self.settle(id);
         }
     }
 }

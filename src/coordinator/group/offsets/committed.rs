@@ -1,7 +1,10 @@
 //! Committed offsets by group, topic and partition, and those an open transaction may commit
 //! (`OffsetMetadataManager`).
 
+use crate::base::footprint::{self, slot, text, tree};
+use crate::base::state_budget::{Budget, Charge};
 use crate::base::{Now, Offset, TimestampMs, Uuid};
+use crate::coordinator::group::budget::long_id_bytes;
 use crate::coordinator::group::offsets::open_transactions::OpenTransactions;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -64,32 +67,108 @@ pub struct Offsets {
     count: usize,
     /// Until each transaction's marker.
     pending: OpenTransactions,
+    /// The memory of each group in `by_group`, and of all.
+    bytes_by_group: HashMap<Arc<str>, usize>,
+    bytes: usize,
+    budget: Budget,
+    charge: Charge,
 }
 
-/// True where there was none before.
-pub(in crate::coordinator::group) fn put(
-    groups: &mut HashMap<Arc<str>, GroupOffsets>,
-    key: Key,
-    value: OffsetAndMetadata,
-) -> bool {
-    groups.entry(key.group).or_default().entry(key.topic).or_default().insert(key.partition, value).is_none()
+/// The memory of a group's entry in a table of offsets, without its topics.
+pub fn group_bytes(group: &str) -> usize {
+    let topics = tree(1, size_of::<(Arc<str>, BTreeMap<i32, OffsetAndMetadata>)>());
+    slot(size_of::<(Arc<str>, GroupOffsets)>()) + slot(size_of::<(Arc<str>, usize)>()) + text(group) + topics
 }
 
-/// True where there was one.
-pub(in crate::coordinator::group) fn remove(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key) -> bool {
-    let Some(topics) = groups.get_mut(&key.group) else { return false };
-    let Some(partitions) = topics.get_mut(&key.topic) else { return false };
-    let removed = partitions.remove(&key.partition).is_some();
+/// The memory of so many offsets of a topic, without their metadata.
+pub fn topic_bytes(group: &str, topic: &str, offsets: usize) -> usize {
+    match offsets {
+        0 => 0,
+        _ => text(topic) + tree(offsets, size_of::<(i32, OffsetAndMetadata)>()) + offsets * long_id_bytes(group),
+    }
+}
+
+/// The memory of all offsets of a group.
+pub fn bytes_of(group: &str, topics: &GroupOffsets) -> usize {
+    let of_topic = |(topic, partitions): (&Arc<str>, &BTreeMap<i32, OffsetAndMetadata>)| {
+        let metadata = partitions.values().map(|value| text(&value.metadata));
+        topic_bytes(group, topic, partitions.len()) + metadata.sum::<usize>()
+    };
+    group_bytes(group) + topics.iter().map(of_topic).sum::<usize>()
+}
+
+/// Returns whether there was none before, and by how many bytes the table grew.
+pub fn put(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key, value: OffsetAndMetadata) -> (bool, isize) {
+    let mut added = text(&value.metadata);
+    let topics = groups.entry(key.group.clone()).or_default();
+    added += if topics.is_empty() { group_bytes(&key.group) } else { 0 };
+    let partitions = topics.entry(key.topic.clone()).or_default();
+    let replaced = partitions.insert(key.partition, value);
+    let removed = match &replaced {
+        Some(old) => text(&old.metadata),
+        None => {
+            added += topic_bytes(&key.group, &key.topic, partitions.len());
+            topic_bytes(&key.group, &key.topic, partitions.len() - 1)
+        }
+    };
+    (replaced.is_none(), added.cast_signed() - removed.cast_signed())
+}
+
+/// Returns the bytes that were freed; `None` where there was no such offset.
+pub fn remove(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key) -> Option<usize> {
+    let topics = groups.get_mut(&key.group)?;
+    let partitions = topics.get_mut(&key.topic)?;
+    let removed = partitions.remove(&key.partition)?;
+    let [before, after] = [1, 0].map(|more| topic_bytes(&key.group, &key.topic, partitions.len() + more));
+    let mut freed = text(&removed.metadata) + before - after;
     if partitions.is_empty() {
         topics.remove(&key.topic);
     }
     if topics.is_empty() {
         groups.remove(&key.group);
+        footprint::shrink(groups);
+        freed += group_bytes(&key.group);
     }
-    removed
+    Some(freed)
 }
 
 impl Offsets {
+    /// Charges the offsets to `budget` from now on.
+    pub fn set_budget(&mut self, budget: Budget) {
+        (self.budget, self.charge) = (budget, Charge::default());
+        self.settle();
+    }
+
+    /// The memory of a group's committed offsets.
+    pub fn bytes(&self, group: &str) -> usize {
+        self.bytes_by_group.get(group).copied().unwrap_or(0)
+    }
+
+    fn resize(&mut self, group: &Arc<str>, change: isize) {
+        let bytes = self.bytes_by_group.entry(group.clone()).or_default();
+        *bytes = bytes.saturating_add_signed(change);
+        if *bytes == 0 {
+            self.bytes_by_group.remove(group);
+            footprint::shrink(&mut self.bytes_by_group);
+        }
+        self.bytes = self.bytes.saturating_add_signed(change);
+        self.settle();
+    }
+
+    fn settle(&mut self) {
+        self.budget.set(&mut self.charge, self.bytes + self.pending.bytes());
+    }
+
+    /// The running totals are those of the tables.
+    #[cfg(test)]
+    pub fn check(&self) {
+        let total = |groups: &HashMap<_, _>| {
+            groups.iter().map(|(id, topics): (&Arc<str>, _)| bytes_of(id, topics)).sum::<usize>()
+        };
+        assert_eq!((self.bytes, self.bytes_by_group.values().sum()), (total(&self.by_group), self.bytes));
+        assert_eq!(self.charge.bytes(), self.bytes + 2 * self.pending.by_producer().map(total).sum::<usize>());
+    }
+
     /// The offsets of a group.
     pub fn group(&self, group: &str) -> Option<&GroupOffsets> {
         self.by_group.get(group)
@@ -102,7 +181,11 @@ impl Offsets {
 
     /// Takes a committed offset.
     pub fn put(&mut self, key: Key, value: OffsetAndMetadata) {
-        self.count += usize::from(put(&mut self.by_group, key, value));
+        let (is_new, grown) = put(&mut self.by_group, &key, value);
+        self.count += usize::from(is_new);
+        if grown != 0 {
+            self.resize(&key.group, grown);
+        }
     }
 
     /// How many committed offsets there are.
@@ -113,18 +196,24 @@ impl Offsets {
     /// Takes an offset that counts once `producer_id`'s transaction commits.
     pub fn put_pending(&mut self, producer_id: i64, key: Key, value: OffsetAndMetadata) {
         self.pending.put(producer_id, key, value);
+        self.settle();
     }
 
     /// Forgets an offset, also where a transaction would commit it.
     pub fn remove(&mut self, key: &Key) {
-        self.count -= usize::from(remove(&mut self.by_group, key));
+        if let Some(freed) = remove(&mut self.by_group, key) {
+            self.count -= 1;
+            self.resize(&key.group, -freed.cast_signed());
+        }
         self.pending.remove(key);
+        self.settle();
     }
 
     /// `producer_id`'s transaction has ended. Of a committed one, offsets count that are not older
     /// in the log than what stands there.
     pub fn end_transaction(&mut self, producer_id: i64, committed: bool) {
         let ended = self.pending.end(producer_id);
+        self.settle();
         for (group, topics) in ended.into_iter().filter(|_| committed) {
             for (topic, partitions) in topics {
                 for (partition, value) in partitions {

@@ -3,7 +3,6 @@
 use crate::base::Now;
 use crate::coordinator::group::classic::group::ClassicGroup;
 use crate::coordinator::group::classic::state::State;
-use crate::coordinator::group::in_flight::{Removed, Then};
 use crate::coordinator::group::offsets::committed::{Key, OffsetAndMetadata};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Groups, Step};
@@ -111,17 +110,6 @@ impl Groups {
     pub(in crate::coordinator::group) fn schedule_expiry(&mut self, now: Now) {
         let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
         self.timers.schedule(Timer::Expiry, now.mono.plus_ms(interval_ms));
-    }
-
-    fn remove_groups(&mut self, groups: &[Arc<str>], step: &mut Step) {
-        for chunk in groups.chunks(crate::coordinator::group::admin::TOMBSTONES_PER_APPEND) {
-            for id in chunk {
-                self.bury(id, step);
-            }
-            let records = chunk.iter().map(|id| crate::coordinator::group::records::group_tombstone(id)).collect();
-            let removed = Removed { offsets: Vec::new(), groups: chunk.to_vec() };
-            self.append(records, Then::Removed(removed), step.fx);
-        }
     }
 
     /// Collects a group's expired offsets but for those in topics that are read; true when none is left over.

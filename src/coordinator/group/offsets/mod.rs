@@ -1,5 +1,6 @@
 //! Committed offsets: committing, fetching, deleting, expiring, and those in transactions.
 
+mod admission;
 pub(super) mod bound;
 pub(super) mod commit;
 pub(super) mod committed;

@@ -10,6 +10,7 @@ use crate::protocol::messages::offset_delete_request::{OffsetDeleteRequest, Offs
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Groups {
@@ -19,7 +20,9 @@ impl Groups {
         }
         let group: Arc<str> = Arc::from(&*request.group_id);
         let mut keys = Vec::new();
-        let topics = request.topics.iter().map(|topic| self.delete_topic(&group, topic, &mut keys)).collect();
+        let mut left = self.all_keys(&group).into_iter().map(|key| (key.topic, key.partition)).collect();
+        let topics =
+            request.topics.iter().map(|topic| self.delete_topic(&group, topic, &mut left, &mut keys)).collect();
         let response = OffsetDeleteResponse { topics, ..Default::default() };
         if keys.is_empty() {
             return step.answer(response);
@@ -48,10 +51,12 @@ impl Groups {
         }
     }
 
+    /// Moves the offsets that are to go from `left` to `keys`.
     fn delete_topic(
         &self,
         group: &Arc<str>,
         topic: &OffsetDeleteRequestTopic,
+        left: &mut BTreeSet<(Arc<str>, i32)>,
         keys: &mut Vec<Key>,
     ) -> OffsetDeleteResponseTopic {
         let classic = self.groups.get(group).is_some_and(|group| group.is_subscribed(&topic.name));
@@ -62,9 +67,8 @@ impl Groups {
         let name: Arc<str> = Arc::from(&*topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let key = Key::new(group, &name, partition.partition_index);
-            if !subscribed && self.has_offset(&key) && !keys.contains(&key) {
-                keys.push(key);
+            if !subscribed && left.remove(&(name.clone(), partition.partition_index)) {
+                keys.push(Key::new(group, &name, partition.partition_index));
             }
             partitions.push(OffsetDeleteResponsePartition {
                 partition_index: partition.partition_index,
@@ -72,12 +76,5 @@ impl Groups {
             });
         }
         OffsetDeleteResponseTopic { name: topic.name.clone(), partitions }
-    }
-
-    /// Committed, about to be, or in an open transaction.
-    fn has_offset(&self, key: &Key) -> bool {
-        self.offsets.get(&key.group, &key.topic, key.partition).is_some()
-            || self.offsets.pending_keys(&key.group).contains(key)
-            || self.commits_in_flight(&key.group).any(|other| other == *key)
     }
 }

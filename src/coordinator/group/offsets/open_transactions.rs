@@ -1,7 +1,7 @@
 //! Offsets in open transactions: what each producer's commits, and who holds an offset
 //! (`OffsetMetadataManager.openTransactions`).
 
-use crate::coordinator::group::offsets::committed::{GroupOffsets, Key, OffsetAndMetadata, put, remove};
+use crate::coordinator::group::offsets::committed::{GroupOffsets, Key, OffsetAndMetadata, bytes_of, put, remove};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -13,14 +13,22 @@ type Holders = HashMap<Arc<str>, BTreeMap<i32, BTreeSet<i64>>>;
 pub struct OpenTransactions {
     by_producer: HashMap<i64, HashMap<Arc<str>, GroupOffsets>>,
     holders: HashMap<Arc<str>, Holders>,
+    /// The memory of `by_producer`.
+    bytes: usize,
 }
 
 impl OpenTransactions {
+    /// The memory of both maps, which are of about the same size.
+    pub fn bytes(&self) -> usize {
+        2 * self.bytes
+    }
+
     /// Takes an offset that counts once `producer_id`'s transaction commits.
     pub fn put(&mut self, producer_id: i64, key: Key, value: OffsetAndMetadata) {
         let topics = self.holders.entry(key.group.clone()).or_default();
         topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default().insert(producer_id);
-        put(self.by_producer.entry(producer_id).or_default(), key, value);
+        let (_, grown) = put(self.by_producer.entry(producer_id).or_default(), &key, value);
+        self.bytes = self.bytes.saturating_add_signed(grown);
     }
 
     /// Forgets an offset in all transactions.
@@ -36,7 +44,7 @@ impl OpenTransactions {
         }
         for producer in producers {
             let Some(groups) = self.by_producer.get_mut(&producer) else { continue };
-            remove(groups, key);
+            self.bytes -= remove(groups, key).unwrap_or(0);
             if groups.is_empty() {
                 self.by_producer.remove(&producer);
             }
@@ -47,6 +55,7 @@ impl OpenTransactions {
     pub fn end(&mut self, producer_id: i64) -> HashMap<Arc<str>, GroupOffsets> {
         let ended = self.by_producer.remove(&producer_id).unwrap_or_default();
         for (group, topics) in &ended {
+            self.bytes -= bytes_of(group, topics);
             for (topic, partitions) in topics {
                 partitions.keys().for_each(|partition| self.let_go(producer_id, group, topic, *partition));
             }

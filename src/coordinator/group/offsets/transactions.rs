@@ -26,17 +26,23 @@ impl Groups {
         if let Some(id) = self.busy_id(&request.group_id) {
             return self.defer(&id, Request::TxnCommit(caller, request, sure), step);
         }
-        if let Err(error) = self.check_txn_commit(&request) {
-            return step.answer(txn_commit_error(&request, error));
-        }
+        let offsets = request.topics.iter().map(|topic| {
+            (&*topic.name, topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref())))
+        });
+        let admission =
+            match self.check_txn_commit(&request).and_then(|()| self.admit_commit(&request.group_id, offsets)) {
+                Ok(admission) => admission,
+                Err(error) => return step.answer(txn_commit_error(&request, error)),
+            };
         let group: Arc<str> = Arc::from(&*request.group_id);
         let mut response = txn_commit_error(&request, ErrorCode::None);
         let (mut records, mut entries) = (Vec::new(), Vec::new());
         for (topic, answers) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = Arc::from(&*topic.name);
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
-                if self.is_too_long(partition.committed_metadata.as_deref()) {
-                    answer.error_code = ErrorCode::OffsetMetadataTooLarge.code();
+                let key = (&*group, &*name, partition.partition_index);
+                if let Some(error) = self.partition_error(&admission, key, partition.committed_metadata.as_deref()) {
+                    answer.error_code = error.code();
                     continue;
                 }
                 let pending = pending_offset(partition, step.now);
@@ -55,7 +61,8 @@ impl Groups {
         self.count_commit(&group, true);
         let producer = ProducerId(request.producer_id);
         let batch = Batch::Transactional(producer, ProducerEpoch(request.producer_epoch), sure);
-        self.append_as(batch, records, Then::Pending(producer, Commit { group, entries }), step.fx);
+        let commit = Commit { group, entries, _reserved: admission.reserved };
+        self.append_as(batch, records, Then::Pending(producer, commit), step.fx);
         let refused = Request::TxnCommit(caller, request, sure);
         self.answer_after(self.last_append, step.token, response, refused);
     }

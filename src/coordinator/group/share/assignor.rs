@@ -70,16 +70,20 @@ fn among(members: &BTreeMap<Arc<str>, Wish>, ids: &[&Arc<str>], places: &[Place]
         own.push(kept);
     }
     // The places with the fewest members are given away first.
+    let mut free: BTreeSet<(usize, Place)> =
+        holders.into_iter().filter(|(_, count)| *count < sharing).map(|(place, count)| (count, place)).collect();
     for (index, own) in own.iter_mut().enumerate() {
         while own.len() < wanted(index) {
-            let free = holders.iter_mut().filter(|(place, count)| **count < sharing && !own.contains(*place));
-            let Some((place, count)) = free.min_by_key(|(_, count)| **count) else { break };
-            *count += 1;
-            own.insert(*place);
+            let Some(&(count, place)) = free.iter().find(|(_, place)| !own.contains(place)) else { break };
+            free.remove(&(count, place));
+            if count + 1 < sharing {
+                free.insert((count + 1, place));
+            }
+            own.insert(place);
         }
     }
     // Rounding may leave a place to nobody: the member with the least takes it.
-    for (place, _) in holders.iter().filter(|(_, count)| **count == 0) {
+    for (_, place) in free.iter().filter(|(count, _)| *count == 0) {
         if let Some(least) = own.iter_mut().min_by_key(|own| own.len()) {
             least.insert(*place);
         }

@@ -5,7 +5,8 @@ use super::assignor::{Wish, assign};
 use super::initialize::Initialize;
 use super::state::{Current, Entry, Member, ShareGroup, State, Subscription};
 use crate::base::{ErrorCode, Now};
-use crate::coordinator::group::consumer::TargetEpoch;
+use crate::coordinator::group::budget::{GROUP_TOPICS_MAX, check_subscription, too_many_topics};
+use crate::coordinator::group::consumer::{self, TargetEpoch};
 use crate::coordinator::group::request::{Caller, Request};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Groups, Step};
@@ -13,14 +14,23 @@ use crate::metadata::MetadataImage;
 use crate::protocol::Str;
 use crate::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The member leaves.
 pub const LEAVE_EPOCH: i32 = -1;
 
+/// Partitions that the assignor hands out: those of each different subscription.
+const ASSIGNED_MAX: usize = 250_000;
+
 /// Why a heartbeat is refused.
 pub struct Refusal(pub ErrorCode, pub String);
+
+impl From<consumer::Refusal> for Refusal {
+    fn from(refusal: consumer::Refusal) -> Self {
+        Self(refusal.code, refusal.message)
+    }
+}
 
 impl Groups {
     pub(in crate::coordinator::group) fn share_heartbeat(
@@ -32,9 +42,17 @@ impl Groups {
         let outcome = match check(&request) {
             Err(refusal) => Err(refusal),
             Ok(()) if request.member_epoch == LEAVE_EPOCH => self.share_leave(&request, step),
-            Ok(()) => self.share_beat(&caller, &request, step),
+            Ok(()) => self.share_beat(&caller, &request, true, step).or_else(|refusal| match refusal.0 {
+                // A member goes on with what it has where more does not fit.
+                ErrorCode::CoordinatorNotAvailable | ErrorCode::GroupMaxSizeReached if request.member_epoch > 0 => {
+                    self.share_refused(&request.group_id);
+                    self.share_beat(&caller, &request, false, step)
+                }
+                _ => Err(refusal),
+            }),
         };
         if let Err(Refusal(error, message)) = outcome {
+            self.share_refused(&request.group_id);
             let response = ShareGroupHeartbeatResponse {
                 error_code: error.code(),
                 error_message: Some(message.into()),
@@ -44,10 +62,12 @@ impl Groups {
         }
     }
 
+    /// Without `may_grow` there is no new target, and no partition is begun.
     fn share_beat(
         &mut self,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
+        may_grow: bool,
         step: &mut Step,
     ) -> Result<(), Refusal> {
         let group: Arc<str> = Arc::from(&*request.group_id);
@@ -62,15 +82,15 @@ impl Groups {
         } else {
             check_epoch(share, &group, &id, request.member_epoch)
         };
-        if let Err(refusal) = result {
-            if share.tail == State::default() && share.in_flight == 0 {
-                self.shares.remove(&group);
-            }
-            return Err(refusal);
-        }
+        result?;
         let mut beat = Beat { next: share.tail.clone(), entries: Vec::new(), id: id.clone(), now: step.now };
         let before = beat.next.members.get(&id).cloned().unwrap_or_default();
         let subscription_changed = beat.subscribe(caller, request, &before);
+        if subscription_changed
+            && beat.next.members.values().map(|it| it.topics.len()).sum::<usize>() > GROUP_TOPICS_MAX
+        {
+            return Err(too_many_topics().into());
+        }
         let bump =
             subscription_changed || (beat.next.target_epoch.epoch >= beat.next.epoch && beat.has_more_to_assign());
         if bump || share.look_again {
@@ -83,9 +103,14 @@ impl Groups {
             }
         }
         let settings = self.config.share_settings(&self.image, &group);
-        beat.assign(&self.image, i64::from(settings.assignment_interval_ms));
+        if may_grow {
+            beat.assign(&self.image, i64::from(settings.assignment_interval_ms))?;
+        }
         beat.reconcile(subscription_changed);
-        let initialize = self.share_initialize(&group, &mut beat);
+        let initialize = if may_grow { self.share_initialize(&group, &mut beat) } else { None };
+        if !beat.entries.is_empty() {
+            self.admit_share(&group, &beat.next).map_err(consumer::Refusal::from)?;
+        }
         let after = beat.next.members.get(&id).cloned().unwrap_or_default();
         let full = request.member_epoch == 0 || request.subscribed_topic_names.is_some();
         let response = ShareGroupHeartbeatResponse {
@@ -131,7 +156,7 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     if request.member_epoch < LEAVE_EPOCH {
         return invalid("MemberEpoch is invalid.");
     }
-    Ok(())
+    Ok(check_subscription(request.subscribed_topic_names.as_ref().map_or(0, Vec::len))?)
 }
 
 fn check_epoch(share: &ShareGroup, group: &str, id: &Arc<str>, epoch: i32) -> Result<(), Refusal> {
@@ -206,26 +231,34 @@ impl Beat {
     }
 
     /// Computes the target where the group has moved on, but not too often.
-    fn assign(&mut self, image: &MetadataImage, interval_ms: i64) {
+    fn assign(&mut self, image: &MetadataImage, interval_ms: i64) -> Result<(), Refusal> {
         let last = self.next.target_epoch;
         if last.epoch >= self.next.epoch || !last.is_next_due(interval_ms, self.now) {
-            return;
+            return Ok(());
         }
         let wish = |(id, member): (&Arc<str>, &Member)| {
             let topics = member.topics.iter().filter_map(|name| image.topic_by_name(name)).map(|topic| topic.id);
             let before = self.next.target.get(id).cloned().unwrap_or_default();
             (id.clone(), Wish { topics: topics.collect(), before })
         };
-        let members = self.next.members.iter().map(wish).collect();
+        let members: BTreeMap<Arc<str>, Wish> = self.next.members.iter().map(wish).collect();
         let initialized = &self.next.progress.initialized;
         let assignable: Partitions =
             initialized.iter().map(|(topic, named)| (*topic, named.partitions.clone())).collect();
+        let subscriptions: BTreeSet<_> = members.values().map(|wish| &wish.topics).collect();
+        let topics = subscriptions.into_iter().flatten().filter_map(|topic| assignable.get(topic));
+        if topics.map(BTreeSet::len).sum::<usize>() > ASSIGNED_MAX {
+            let text =
+                format!("The subscriptions of a share group can have at most {ASSIGNED_MAX} partitions together.");
+            return Err(Refusal(ErrorCode::GroupMaxSizeReached, text));
+        }
         for (id, target) in assign(&members, &assignable) {
             if self.next.target.get(&id) != Some(&target) {
                 self.take(Entry::Target(id, Some(target)));
             }
         }
         self.take(Entry::TargetEpoch(Some(TargetEpoch { epoch: self.next.epoch, computed: self.now })));
+        Ok(())
     }
 
     /// The member takes its target.

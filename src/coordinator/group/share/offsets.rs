@@ -5,6 +5,7 @@
 use super::initialize::Initialize;
 use super::state::{Entry, add};
 use crate::base::{ErrorCode, Uuid};
+use crate::coordinator::group::budget::{check_records, member_error};
 use crate::coordinator::group::request::{Answer, Request};
 use crate::coordinator::group::{Groups, Step};
 use std::collections::BTreeSet;
@@ -49,6 +50,13 @@ impl Groups {
             progress.deleting.remove(topic);
         }
         let entries = vec![Entry::Epoch(Some((epoch, share.tail.hash))), Entry::Progress(Some(progress))];
+        let mut next = share.tail.clone();
+        entries.iter().for_each(|entry| next.apply(entry));
+        // Each partition of the request becomes a record with the group's id, also a repeated one.
+        if let Err(exceeded) = check_records(group, ask.len()).and_then(|()| self.admit_share(group, &next)) {
+            self.share_refused(group);
+            return step.answer(Answer::ShareAlter(Err(member_error(exceeded))));
+        }
         let initialize = Initialize { group: group.clone(), epoch, partitions: ask };
         self.share_write(group, entries, Some((Answer::ShareAlter(Ok(initialize)), refused)), step);
     }

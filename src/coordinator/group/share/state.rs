@@ -1,7 +1,10 @@
 //! The state of a share group and the entries that change it.
 
 use super::Partitions;
+use crate::base::footprint::{slot, text, tree};
+use crate::base::state_budget::Charge;
 use crate::base::{Instant, Now, Uuid};
+use crate::coordinator::group::budget::{long_id_bytes, timer_bytes};
 use crate::coordinator::group::consumer::TargetEpoch;
 use crate::coordinator::group::effects::AppendId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,6 +179,36 @@ impl State {
         }
     }
 
+    /// The partitions whose progress is kept or is being begun.
+    pub fn partitions(&self) -> usize {
+        self.progress
+            .initializing
+            .values()
+            .chain(self.progress.initialized.values())
+            .map(|it| it.partitions.len())
+            .sum()
+    }
+
+    /// The memory of the group `id` in this state, which it holds twice.
+    pub fn bytes(&self, id: &str) -> usize {
+        let partitions = |all: &Partitions| {
+            tree(all.len(), size_of::<(Uuid, BTreeSet<i32>)>())
+                + all.values().map(|it| tree(it.len(), 4)).sum::<usize>()
+        };
+        let mut once = self.partitions() * long_id_bytes(id) + slot(size_of::<(Arc<str>, ShareGroup)>()) + text(id);
+        let mut twice = tree(self.members.len(), size_of::<(Arc<str>, Member)>() + size_of::<(Arc<str>, Partitions)>());
+        for (member_id, member) in &self.members {
+            let texts = [member_id, &member.client_id, &member.client_host].into_iter().chain(&member.rack);
+            once += timer_bytes(id, member_id) + texts.chain(&member.topics).map(|it| text(it)).sum::<usize>();
+            // A target is charged in advance for the member that reaches it.
+            let target = self.target.get(member_id).map_or(0, partitions);
+            twice += tree(member.topics.len(), size_of::<Arc<str>>()) + 2 * target.max(partitions(&member.assigned));
+        }
+        let topics = self.progress.initializing.len() + self.progress.initialized.len() + self.progress.deleting.len();
+        twice += tree(topics, size_of::<(Uuid, Named)>()) + topics * tree(1, 4) + tree(self.partitions(), 4);
+        once + 2 * twice
+    }
+
     /// All topics somebody wants.
     pub fn subscribed(&self) -> BTreeSet<Arc<str>> {
         self.members.values().flat_map(|member| member.topics.iter().cloned()).collect()
@@ -197,6 +230,8 @@ pub struct ShareGroup {
     pub look_again: bool,
     /// When the share coordinator was last asked to begin a topic's partitions.
     pub asked_at: BTreeMap<Uuid, Instant>,
+    /// Its part of the state budget.
+    pub charge: Charge,
 }
 
 impl ShareGroup {

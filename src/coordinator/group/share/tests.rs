@@ -57,6 +57,7 @@ impl Harness {
         let mut fx = Effects::default();
         let token = Token(self.token);
         f(&mut self.groups, &mut Step { token, now: self.now, random: [0; 16], fx: &mut fx });
+        self.groups.check_charges();
         self.pending.extend(fx.appends);
         self.answers.extend(fx.answers);
     }
@@ -346,4 +347,31 @@ fn whatever_the_log_fails_memory_says_what_it_says() {
             assert_eq!(share.committed, again.shares[id].committed, "seed {seed}");
         }
     }
+}
+
+/// The error of a heartbeat whose records, if any, are committed.
+fn error_of(h: &mut Harness, request: ShareGroupHeartbeatRequest) -> ErrorCode {
+    h.token += 1;
+    h.step(|groups, step| groups.handle(Request::ShareHeartbeat(Caller::default(), request), step));
+    h.settle(Ok(()));
+    let Some(Answer::ShareHeartbeat((response, _))) = h.answers.remove(&Token(h.token)) else { panic!("no answer") };
+    ErrorCode::from_wire(response.error_code)
+}
+
+#[test]
+fn share_groups_stay_within_the_budget_and_the_limits() {
+    use crate::base::state_budget::{StateBudget, StateKind};
+    let (mut h, budget) = (Harness::new(500), StateBudget::new(1 << 30));
+    h.groups.set_budget(&budget);
+    let long = ShareGroupHeartbeatRequest { group_id: "g".repeat(32_000).into(), ..beat("a", 0, Some(&["t"])) };
+    assert_eq!((error_of(&mut h, long), h.groups.len()), (ErrorCode::GroupMaxSizeReached, 0));
+    assert_eq!(error_of(&mut h, beat("a", 0, Some(&["t"; 100_001]))), ErrorCode::InvalidRequest);
+    assert_eq!(error_of(&mut h, beat("a", 0, Some(&["t"]))), ErrorCode::None);
+    let _full = budget.of(StateKind::Groups).charge(1 << 30);
+    assert_eq!(error_of(&mut h, beat("b", 0, Some(&["t"]))), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(error_of(&mut h, beat("a", 0, Some(&["t"]))), ErrorCode::None);
+    h.groups.on_metadata(&image(1_000), &MetadataDelta::default());
+    let epoch = h.groups.shares["g"].tail.members["a"].epoch;
+    assert_eq!(error_of(&mut h, beat("a", epoch, None)), ErrorCode::None);
+    assert_eq!(h.groups.shares["g"].tail.partitions(), 500, "the new partitions wait for memory");
 }

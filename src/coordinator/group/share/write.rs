@@ -3,6 +3,7 @@
 use super::records::record;
 use super::state::{Entry, ShareGroup, State};
 use crate::base::ErrorCode;
+use crate::base::state_budget::Exceeded;
 use crate::coordinator::group::effects::Token;
 use crate::coordinator::group::in_flight::Then;
 use crate::coordinator::group::request::{Answer, Request};
@@ -27,6 +28,20 @@ impl ShareWrite {
 }
 
 impl Groups {
+    /// Whether `group` may become `next`.
+    pub(super) fn admit_share(&self, group: &str, next: &State) -> Result<(), Exceeded> {
+        self.admit_group(group, next.bytes(group), next.members.len() + next.partitions())
+    }
+
+    /// A request was refused: a group that it made is forgotten, and the next request looks at the topics again.
+    pub(super) fn share_refused(&mut self, group: &str) {
+        let Some(share) = self.shares.get_mut(group) else { return };
+        share.look_again = true;
+        if share.in_flight == 0 && is_nothing(share) {
+            self.shares.remove(group);
+        }
+    }
+
     /// Takes `entries` and has them written; `answer` is given when they are committed, and all that the group had
     /// on its way before. `request` says no if they are not.
     pub(super) fn share_write(
@@ -56,6 +71,7 @@ impl Groups {
         let waiting = waiting.map(|(answer, request)| (token, answer, request));
         let write = ShareWrite { group: group.clone(), entries, waiting };
         self.append(records, Then::Share(Box::new(write)), step.fx);
+        self.settle(group);
     }
 
     pub(in crate::coordinator::group) fn share_written(
@@ -84,6 +100,7 @@ impl Groups {
                 self.shares.remove(&write.group);
             }
         }
+        self.settle(&write.group);
         if let Some((token, answer, request)) = write.waiting {
             let answer = match done {
                 Ok(()) => answer,

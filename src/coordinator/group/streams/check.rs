@@ -8,6 +8,9 @@ use crate::protocol::Str;
 use crate::protocol::messages::streams_group_heartbeat_request::TaskIds;
 use crate::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupTopologyValue};
 
+/// Tags of one member. Kafka Streams allows five.
+const TAGS_MAX: usize = 1_000;
+
 /// Checks the request by itself; the topology, where it has one, comes back as it is written.
 ///
 /// # Errors
@@ -24,6 +27,9 @@ pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<Option<StreamsGro
     }
     if is_blank(&request.rack_id) {
         return invalid("RackId can't be empty.");
+    }
+    if request.client_tags.as_ref().is_some_and(|tags| tags.len() > TAGS_MAX) {
+        return invalid(&format!("A member can have at most {TAGS_MAX} client tags."));
     }
     let owned = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let names = ["ActiveTasks", "StandbyTasks", "WarmupTasks"];

@@ -16,6 +16,10 @@ use std::sync::Arc;
 
 /// So many topics are named in a status.
 const NAMED_MAX: usize = 3;
+/// Active tasks of a topology. The assignor takes time in proportion.
+const TASKS_MAX: u64 = 50_000;
+/// Pairs of a task and a topic that it reads. A heartbeat's response can list them all.
+const TASK_INPUTS_MAX: u64 = 250_000;
 
 /// Why a topology cannot be worked on at all: the heartbeat is refused.
 pub type Invalid = (ErrorCode, String);
@@ -59,7 +63,7 @@ impl Configured {
     /// `topology` beside the topics of `image`.
     ///
     /// # Errors
-    /// 130: the numbers of partitions follow from nothing.
+    /// 130: the numbers of partitions follow from nothing, or there are too many tasks.
     pub fn new(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, Invalid> {
         let stuck = |status: Status, detail: String| Self {
             epoch: topology.epoch,
@@ -83,6 +87,7 @@ impl Configured {
         for subtopology in &topology.subtopologies {
             subtopologies.insert(own(&subtopology.subtopology_id), configured(subtopology, &counts)?);
         }
+        check_tasks(&subtopologies)?;
         let missing = match missing(topology, &subtopologies, image) {
             Ok(missing) => missing,
             Err(detail) => return Ok(stuck(Status::IncorrectlyPartitionedTopics, detail)),
@@ -93,6 +98,22 @@ impl Configured {
         });
         Ok(Self { epoch: topology.epoch, subtopologies: Some(subtopologies), missing, problem })
     }
+}
+
+fn check_tasks(subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>) -> Result<(), Invalid> {
+    let (mut tasks, mut inputs) = (0, 0);
+    for subtopology in subtopologies.values() {
+        let own = u64::from(subtopology.tasks.unsigned_abs());
+        tasks += own;
+        inputs += own * (subtopology.sources.len() + subtopology.repartition_sources.len()) as u64;
+    }
+    if tasks <= TASKS_MAX && inputs <= TASK_INPUTS_MAX {
+        return Ok(());
+    }
+    let text = format!(
+        "The topology has {tasks} tasks with {inputs} inputs; the limits are {TASKS_MAX} and {TASK_INPUTS_MAX}."
+    );
+    Err((ErrorCode::StreamsInvalidTopology, text))
 }
 
 fn configured(subtopology: &Subtopology, counts: &Counts) -> Result<ConfiguredSubtopology, Invalid> {

@@ -9,6 +9,20 @@ use crate::protocol::messages::StreamsGroupTopologyValue;
 use crate::protocol::messages::streams_group_topology_value::{CopartitionGroup, Subtopology, TopicInfo};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Look-ups of topics while the numbers are derived. They grow with the square of a chain of repartition topics.
+const STEPS_MAX: usize = 500_000;
+
+/// The steps that are left.
+struct Steps(usize);
+
+impl Steps {
+    fn take(&mut self, steps: usize) -> Result<(), Invalid> {
+        let too_complex = || invalid("The topology is too complex to derive its numbers of partitions.".to_owned());
+        self.0 = self.0.checked_sub(steps).ok_or_else(too_complex)?;
+        Ok(())
+    }
+}
+
 /// The numbers of partitions, decided or real.
 pub struct Counts<'a> {
     image: &'a MetadataImage,
@@ -47,10 +61,12 @@ pub fn decide<'a>(
     image: &'a MetadataImage,
 ) -> Result<Result<Counts<'a>, String>, Invalid> {
     let mut counts = Counts { image, decided: BTreeMap::new() };
-    counts.decided = repartition_counts(topology, image)?;
+    let mut steps = Steps(STEPS_MAX);
+    counts.decided = repartition_counts(topology, image, &mut steps)?;
     let kinds = Kinds::of(topology);
     for subtopology in &topology.subtopologies {
         for group in &subtopology.copartition_groups {
+            steps.take(if group.source_topics.is_empty() { kinds.fixed.len() } else { 0 })?;
             match copartition(&members(subtopology, group), &kinds, &counts)? {
                 Ok(same) => counts.decided.extend(same),
                 Err(why) => return Ok(Err(why)),
@@ -74,6 +90,7 @@ fn invalid(text: String) -> Invalid {
 fn repartition_counts(
     topology: &StreamsGroupTopologyValue,
     image: &MetadataImage,
+    steps: &mut Steps,
 ) -> Result<BTreeMap<Str, i32>, Invalid> {
     let sources = || topology.subtopologies.iter().flat_map(|s| &s.repartition_source_topics);
     let mut counts: BTreeMap<Str, i32> =
@@ -81,10 +98,12 @@ fn repartition_counts(
     loop {
         let (mut open, mut progress) = (false, false);
         for subtopology in &topology.subtopologies {
+            steps.take(1 + subtopology.repartition_sink_topics.len())?;
             for sink in &subtopology.repartition_sink_topics {
                 if counts.contains_key(sink) {
                     continue;
                 }
+                steps.take(subtopology.source_topics.len() + subtopology.repartition_source_topics.len())?;
                 let repartitioned =
                     subtopology.repartition_source_topics.iter().filter_map(|topic| counts.get(&topic.name).copied());
                 let external = subtopology.source_topics.iter().filter_map(|name| image.topic_by_name(name));

@@ -154,9 +154,21 @@ impl Groups {
             is_delayed: waits || starts,
             now: step.now,
         };
-        let metadata = metadata(group, &member_id, caller, request);
-        let word = Word { id: member_id, epoch: request.member_epoch, metadata, topology, owned: owned.as_ref() };
-        Ok((Plan::decide(&mut ground, word)?, starts))
+        let word = |topology| {
+            let metadata = metadata(group, &member_id, caller, request);
+            Word { id: member_id.clone(), epoch: request.member_epoch, metadata, topology, owned: owned.as_ref() }
+        };
+        let mut plan = Plan::decide(&mut ground, word(topology))?;
+        if let Err(refusal) = self.admit_streams(group, &plan.entries) {
+            if joins {
+                return Err(refusal);
+            }
+            // The member goes on with the last target, as if the next one were not due.
+            ground.assignment_interval_ms = i64::MAX;
+            plan = Plan::decide(&mut ground, word(None))?;
+            self.admit_streams(group, &plan.entries)?;
+        }
+        Ok((plan, starts))
     }
 
     /// `group.streams.max.size`, and the bound on members of all groups.

@@ -22,6 +22,7 @@ mod leave;
 mod offsets;
 mod process;
 mod reconcile;
+mod size;
 mod status;
 mod tasks;
 mod timers;
@@ -33,8 +34,10 @@ pub use heartbeat::Answered;
 pub use status::MISSING_INTERNAL_TOPICS;
 
 use crate::base::Now;
+use crate::base::state_budget::Charge;
 use crate::coordinator::group::consumer::TargetEpoch;
 use crate::coordinator::group::refresh::Refresh;
+use crate::protocol::Str;
 use crate::protocol::messages::StreamsGroupTopologyValue;
 use configure::Configured;
 use entry::{Current, GroupEpoch, Metadata};
@@ -89,6 +92,9 @@ pub struct StreamsGroup {
     // What follows from the above.
     holders: Holders,
     required: BTreeSet<Arc<str>>,
+    /// By topic, the id of the subtopology that reads it.
+    readers: BTreeMap<Str, Str>,
+    size: size::Size,
     // What is in no record.
     configured: Option<Rc<Configured>>,
     refresh: Option<Refresh>,
@@ -98,6 +104,8 @@ pub struct StreamsGroup {
     endpoint_epoch: i32,
     /// Commits accepted but not yet in the log; the group is not deleted below them.
     pub commits_in_flight: usize,
+    /// Its part of the state budget.
+    pub charge: Charge,
 }
 
 impl StreamsGroup {
@@ -113,11 +121,14 @@ impl StreamsGroup {
             current: BTreeMap::new(),
             holders: Holders::default(),
             required: BTreeSet::new(),
+            readers: BTreeMap::new(),
+            size: size::Size::default(),
             configured: None,
             refresh: None,
             shutdown_by: None,
             endpoint_epoch: 0,
             commits_in_flight: 0,
+            charge: Charge::default(),
         }
     }
 
@@ -168,8 +179,7 @@ impl StreamsGroup {
 
     /// True when the members read from `topic`.
     pub fn is_subscribed(&self, topic: &str) -> bool {
-        let reads = |topology: &Rc<StreamsGroupTopologyValue>| topology::reader_of(topology, topic).is_some();
-        !self.is_empty() && self.topology.as_ref().is_some_and(reads)
+        !self.is_empty() && self.readers.contains_key(topic)
     }
 
     /// The group looks at its topics with the next heartbeat where one of them has `changed`.
@@ -185,10 +195,17 @@ impl StreamsGroup {
 
     /// Takes an entry; returns the one that takes it back. The end of the group itself is its owner's to act on.
     pub fn apply(&mut self, entry: &Entry) -> Entry {
+        let old = self.replace(entry);
+        self.size.replace(&self.id, &old, entry);
+        old
+    }
+
+    fn replace(&mut self, entry: &Entry) -> Entry {
         match entry {
             Entry::Epoch(value) => Entry::Epoch(std::mem::replace(&mut self.epoch, value.clone())),
             Entry::Topology(value) => {
                 self.required = value.as_ref().map(|topology| topology::required_topics(topology)).unwrap_or_default();
+                self.readers = value.as_deref().map(topology::readers).unwrap_or_default();
                 Entry::Topology(std::mem::replace(&mut self.topology, value.clone()))
             }
             Entry::Member(id, value) => {

@@ -1,7 +1,7 @@
 //! Who may commit and read a streams group's offsets (`StreamsGroup.validateOffsetCommit`, `validateOffsetFetch`).
 
+use super::StreamsGroup;
 use super::entry::Current;
-use super::{StreamsGroup, topology};
 use crate::base::ErrorCode;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
@@ -62,11 +62,9 @@ impl StreamsGroup {
     /// The member's epoch, or an earlier one in which it had all the tasks already.
     fn fits<'a>(&self, current: &Current, epoch: i32, mut partitions: impl Iterator<Item = (&'a str, i32)>) -> bool {
         let had = |topic: &str, partition: i32| {
-            let topology = self.topology.as_deref()?;
-            let subtopology = topology::reader_of(topology, topic)?;
-            let epochs = [&current.assigned, &current.revoking].map(|held| {
-                held.active.get(&*subtopology.subtopology_id).and_then(|epochs| epochs.get(&partition)).copied()
-            });
+            let subtopology = self.readers.get(topic)?;
+            let epochs = [&current.assigned, &current.revoking]
+                .map(|held| held.active.get(&**subtopology).and_then(|epochs| epochs.get(&partition)).copied());
             epochs.into_iter().flatten().next()
         };
         epoch == current.epoch

@@ -61,6 +61,9 @@ impl Groups {
         let interval_ms = self.config.streams_settings(&self.image, id).assignment_interval_ms;
         let Some(group) = self.streams.get(id) else { return };
         let entries = group.first_target(i64::from(interval_ms), step.now);
-        self.change_streams(id, entries, step.fx);
+        // Where it is refused, the next heartbeat computes it again and gets the error.
+        if self.admit_streams(group, &entries).is_ok() {
+            self.change_streams(id, entries, step.fx);
+        }
     }
 }

@@ -11,6 +11,9 @@ use crate::protocol::messages::streams_group_topology_value::{CopartitionGroup, 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+/// The assignor hashes and compares a subtopology's id for each task. Kafka Streams uses small numbers.
+const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
+
 /// The topology of a request in the form in which it is written, in memory of its own.
 ///
 /// # Errors
@@ -24,6 +27,9 @@ pub fn of_request(topology: &Topology) -> Result<StreamsGroupTopologyValue, (Err
     let mut names = HashSet::new();
     for subtopology in &topology.subtopologies {
         let id = &subtopology.subtopology_id;
+        if id.len() > SUBTOPOLOGY_ID_BYTES_MAX {
+            return invalid(format!("A subtopology id can have at most {SUBTOPOLOGY_ID_BYTES_MAX} bytes."));
+        }
         if !names.insert(id) {
             return invalid(format!("Subtopology {id} is given more than once."));
         }
@@ -125,12 +131,15 @@ pub fn required_topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<Arc<str
     topology.subtopologies.iter().flat_map(of).collect()
 }
 
-/// The subtopology that reads `topic`; of several, the last.
-pub fn reader_of<'a>(topology: &'a StreamsGroupTopologyValue, topic: &str) -> Option<&'a Subtopology> {
-    topology.subtopologies.iter().rev().find(|subtopology| {
-        subtopology.source_topics.iter().any(|name| **name == *topic)
-            || subtopology.repartition_source_topics.iter().any(|info| *info.name == *topic)
-    })
+/// By topic, the id of the subtopology that reads it; of several, the last.
+pub fn readers(topology: &StreamsGroupTopologyValue) -> BTreeMap<Str, Str> {
+    let mut readers = BTreeMap::new();
+    for subtopology in &topology.subtopologies {
+        let internal = subtopology.repartition_source_topics.iter().map(|info| &info.name);
+        let topics = subtopology.source_topics.iter().chain(internal);
+        readers.extend(topics.map(|topic| (topic.clone(), subtopology.subtopology_id.clone())));
+    }
+    readers
 }
 
 /// How many bytes the topology takes in a record.

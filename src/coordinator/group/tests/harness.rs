@@ -126,6 +126,7 @@ impl World {
         self.groups.groups.values().for_each(|group| group.check());
         self.groups.consumers.values().for_each(|group| group.check());
         self.groups.streams.values().for_each(|group| group.check());
+        self.groups.check_charges();
         self.take_effects(fx);
         token
     }

@@ -1,5 +1,6 @@
 //! Scenarios in virtual time, against a log in memory.
 
+mod budget;
 mod committing;
 mod consumer;
 mod harness;

@@ -110,6 +110,7 @@ fn groups_of_other_kinds_and_unknown_records_are_passed_over() {
         w.groups.replay(Offset(91), ProducerId::NONE, &key, Some(&value), now).expect("passed over");
         w.groups.replay(Offset(92), ProducerId::NONE, &key, None, now).expect("passed over");
     }
+    w.step(|groups, step| groups.loaded(step));
     assert_eq!(w.offset(), 1);
     let token = w.join(JoinGroupRequest { group_id: "k848".into(), ..join_request("") });
     assert_eq!(w.joins(token).expect("refused").error_code, 23);

@@ -1,5 +1,6 @@
 //! Tests of the transaction coordinator.
 
+mod budget;
 mod harness;
 mod kafka;
 mod model;

@@ -1,7 +1,7 @@
 //! One topic among members of different loads.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many partitions each member has.
 pub struct Loads(Vec<usize>);
@@ -39,6 +39,18 @@ impl Topic {
         }
     }
 
+    /// Makes those who kept a partition subscribers, where not all who ask for the topic were added.
+    pub fn subscribe_owners(&mut self) {
+        self.subscribers.extend(self.owners.iter().flatten());
+        self.subscribers.sort_unstable();
+        self.subscribers.dedup();
+    }
+
+    /// The steps of one round of balancing, roughly.
+    pub fn work(&self) -> usize {
+        self.subscribers.len() + self.owners.len()
+    }
+
     /// True when its partitions can move.
     pub fn is_shared(&self) -> bool {
         self.subscribers.len() >= 2
@@ -65,10 +77,10 @@ impl Topic {
     /// Moves partitions from those who have most to those who have least; returns how many.
     pub fn balance(&mut self, loads: &mut Loads) -> usize {
         let mut queue = self.by_load(loads);
-        let mut own: Vec<Vec<usize>> = vec![Vec::new(); loads.0.len()];
+        let mut own: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in self.owners.iter().enumerate() {
             if let Some(owner) = owner {
-                own[*owner].push(partition);
+                own.entry(*owner).or_default().push(partition);
             }
         }
         // Who has nothing of this topic to give is left out from above, not from below.
@@ -79,9 +91,9 @@ impl Topic {
                 break;
             }
             givers.remove(&(most, giver));
-            let Some(partition) = own[giver].pop() else { continue };
+            let Some(partition) = own.get_mut(&giver).and_then(Vec::pop) else { continue };
             self.owners[partition] = Some(taker);
-            own[taker].push(partition);
+            own.entry(taker).or_default().push(partition);
             moved += 1;
             for (member, before, after) in [(giver, most, most - 1), (taker, least, least + 1)] {
                 queue.remove(&(before, member));

@@ -12,7 +12,7 @@ mod uniform;
 use super::SubscriptionType;
 use super::partitions::Partitions;
 use crate::base::Uuid;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -45,6 +45,21 @@ pub struct Spec<'a> {
     pub kind: SubscriptionType,
     /// How many partitions a topic has.
     pub partitions: &'a dyn Fn(&Uuid) -> i32,
+}
+
+impl Spec<'_> {
+    /// The indexes of the members, grouped by the set of topics that they share.
+    fn by_subscription(&self) -> Vec<(&BTreeSet<Uuid>, Vec<usize>)> {
+        let (mut classes, mut found) = (Vec::new(), HashMap::new());
+        for (index, member) in self.members.iter().enumerate() {
+            let class = *found.entry(Rc::as_ptr(&member.topics)).or_insert(classes.len());
+            if class == classes.len() {
+                classes.push((&*member.topics, Vec::new()));
+            }
+            classes[class].1.push(index);
+        }
+        classes
+    }
 }
 
 impl Assignor {

@@ -30,22 +30,25 @@ impl Cut {
 
 pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
     let mut cuts: HashMap<Uuid, Cut> = HashMap::new();
-    for topic in spec.members.iter().flat_map(|member| member.topics.iter()) {
-        let cut = || Cut { partitions: (spec.partitions)(topic), members_left: 0, next: 0 };
-        cuts.entry(*topic).or_insert_with(cut).members_left += 1;
+    // For each subscription the topics with partitions left, so that the time is not members times topics.
+    let (mut open, mut subscription_of) = (Vec::<Vec<Uuid>>::new(), vec![0; spec.members.len()]);
+    for (topics, members) in spec.by_subscription() {
+        for topic in topics {
+            let cut = || Cut { partitions: (spec.partitions)(topic), members_left: 0, next: 0 };
+            cuts.entry(*topic).or_insert_with(cut).members_left += i32::try_from(members.len()).unwrap_or(0);
+        }
+        members.iter().for_each(|member| subscription_of[*member] = open.len());
+        open.push(topics.iter().copied().collect());
     }
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by(|a, b| by_instance(&spec.members[*a], &spec.members[*b]));
     let mut assigned = vec![Rc::new(Partitions::new()); spec.members.len()];
     for index in order {
         let mut own = Partitions::new();
-        for topic in spec.members[index].topics.iter() {
-            let Some(cut) = cuts.get_mut(topic) else { continue };
-            let run = cut.take();
-            if !run.is_empty() {
-                own.insert(*topic, run.collect());
-            }
-        }
+        open[subscription_of[index]].retain(|topic| {
+            let run = cuts.get_mut(topic).map(Cut::take).filter(|run| !run.is_empty());
+            run.map(|run| own.insert(*topic, run.collect())).is_some()
+        });
         assigned[index] = Rc::new(own);
     }
     assigned

@@ -181,3 +181,25 @@ fn random_groups_are_covered_evenly() {
         }
     }
 }
+
+#[test]
+fn many_members_with_many_topics_are_assigned_evenly_and_keep_their_partitions() {
+    let id = |n: u16| Uuid(u128::from(n).to_be_bytes());
+    let sizes = |_: &Uuid| 4;
+    let subscriptions = [0..1_000, 1..1_001].map(|topics| Rc::new(topics.map(id).collect::<BTreeSet<_>>()));
+    let mut members: Vec<_> = (0..1_000)
+        .map(|n| MemberSpec { topics: subscriptions[n % 2].clone(), ..member(&format!("{n:04}"), &[]) })
+        .collect();
+    let run = |assignor: Assignor, members: &[MemberSpec]| {
+        let assigned = assignor.assign(&Spec { members, kind: SubscriptionType::Heterogeneous, partitions: &sizes });
+        let assigned: Vec<Partitions> = assigned.into_iter().map(Rc::unwrap_or_clone).collect();
+        check(members, &assigned, &sizes);
+        assigned
+    };
+    run(Assignor::Range, &members);
+    let first = run(Assignor::Uniform, &members);
+    assert!(loads(&first).iter().all(|load| (3..=5).contains(load)), "{:?}", loads(&first));
+    members.iter_mut().zip(&first).for_each(|(member, had)| member.before = Rc::new(had.clone()));
+    let moved = run(Assignor::Uniform, &members).iter().zip(&first).filter(|(now, before)| now != before).count();
+    assert!(moved <= 100, "{moved}");
+}

@@ -1,5 +1,6 @@
 //! The new protocol (KIP-848) in virtual time.
 
+mod budget;
 mod failing;
 mod life;
 mod migrating;

@@ -1,5 +1,6 @@
 //! Streams groups in virtual time.
 
+mod budget;
 mod failing;
 mod kinds;
 mod life;

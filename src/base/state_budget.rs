@@ -1,0 +1,308 @@
+//! The node's limit on memory for state that clients create (`corelog.state.max.bytes`).
+//!
+//! Each kind of state has a fixed share, a [`Budget`], which all cores use together. An owner, such as a group or a
+//! session, holds a [`Charge`] of its size. The shared counter is touched only when that size changes.
+//!
+//! An owner asks before it grows on a client's behalf. What is loaded or replicated is charged without asking, so a
+//! budget can be exceeded. Sizes are estimates: see [`footprint`](super::footprint).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+/// The key that sets the limit.
+pub const KEY: &str = "corelog.state.max.bytes";
+
+/// A new owner above this size leaves more of the budget to others than a small one.
+const SMALL_OWNER_BYTES_MAX: usize = 4 << 10;
+/// Work on a group takes time in proportion to its size, so a large budget alone does not allow larger ones.
+const OWNER_BYTES_MAX: usize = 256 << 20;
+
+/// A kind of state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateKind {
+    /// Groups of all protocols, with members and assignments.
+    Groups,
+    /// Committed offsets, and those in open transactions.
+    Offsets,
+    /// Idempotent and transactional producers, once per partition.
+    Producers,
+    /// Incremental fetch sessions.
+    FetchSessions,
+    /// Transactional ids and the partitions of their transactions.
+    Transactions,
+    /// Share sessions, share partitions and their stored state.
+    Share,
+    /// Client instances and their metrics.
+    Telemetry,
+    /// Records of coordinators that are not committed yet.
+    CoordinatorWrites,
+}
+
+impl StateKind {
+    /// All kinds, in the order of their discriminants.
+    pub const ALL: [Self; 8] = [
+        Self::Groups,
+        Self::Offsets,
+        Self::Producers,
+        Self::FetchSessions,
+        Self::Transactions,
+        Self::Share,
+        Self::Telemetry,
+        Self::CoordinatorWrites,
+    ];
+
+    /// Its name in metrics and in the log.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Groups => "groups",
+            Self::Offsets => "offsets",
+            Self::Producers => "producers",
+            Self::FetchSessions => "fetch_sessions",
+            Self::Transactions => "transactions",
+            Self::Share => "share",
+            Self::Telemetry => "telemetry",
+            Self::CoordinatorWrites => "coordinator_writes",
+        }
+    }
+
+    const fn percent(self) -> usize {
+        match self {
+            Self::Groups => 30,
+            Self::Offsets | Self::Producers => 20,
+            Self::FetchSessions => 10,
+            Self::Transactions | Self::Share | Self::Telemetry | Self::CoordinatorWrites => 5,
+        }
+    }
+}
+
+/// The budgets of all kinds. The default has no limits.
+#[derive(Clone, Debug, Default)]
+pub struct StateBudget([Budget; StateKind::ALL.len()]);
+
+impl StateBudget {
+    /// Divides `bytes` among the kinds.
+    pub fn new(bytes: usize) -> Self {
+        Self(StateKind::ALL.map(|kind| Budget::new(kind, bytes / 100 * kind.percent())))
+    }
+
+    /// The budget of one kind.
+    pub fn of(&self, kind: StateKind) -> &Budget {
+        &self.0[kind as usize]
+    }
+}
+
+/// What memory is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// A new owner. It cannot take the last part of the budget, which stays for the growth of existing ones.
+    New,
+    /// An existing owner that holds this many bytes.
+    Growth(usize),
+}
+
+/// Why memory is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exceeded {
+    /// The node's budget is used up; a retry can succeed.
+    Node,
+    /// The owner would be larger than one may be.
+    Owner,
+}
+
+/// Aligned so that kinds do not share a cache line.
+#[derive(Debug)]
+#[repr(align(128))]
+struct Pool {
+    kind: StateKind,
+    limit: usize,
+    used: AtomicUsize,
+    refusals: AtomicU64,
+}
+
+/// The budget of one kind of state. Clones are the same budget. The default has no limit.
+#[derive(Clone, Debug, Default)]
+pub struct Budget(Option<Arc<Pool>>);
+
+impl PartialEq for Budget {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl Budget {
+    /// A budget of `limit` bytes.
+    pub fn new(kind: StateKind, limit: usize) -> Self {
+        Self(Some(Arc::new(Pool { kind, limit, used: AtomicUsize::new(0), refusals: AtomicU64::new(0) })))
+    }
+
+    /// The limit, in bytes.
+    pub fn limit(&self) -> usize {
+        self.0.as_ref().map_or(usize::MAX, |pool| pool.limit)
+    }
+
+    /// The bytes that are charged.
+    pub fn used(&self) -> usize {
+        self.0.as_ref().map_or(0, |pool| pool.used.load(Ordering::Relaxed))
+    }
+
+    /// How often memory was refused.
+    pub fn refusals(&self) -> u64 {
+        self.0.as_ref().map_or(0, |pool| pool.refusals.load(Ordering::Relaxed))
+    }
+
+    /// The most that one owner may hold, in bytes.
+    pub fn owner_limit(&self) -> usize {
+        (self.limit() / 2).min(OWNER_BYTES_MAX).max(self.limit() / 8)
+    }
+
+    /// Whether `more` bytes fit, without counting a refusal. The caller charges them before it yields, so the limit is
+    /// exceeded by at most one claim per core.
+    ///
+    /// # Errors
+    /// The limit that would be exceeded.
+    pub fn check(&self, claim: Claim, more: usize) -> Result<(), Exceeded> {
+        if more == 0 {
+            return Ok(());
+        }
+        let limit = self.limit();
+        let (held, ceiling) = match claim {
+            Claim::New if more > SMALL_OWNER_BYTES_MAX => (0, limit - limit / 4),
+            Claim::New => (0, limit - limit / 8),
+            Claim::Growth(held) => (held, limit),
+        };
+        if held.saturating_add(more) > self.owner_limit() {
+            return Err(Exceeded::Owner);
+        }
+        if self.used().saturating_add(more) > ceiling { Err(Exceeded::Node) } else { Ok(()) }
+    }
+
+    /// As [`check`](Self::check); a refusal is counted and logged.
+    ///
+    /// # Errors
+    /// The limit that would be exceeded.
+    pub fn admit(&self, claim: Claim, more: usize) -> Result<(), Exceeded> {
+        self.check(claim, more).inspect_err(|exceeded| self.count_refusal(*exceeded))
+    }
+
+    /// Counts and logs a refusal. The lines of a kind are equal, so that the log's limit on repeats applies.
+    pub fn count_refusal(&self, exceeded: Exceeded) {
+        let Some(pool) = &self.0 else { return };
+        pool.refusals.fetch_add(1, Ordering::Relaxed);
+        let (reached, limit_bytes) = match exceeded {
+            Exceeded::Node => ("the node's limit", pool.limit),
+            Exceeded::Owner => ("the limit for one group, partition, session or id", self.owner_limit()),
+        };
+        tracing::warn!(
+            kind = pool.kind.name(),
+            limit_bytes,
+            "refusing new client state: it has reached {reached}; raise {KEY} to allow more"
+        );
+    }
+
+    /// Makes `charge` hold `bytes` of this budget, whatever the limit.
+    #[inline]
+    pub fn set(&self, charge: &mut Charge, bytes: usize) {
+        if charge.bytes != bytes {
+            self.change(charge, bytes);
+        }
+    }
+
+    fn change(&self, charge: &mut Charge, bytes: usize) {
+        if charge.budget != *self {
+            *charge = Charge { budget: self.clone(), bytes: 0 };
+        }
+        if let Some(pool) = &self.0 {
+            // Wraps around to a subtraction where the charge shrinks.
+            pool.used.fetch_add(bytes.wrapping_sub(charge.bytes), Ordering::Relaxed);
+        }
+        charge.bytes = bytes;
+    }
+
+    /// A charge of `bytes`, whatever the limit.
+    pub fn charge(&self, bytes: usize) -> Charge {
+        let mut charge = Charge::default();
+        self.set(&mut charge, bytes);
+        charge
+    }
+}
+
+/// Bytes of a budget, given back on drop. A clone is empty: a temporary copy of its owner is not charged.
+#[derive(Debug, Default)]
+pub struct Charge {
+    budget: Budget,
+    bytes: usize,
+}
+
+impl Charge {
+    /// What it holds.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Clone for Charge {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        if let Some(pool) = &self.budget.0 {
+            pool.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_add_up_and_each_kind_has_its_own() {
+        let all = StateBudget::new(1_000_000);
+        assert_eq!(StateKind::ALL.iter().map(|kind| all.of(*kind).limit()).sum::<usize>(), 1_000_000);
+        let _full = all.of(StateKind::Groups).charge(1_000_000);
+        for kind in StateKind::ALL {
+            assert_eq!(all.of(kind).limit(), 10_000 * kind.percent());
+            assert_eq!(all.of(kind).check(Claim::New, 1).is_err(), kind == StateKind::Groups);
+        }
+    }
+
+    #[test]
+    fn a_charge_grows_shrinks_and_is_given_back() {
+        let budget = Budget::new(StateKind::Groups, 100);
+        let mut charge = budget.charge(30);
+        budget.set(&mut charge, 500);
+        assert_eq!(budget.used(), 500, "what was stored is accepted");
+        drop(charge.clone());
+        budget.set(&mut charge, 10);
+        assert_eq!(budget.used(), 10);
+        drop(charge);
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn large_new_owners_are_refused_first_then_small_ones_then_growth() {
+        let budget = Budget::new(StateKind::Groups, 800_000);
+        let admitted = |used| {
+            let _used = budget.charge(used);
+            [(Claim::New, 5_000), (Claim::New, 100), (Claim::Growth(1), 100), (Claim::Growth(1), 0)]
+                .map(|(claim, more)| budget.admit(claim, more).is_ok())
+        };
+        assert_eq!(admitted(595_000), [true; 4]);
+        assert_eq!(admitted(600_000), [false, true, true, true]);
+        assert_eq!(admitted(700_000), [false, false, true, true]);
+        assert_eq!(admitted(900_000), [false, false, false, true]);
+        assert_eq!(budget.refusals(), 6);
+    }
+
+    #[test]
+    fn one_owner_cannot_take_the_whole_budget() {
+        let budget = Budget::new(StateKind::Groups, 1_000);
+        assert_eq!(budget.check(Claim::Growth(400), 100), Ok(()));
+        assert_eq!(budget.check(Claim::Growth(400), 101), Err(Exceeded::Owner));
+        let limits = [1 << 30, 16 << 30].map(|limit| Budget::new(StateKind::Groups, limit).owner_limit());
+        assert_eq!(limits, [OWNER_BYTES_MAX, 2 << 30]);
+    }
+}
