@@ -5,7 +5,7 @@
 
 mod attributes;
 mod instances;
-mod otlp;
+pub mod otlp;
 mod series;
 mod subscription;
 #[cfg(test)]

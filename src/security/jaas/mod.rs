@@ -109,7 +109,7 @@ fn of_file(java: &JavaOptions, sections: &[&str], key: &str) -> Result<Vec<Login
 }
 
 /// Reads `Name { entries };` any number of times.
-fn parse_file(text: &str, java: &JavaOptions) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
+pub fn parse_file(text: &str, java: &JavaOptions) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
     let mut tokens = Tokenizer::new(text, true);
     let mut sections = BTreeMap::new();
     loop {

@@ -37,7 +37,7 @@ pub struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    pub(super) fn of(encoded: &[u8]) -> Result<Self, String> {
+    pub fn of(encoded: &[u8]) -> Result<Self, String> {
         let certificate = parse(encoded)?;
         let names = certificate.subject_alternative_name().ok().flatten();
         Ok(Self {

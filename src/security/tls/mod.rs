@@ -29,3 +29,5 @@ pub use failure::{TlsError, advice};
 pub use listeners::TlsListeners;
 pub use server::ServerTls;
 pub(super) use stores::fingerprint;
+pub use stores::parse as parse_store;
+pub use trust::Trust;
