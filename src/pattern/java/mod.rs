@@ -22,6 +22,8 @@ const BACKTRACK_STEPS_MAX: usize = 100_000;
 /// Enough for every pattern within `SIZE_MAX`.
 const AUTOMATON_BYTES_MAX: usize = 32 << 20;
 
+type LazyRegex = OnceLock<Result<Regex, PatternError>>;
+
 /// A compiled pattern. Errors of matching are sentences.
 #[derive(Clone, Debug)]
 pub struct JavaRegex {
@@ -30,7 +32,7 @@ pub struct JavaRegex {
     groups: Vec<Group>,
     has_context_assertions: bool,
     /// By [`Variant`], each compiled when it is first needed.
-    compiled: Box<[[OnceLock<Result<Regex, PatternError>>; 2]; 2]>,
+    compiled: Box<[[LazyRegex; 2]; 2]>,
 }
 
 impl JavaRegex {
