@@ -44,6 +44,19 @@ impl Cores {
         Ok(Self { numbers, warning })
     }
 
+    /// Spreads `shards` shards over the CPUs in turn; `None` keeps one on each.
+    pub fn with_shards(mut self, shards: Option<usize>) -> Self {
+        let cpus = self.numbers.len();
+        let shards = shards.unwrap_or(cpus);
+        if shards > cpus {
+            self.warning = Some(format!(
+                "corelog.shards={shards} is more than the {cpus} CPUs in use, which costs throughput and latency"
+            ));
+        }
+        self.numbers = self.numbers.iter().copied().cycle().take(shards).collect();
+        self
+    }
+
     /// The CPU numbers.
     pub fn numbers(&self) -> &[usize] {
         &self.numbers
@@ -66,6 +79,14 @@ mod tests {
             let cores = Cores::choose(&given, &available, Some(1.0)).unwrap();
             assert_eq!((cores.numbers().len(), cores.warning.is_some()), (2, true), "{given:?}");
             assert_eq!(Cores::choose(&given, &available, Some(2.0)).unwrap().warning, None);
+        }
+    }
+
+    #[test]
+    fn shards_take_the_cpus_in_turn() {
+        for (shards, cpus, warns) in [(None, &[0, 2][..], false), (Some(1), &[0], false), (Some(3), &[0, 2, 0], true)] {
+            let cores = Cores::choose(&CoreSelection::All, &[0, 2], None).unwrap().with_shards(shards);
+            assert_eq!((cores.numbers(), cores.warning.is_some()), (cpus, warns));
         }
     }
 

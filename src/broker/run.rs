@@ -175,7 +175,8 @@ fn prepare(config: Config, metadata: Option<&Peeked>) -> Result<Prepared, Failur
     let of_controller = server.config.of_combined_controller().map_err(Failure)?;
     Ok(Prepared {
         combined_controller: of_controller.map(|config| Server::bind(config, &live)).transpose()?,
-        cores: Cores::choose(&server.config.cores, process::cores::available(), Quotas::get().cpus)?,
+        cores: Cores::choose(&server.config.cores, process::cores::available(), Quotas::get().cpus)?
+            .with_shards(server.config.shards),
         audit: audit::open(&server.config).map_err(Failure)?,
         server,
     })

@@ -39,6 +39,8 @@ pub struct Config {
     pub metadata_log_dir: PathBuf,
     /// `corelog.cores`.
     pub cores: CoreSelection,
+    /// `corelog.shards`; `None` is one for each core.
+    pub shards: Option<usize>,
     /// `corelog.move.connections`.
     pub move_connections: bool,
     /// `corelog.move.partitions`.
@@ -291,6 +293,7 @@ impl Config {
             log_dirs,
             metadata_log_dir,
             cores,
+            shards: s.int("corelog.shards").and_then(|count| count.try_into().ok()),
             move_connections: s.flag("corelog.move.connections"),
             move_partitions: s.flag("corelog.move.partitions"),
             move_pause_max: Duration::from_millis(s.number("corelog.move.pause.max.ms")),

@@ -311,6 +311,13 @@ impl LogDir {
         }
     }
 
+    /// The partitions in any checkpoint that are not `known`.
+    pub fn checkpointed_except(&self, known: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        let mut c = self.checkpoints();
+        let names = c.all().into_iter().flat_map(|checkpoint| checkpoint.offsets.iter().map(|(name, _)| name));
+        names.filter(|name| !known(name)).cloned().collect()
+    }
+
     /// Takes newer offsets; they are on disk after [`Self::write_checkpoints`].
     pub fn set_checkpoint(&self, entry: CheckpointEntry) {
         let mut c = self.checkpoints();

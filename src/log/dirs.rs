@@ -4,9 +4,11 @@ use super::config::LogConfig;
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir, random_id};
 use super::files::read_partition_metadata;
-use super::names::DirKind;
+use super::names::{self, DirKind};
+use super::open::set_aside;
 use super::progress::Progress;
 use crate::base::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::ring::fs;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -203,16 +205,36 @@ impl LogDirs {
         self.dirs.get(self.place_of(partition)?)
     }
 
-    /// Deletes a partition: its directory is renamed at once, removed by [`super::close::delete_dir`] when the
-    /// caller sees fit (file.delete.delay.ms), and its checkpoints are forgotten; they have to be written before a
-    /// partition of its name may come.
-    pub fn delete(&self, log: Log) -> io::Result<std::path::PathBuf> {
-        let (partition, path) = (log.partition().clone(), log.dir().to_owned());
-        let renamed = log.rename_for_delete(random_id())?;
-        locked(&self.places).remove(&partition);
-        if let Some(dir) = self.dir_of(&path) {
-            dir.forget(&partition);
+    /// Renames the directory of a closed log for deletion, and frees its name. Returns the new path, for
+    /// [`super::close::delete_dir`]. The checkpoints must be written before another log takes the name.
+    pub fn delete(&self, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        let Some(dir) = self.of_partition(partition) else { return Ok(None) };
+        let renamed = dir.path().join(names::suffixed(partition, random_id(), names::DELETE));
+        fs::rename(&dir.path().join(partition.to_string()), &renamed)?;
+        self.free_name(dir, partition);
+        Ok(Some(renamed))
+    }
+
+    /// [`Self::delete`] for an offline replica. Only a directory with the replica's topic id is deleted. One on a failed
+    /// disk stays there, and the next log of its name goes to another log dir.
+    pub fn delete_unopened(&self, id: &TopicIdPartition, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        locked(&self.missing).remove(id);
+        let Some(dir) = self.of_partition(partition) else { return Ok(None) };
+        let path = dir.path().join(partition.to_string());
+        if !dir.health().has_failed() && fs::exists(&path) {
+            match read_partition_metadata(&path) {
+                Ok(found) if found == Some(id.topic_id) => return self.delete(partition),
+                // Opening the next log of this name deals with it.
+                Ok(_) => return Ok(None),
+                Err(_) => set_aside(dir, &path, partition, None)?,
+            }
         }
-        Ok(renamed)
+        self.free_name(dir, partition);
+        Ok(None)
+    }
+
+    fn free_name(&self, dir: &LogDir, partition: &TopicPartition) {
+        dir.forget(partition);
+        self.remove_place(partition);
     }
 }

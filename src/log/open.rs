@@ -54,7 +54,9 @@ impl LogDirs {
         let mut by_dir: Vec<Vec<Wanted>> = self.dirs().iter().map(|_| Vec::new()).collect();
         // A new partition's directory may be lost in a crash with all that it held.
         let may_be_lost = self.are_all_online() && self.dirs().iter().any(|dir| !dir.was_clean());
-        self.set_aside_nobodys(&wanted);
+        let known: HashSet<&TopicPartition> = wanted.iter().map(|one| &one.name).collect();
+        self.set_aside_nobodys(&known);
+        self.forget_deleted(&known);
         for one in wanted {
             match self.place_of(&one.name).and_then(|at| by_dir.get_mut(at)) {
                 Some(of_dir) => of_dir.push(one),
@@ -141,8 +143,7 @@ impl LogDirs {
 
     /// A power cut may have left directories that do not say whose they are (`partition.metadata` was not flushed). Where
     /// the metadata does not know their partitions, they must not pass for those of topics that come.
-    fn set_aside_nobodys(&self, wanted: &[Wanted]) {
-        let known: HashSet<&TopicPartition> = wanted.iter().map(|one| &one.name).collect();
+    fn set_aside_nobodys(&self, known: &HashSet<&TopicPartition>) {
         for name in self.on_disk().into_iter().filter(|name| !known.contains(name)) {
             let Some(dir) = self.of_partition(&name).filter(|dir| !dir.was_clean()) else { continue };
             let path = dir.path().join(name.to_string());
@@ -155,6 +156,20 @@ impl LogDirs {
             });
             if let Err(e) = done {
                 tracing::warn!(dir = %path.display(), error = %e, "cannot rename the partition directory to -stray");
+            }
+        }
+    }
+
+    /// A crash during a deletion leaves the log's checkpoint entries behind. The next log of its name must not get them.
+    fn forget_deleted(&self, known: &HashSet<&TopicPartition>) {
+        for dir in self.dirs() {
+            let mut deleted = dir.checkpointed_except(|name| known.contains(name));
+            deleted.retain(|name| self.place_of(name).is_none());
+            deleted.iter().for_each(|name| dir.forget(name));
+            if !deleted.is_empty()
+                && let Err(e) = dir.write_checkpoints()
+            {
+                tracing::warn!(dir = %dir.path().display(), error = %e, "cannot write the checkpoint files");
             }
         }
     }
@@ -176,7 +191,7 @@ impl LogDirs {
         let dir = self.place(wanted).and_then(|at| self.dirs().get(at));
         let dir = dir.ok_or_else(|| io::Error::other("its log directory is offline"))?;
         let path = dir.path().join(wanted.name.to_string());
-        let known = dir.checkpoint(&wanted.name);
+        let mut known = dir.checkpoint(&wanted.name);
         if known.high_watermark > Offset::ZERO && !fs::exists(&path) {
             tracing::error!(
                 topic = %wanted.name.topic, partition = %wanted.name, dir = %dir.path().display(),
@@ -195,6 +210,7 @@ impl LogDirs {
             // A directory without id and data is one whose creation was interrupted.
             if log.topic_id().is_some() || !log.is_blank() {
                 set_aside(dir, &path, &wanted.name, log.topic_id())?;
+                known = dir.checkpoint(&wanted.name);
                 log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
             }
             write_partition_metadata(&path, wanted.id.topic_id)?;
@@ -233,7 +249,7 @@ impl LogDirs {
 }
 
 /// Renames a directory that belongs to another topic of the same name.
-fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, found: Option<Uuid>) -> io::Result<()> {
+pub(super) fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, found: Option<Uuid>) -> io::Result<()> {
     let to = dir.path().join(names::suffixed(partition, random_id(), names::STRAY));
     match found {
         Some(id) => tracing::warn!(

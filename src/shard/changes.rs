@@ -3,7 +3,7 @@
 //! decide (pure) -> append to `__cluster_metadata-0` -> fdatasync -> apply -> every core takes the
 //! image -> answer. So whoever was answered finds its change on every core.
 
-use super::{Ending, Shard, ShardIndex};
+use super::{Ending, Shard, ShardIndex, removal};
 use crate::base::local::{self, Lock, join_all};
 use crate::base::{ErrorCode, Now, Offset};
 use crate::controller::Decision;
@@ -22,6 +22,8 @@ pub const CONTROLLER: ShardIndex = ShardIndex(0);
 #[derive(Default)]
 pub struct Writer {
     pub(super) turn: Lock,
+    /// Held while the cores open or remove logs.
+    pub(super) publishing: Lock,
     pub(super) log: RefCell<Option<MetadataLog>>,
     /// A task waits for the time of the next snapshot.
     pub(super) snapshot_awaited: Cell<bool>,
@@ -120,7 +122,18 @@ impl Shard {
     /// Hands `image` to every core and waits until each has taken it: partitions it gained are
     /// open, those it lost are closed.
     pub async fn publish(self: &Rc<Self>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
+        let _publishing = self.writer.publishing.lock().await;
         let cores = (0..self.shard_count()).map(ShardIndex);
+        // A new topic takes the directory names of a deleted one, but its partitions are on other cores.
+        if removal::replaced(&image, &delta).next().is_some() {
+            let removals = cores.clone().map(|core| {
+                let (image, delta) = (image.clone(), delta.clone());
+                self.call(core, move |shard| async move {
+                    removal::remove(&shard, removal::replaced(&image, &delta), ErrorCode::UnknownTopicOrPartition).await
+                })
+            });
+            join_all(removals.collect()).await;
+        }
         let takes = cores.map(|core| {
             let (image, delta) = (image.clone(), delta.clone());
             self.call(core, move |shard| async move { shard.take_image(image, &delta).await })

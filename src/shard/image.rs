@@ -1,17 +1,13 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
-use super::Shard;
-use super::stop::{RELEASE_TRIES, into_log};
-use crate::base::{ErrorCode, TopicIdPartition};
+use super::{Shard, removal};
+use crate::base::ErrorCode;
 use crate::config::TopicConfig;
-use crate::log::close::delete_dir;
 use crate::metadata::{MetadataDelta, MetadataImage, ResourceType};
-use crate::partition::Partition;
 use crate::ring::runtime;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Partitions that take new settings before others have their turn on this core.
 const RECONFIGURED_AT_ONCE: usize = 100;
@@ -22,20 +18,17 @@ impl Shard {
         read(&self.image.borrow())
     }
 
-    /// Takes a newer image: `delta` says what differs from the one before.
+    /// Takes a newer image: `delta` says what differs from the one before. All cores have already removed the logs
+    /// whose names it gives to new topics.
     pub async fn take_image(self: &Rc<Self>, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         let node = self.shared.identity.node_id;
         let resettled = self.take_settings(&image, delta).await;
-        // A new topic needs the directories of a deleted one of its name.
-        let (replaced, deleted): (Vec<_>, Vec<_>) =
-            delta.deleted_partitions().partition(|(_, name)| image.topic_by_name(&name.topic).is_some());
-        self.remove_replicas(replaced.iter().map(|(id, _)| *id), ErrorCode::UnknownTopicOrPartition).await;
         let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
         for (id, name, registration) in
             delta.changed_partitions(&image).filter(|(id, ..)| self.owner_of(id) == self.index)
         {
             let is_replica = registration.replicas.contains(&node);
-            reassigned.extend((!is_replica).then_some(id));
+            reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
                 Some(partition) => self.apply_registration(&partition, registration),
                 None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
@@ -57,8 +50,8 @@ impl Shard {
             self.update_replication(delta, resettled);
         }
         self.reconfigure(delta, resettled).await;
-        self.remove_replicas(deleted.iter().map(|(id, _)| *id), ErrorCode::UnknownTopicOrPartition).await;
-        self.remove_replicas(reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
+        removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
+        removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
         self.forget_locations(&gone);
         self.follow_leadership();
         self.tell_coordinators(delta);
@@ -90,50 +83,5 @@ impl Shard {
             }
         }
         self.wake_cleaner();
-    }
-
-    /// Closes and deletes those of the partitions that this core has. Whoever waits for one is told `error`.
-    async fn remove_replicas(self: &Rc<Self>, ids: impl Iterator<Item = TopicIdPartition>, error: ErrorCode) {
-        let mut deleted = false;
-        for id in ids {
-            self.offline.borrow_mut().remove(&id);
-            self.maintenance.without_space.borrow_mut().remove(&id);
-            let Some(partition) = self.partitions.borrow_mut().remove(&id) else { continue };
-            self.assign_fetcher(id);
-            partition.close(error);
-            self.delete_partition(partition).await;
-            deleted = true;
-        }
-        if deleted {
-            self.write_checkpoints().await;
-        }
-    }
-
-    /// Renames the directory at once; its files go later, in the background.
-    async fn delete_partition(self: &Rc<Self>, partition: Rc<Partition>) {
-        let id = partition.id;
-        let delay = self.topic_config(&self.image(), &partition.name.topic).file_delete_delay_ms;
-        let Some(log) = into_log(partition, &mut RELEASE_TRIES.clone()).await else { return };
-        let name = log.partition().clone();
-        let dirs = self.shared.log_dirs.clone();
-        match runtime::blocking(move || dirs.delete(log)).await {
-            Ok(path) => {
-                let delay = Duration::from_millis(u64::try_from(delay).unwrap_or(0));
-                runtime::spawn_background(async move {
-                    runtime::sleep(delay).await;
-                    if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
-                        tracing::warn!(
-                            topic = %name.topic, partition = %name, error = %e,
-                            "cannot remove the files of a deleted partition"
-                        );
-                    }
-                })
-                .detach();
-            }
-            Err(e) => tracing::error!(
-                topic = %name.topic, partition = %name, topic_id = %id.topic_id, error = %e,
-                "cannot delete the partition"
-            ),
-        }
     }
 }

@@ -17,6 +17,7 @@ mod opening;
 mod partitions;
 pub mod placement;
 mod producer_ids;
+mod removal;
 pub mod replication;
 mod requester;
 pub mod security;

@@ -30,9 +30,9 @@ impl Shard {
         if self.index == CONTROLLER {
             self.configure_tls(&self.live());
             self.limit_connections().await;
-            if before.log_dirs.cordoned != self.live().log_dirs.cordoned {
-                self.cordon();
-            }
+        }
+        if before.log_dirs.cordoned != self.live().log_dirs.cordoned {
+            self.cordon();
         }
         true
     }

@@ -61,6 +61,8 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     }
     if empty > 0 {
         tracing::warn!("{empty} replicas have no log in log.dirs: they start empty and are copied from their leaders");
+    }
+    if empty > 0 || dirs.on_disk().len() < on_disk.len() {
         // A new log must not meet the offsets of an old one after a crash.
         for dir in dirs.dirs() {
             dir.write_checkpoints().map_err(|error| format!("log dir {}: {error}", dir.path().display()))?;

@@ -11,6 +11,7 @@ mod mend;
 mod model;
 mod read;
 mod recovery;
+mod recreate;
 mod retain;
 pub mod support;
 mod truncate;

@@ -40,6 +40,13 @@ pub struct Cleaner {
     workers: Cell<usize>,
 }
 
+impl Cleaner {
+    /// True while the log is compacted, moved to another log dir, or has an index rebuilt.
+    pub(in crate::shard) fn is_busy(&self, id: &TopicIdPartition) -> bool {
+        self.busy.borrow().contains(id)
+    }
+}
+
 /// A core's most urgent log, and when it has to be asked again.
 struct Survey {
     dirtiest: Option<(f64, TopicIdPartition)>,
@@ -261,7 +268,8 @@ impl Shard {
                     self.stats.cleaned.bytes.set(self.stats.cleaned.bytes.get() + bytes);
                     let pause = throttle.pause(bytes, self.now().mono);
                     if !pause.is_zero() {
-                        or(runtime::sleep(pause), self.until_stopping()).await;
+                        let removed = self.maintenance.replicas_removed.listen();
+                        or(runtime::sleep(pause), or(self.until_stopping(), removed)).await;
                     }
                 }
                 (Ok(RoundStep::Swap(replacement)), Some(partition)) => {

@@ -50,6 +50,7 @@ impl Shard {
     async fn reopen_everywhere(self: Rc<Self>) -> bool {
         // No image is taken meanwhile: that opens and deletes logs as well.
         let _turn = self.writer.turn.lock().await;
+        let _publishing = self.writer.publishing.lock().await;
         let cores = (0..self.shard_count()).map(ShardIndex);
         let reopened = join_all(cores.map(|core| self.call(core, |shard| shard.reopen())).collect()).await;
         reopened.into_iter().all(|done| done.unwrap_or(false))

@@ -35,7 +35,12 @@ impl Shard {
     /// Notes the partition's offsets for the next writing of the checkpoint files.
     pub(in crate::shard) fn set_checkpoint(&self, partition: &Partition) {
         let high_watermark = partition.high_watermark();
-        partition.with_log(|log| self.shared.log_dirs.set_checkpoint(log, high_watermark));
+        partition.with_log(|log| {
+            // The name of a deleted log may belong to another one by now.
+            if !log.is_offline() {
+                self.shared.log_dirs.set_checkpoint(log, high_watermark);
+            }
+        });
     }
 
     /// Writes the checkpoint files of all log dirs, as far as they changed.

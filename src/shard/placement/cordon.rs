@@ -13,17 +13,17 @@ impl Shard {
         self.live().log_dirs.cordoned.iter().any(|cordoned| cordoned == dir)
     }
 
-    /// On the first core, when the settings may have changed: nothing new comes into the directories that are cordoned,
-    /// and the metadata say so to whoever places partitions.
+    /// Keeps new logs out of the cordoned directories. Every core does so before it opens the logs of the same image; the
+    /// first one also tells the controller.
     pub(in crate::shard) fn cordon(self: &Rc<Self>) {
-        if self.index != CONTROLLER {
-            return;
-        }
         let dirs = self.shared.log_dirs.dirs();
         let mut cordoned: Vec<Uuid> = Vec::new();
         for dir in dirs {
             dir.set_cordoned(self.is_cordoned(dir.path()));
             cordoned.extend(dir.meta().directory_id.filter(|_| dir.is_cordoned()));
+        }
+        if self.index != CONTROLLER {
+            return;
         }
         if self.shared.config.is_member() {
             return self.membership.heartbeat_wanted.notify();

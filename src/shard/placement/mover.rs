@@ -138,8 +138,12 @@ impl Shard {
         while !self.pause_cleaning(id) && !self.is_stopping() {
             runtime::sleep(CLEANER_PAUSE).await;
         }
-        let ended = self.copy_and_swap(id, &partition, &one).await;
+        let mut ended = self.copy_and_swap(&partition, &one).await;
+        // Before the metadata change, which may have to wait for this log's removal.
         self.resume_cleaning(id);
+        if ended.is_ok() {
+            ended = record_directory(&self, id, one.target).await;
+        }
         self.release_move_slot();
         self.finish_move(id, &partition, &one);
         let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
@@ -193,12 +197,7 @@ impl Shard {
         }
     }
 
-    async fn copy_and_swap(
-        self: &Rc<Self>,
-        id: TopicIdPartition,
-        partition: &Weak<Partition>,
-        one: &Move,
-    ) -> Result<(), Ended> {
+    async fn copy_and_swap(self: &Rc<Self>, partition: &Weak<Partition>, one: &Move) -> Result<(), Ended> {
         let mut copy = self.open_copy(partition, one).await?;
         let mut promoted = false;
         let outcome = async {
@@ -223,7 +222,7 @@ impl Shard {
         }
         .await;
         match outcome {
-            Ok(old) => self.retire(id, partition, one, old).await,
+            Ok(old) => self.retire(partition, one, old).await,
             Err(ended) => {
                 self.give_up(copy, promoted, matches!(ended, Ended::ShardStopped)).await;
                 Err(ended)
@@ -265,7 +264,7 @@ impl Shard {
             if self.is_stopping() || partition.strong_count() == 0 {
                 return Err(Ended::ShardStopped);
             }
-            or(runtime::sleep(pause), self.until_stopping()).await;
+            or(runtime::sleep(pause), or(self.until_stopping(), self.maintenance.replicas_removed.listen())).await;
         }
         let before = one.copied.get();
         let left = self.copy_some(partition, one, copy, MoveLimits::chunk(rate(), CHUNK_BYTES)).await?;
@@ -349,14 +348,8 @@ impl Shard {
         Ok(None)
     }
 
-    /// The copy serves. Once it is on the device the old log goes, and the metadata learn the new place.
-    async fn retire(
-        self: &Rc<Self>,
-        id: TopicIdPartition,
-        partition: &Weak<Partition>,
-        one: &Move,
-        old: Log,
-    ) -> Result<(), Ended> {
+    /// The copy serves. Once it is on the device the old log goes.
+    async fn retire(self: &Rc<Self>, partition: &Weak<Partition>, one: &Move, old: Log) -> Result<(), Ended> {
         let delay = old.config().file_delete_delay_ms.max(0).unsigned_abs();
         if let Some(partition) = partition.upgrade() {
             partition.clone().flush_written(|| {}).await.map_err(Ended::Target)?;
@@ -383,15 +376,6 @@ impl Shard {
             }
         })
         .detach();
-        let directory = self.shared.log_dirs.dirs().get(one.target).and_then(|dir| dir.meta().directory_id);
-        if self.shared.config.is_member() {
-            self.post(crate::shard::CONTROLLER, move |first| first.membership.check_directories([id]));
-        } else if let Some(directory) = directory {
-            let node = self.shared.identity.node_id;
-            let told = self.change_metadata(move |image, _| assign_directory(image, id, node, directory));
-            told.await
-                .map_err(|e| Ended::Failed(format!("cannot record the new log directory in the metadata: {e}")))?;
-        }
         Ok(())
     }
 
@@ -412,6 +396,19 @@ impl Shard {
             tracing::warn!(error = %e, "cannot remove the future log of an aborted move between log dirs");
         }
     }
+}
+
+/// Tells the controller that the replica is in the log dir with the number `target`.
+async fn record_directory(shard: &Rc<Shard>, id: TopicIdPartition, target: usize) -> Result<(), Ended> {
+    let directory = shard.shared.log_dirs.dirs().get(target).and_then(|dir| dir.meta().directory_id);
+    if shard.shared.config.is_member() {
+        shard.post(crate::shard::CONTROLLER, move |first| first.membership.check_directories([id]));
+    } else if let Some(directory) = directory {
+        let node = shard.shared.identity.node_id;
+        let told = shard.change_metadata(move |image, _| assign_directory(image, id, node, directory));
+        told.await.map_err(|e| Ended::Failed(format!("cannot record the new log directory in the metadata: {e}")))?;
+    }
+    Ok(())
 }
 
 async fn begin_at(mut log: Log, start: Offset) -> Result<Log, Ended> {

@@ -19,7 +19,6 @@ use std::rc::Rc;
 /// Timeouts are short, so that much happens in a few virtual seconds. Each seed picks one of the values.
 const SETTINGS: &[(&str, &[&str])] = &[
     ("corelog.admin.listener", &[""]),
-    ("corelog.cores", &["1", "1", "2", "3"]),
     ("offsets.topic.num.partitions", &["1"]),
     ("transaction.state.log.num.partitions", &["1"]),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", &["1000"]),
@@ -66,6 +65,13 @@ pub struct Cluster {
     metadata: RefCell<Metadata>,
 }
 
+/// Each node draws its own number. Many shards take long to simulate, so they are rare.
+fn choose_shards() -> (&'static str, String) {
+    let shards = if one_in(12) { pick(&[5, 16, 64]) } else { pick(&[1, 1, 2, 3]) };
+    tracing::info!(shards);
+    ("corelog.shards", shards.to_string())
+}
+
 fn choose_settings(more: &[(&'static str, &[&str])]) -> Vec<(&'static str, String)> {
     let mut settings = Vec::from_iter(SETTINGS.iter().chain(more).map(|(key, values)| (*key, pick(values).to_owned())));
     settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(one_in(4))].join(",")));
@@ -93,7 +99,7 @@ fn choose_nodes(brokers: u8) -> Vec<Node> {
         let (is_broker, is_controller) = (id <= brokers, controllers.contains(&id));
         let roles = is_broker.then_some("broker").into_iter().chain(is_controller.then_some("controller"));
         let mut settings = settings.clone();
-        settings.push(("process.roles", Vec::from_iter(roles).join(",")));
+        settings.extend([("process.roles", Vec::from_iter(roles).join(",")), choose_shards()]);
         Node::new(id, is_broker, is_controller.then(|| voters.clone()), settings)
     };
     (1..controllers.end.max(brokers + 1)).map(node).inspect(Node::format).collect()
@@ -103,7 +109,7 @@ impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
     pub fn start(brokers: u8) -> Rc<Self> {
         let nodes = match brokers {
-            1 => vec![Node::new(1, true, None, choose_settings(STANDALONE_SETTINGS))],
+            1 => vec![Node::new(1, true, None, [choose_settings(STANDALONE_SETTINGS), vec![choose_shards()]].concat())],
             _ => choose_nodes(brokers),
         };
         nodes.iter().for_each(Node::start);
@@ -190,7 +196,7 @@ impl Cluster {
         }
     }
 
-    /// Whether all brokers are in service, all replicas in sync and equal, and removed replicas gone.
+    /// Whether all brokers are in service, all replicas in sync and equal, and deleted ones gone.
     pub fn converged(&self) -> Result<(), String> {
         if self.is_standalone() {
             return Ok(());
@@ -201,6 +207,15 @@ impl Cluster {
         }
         if let Some(node) = self.nodes.iter().find(|node| !metadata.is_replicated_on(node)) {
             return Err(format!("the metadata log of node {} differs", node.id));
+        }
+        for broker in self.brokers() {
+            let replicas = metadata.image().partitions().filter(|(_, state)| state.replicas.contains(&broker.id));
+            let mut expected = Vec::from_iter(replicas.map(|(id, _)| (metadata.name_of(id), Some(id.topic_id))));
+            expected.sort();
+            let found = replica_log::directories(broker.machine);
+            if found != expected {
+                return Err(format!("broker {} has the logs {found:?}, not {expected:?}", broker.id));
+            }
         }
         for (id, state) in metadata.image().partitions() {
             let name = metadata.name_of(id);

@@ -22,6 +22,7 @@ pub const REQUIRED: &[&str] = &[
     "offsets committed",
     "reassignments completed",
     "records deleted",
+    "topics deleted",
     "transactions aborted",
     "transactions committed",
 ];

@@ -8,7 +8,6 @@ use crate::workload::operator::{self, Election};
 use corelog::base::BrokerId;
 use corelog::peer::before;
 use corelog::ring::clock;
-use corelog::ring::process::Signal;
 use corelog::ring::runtime::{self, sleep};
 use corelog::ring::sim::{self, Crash, Hiccups};
 use std::cell::{Cell, RefCell};
@@ -174,7 +173,7 @@ impl Injector {
             }
             Fault::RestartInPlace if node.request_restart_in_place() => count("restarts in place"),
             Fault::EmptyControllerDisk => machine.crash(Crash::Kill),
-            _ => machine.signal(Signal::Terminate),
+            _ => node.terminate(),
         }
         if is_owner {
             while machine.is_running() {

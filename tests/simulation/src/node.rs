@@ -5,6 +5,7 @@ use corelog::base::local::Event;
 use corelog::base::{BrokerId, Uuid};
 use corelog::config::Config;
 use corelog::metadata::{features, store};
+use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
 use corelog::ring::{clock, fs, runtime};
 use corelog::shard::{Ending, Shard};
@@ -47,6 +48,8 @@ struct Process {
     session: Cell<Option<broker::Session>>,
     /// It exited because the delayed registration of an earlier process took its node id.
     replaced: Cell<bool>,
+    /// It was sent a signal, or asked to restart in place.
+    asked_to_stop: Cell<bool>,
     /// The incarnations since the last power cut, if there was one.
     since_power_cut: RefCell<Option<Vec<Uuid>>>,
 }
@@ -102,6 +105,7 @@ impl Node {
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
         process.replaced.set(false);
+        process.asked_to_stop.set(false);
         if !machine.has_power() {
             process.since_power_cut.replace(Some(Vec::new()));
         }
@@ -113,7 +117,9 @@ impl Node {
             }
             sim::cores_ended().await;
             match running.and_then(broker::Running::wait) {
-                Ok(broker::Stopped::Exit) => {}
+                Ok(broker::Stopped::Exit) => {
+                    assert!(process.asked_to_stop.get() || !machine.is_running(), "node {id} exited by itself");
+                }
                 Ok(broker::Stopped::Restart(session)) => process.session.set(session),
                 Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
@@ -144,8 +150,14 @@ impl Node {
         SHARDS.with_borrow(|shards| shards.get(&(self.machine, true))?.upgrade())
     }
 
+    pub fn terminate(&self) {
+        self.process.asked_to_stop.set(true);
+        self.machine.signal(Signal::Terminate);
+    }
+
     /// What `corelog restart` asks for. False if the node does not serve yet.
     pub fn request_restart_in_place(&self) -> bool {
+        self.process.asked_to_stop.set(true);
         let handle = self.process.handle.take().filter(|handle| handle.ready.load(Ordering::Relaxed));
         handle.is_some_and(|handle| handle.first_core.send(Box::new(|shard| shard.end(Ending::Restart))).is_ok())
     }

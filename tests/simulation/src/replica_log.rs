@@ -1,5 +1,9 @@
 //! A replica's log, read from its machine's disk without the broker's help.
 
+use corelog::base::Uuid;
+use corelog::log::files::read_partition_metadata;
+use corelog::log::names::{self, DirKind};
+use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::record::{self, BatchView};
 use corelog::ring::fs;
 use corelog::ring::sim::Machine;
@@ -21,6 +25,23 @@ impl Batch {
         let header = view.header();
         Self { offset: header.base_offset().0, end_offset: header.next_offset().0, crc: header.crc() }
     }
+}
+
+/// The name and topic id of every partition directory in use, sorted.
+pub fn directories(machine: Machine) -> Vec<(String, Option<Uuid>)> {
+    let is_log =
+        |name: &String| name != METADATA_PARTITION_DIR && matches!(names::parse(name), Some((DirKind::Live, _)));
+    let mut found = Vec::new();
+    machine.with_disk(|| {
+        for dir in LOG_DIRS.map(Path::new) {
+            for name in fs::read_dir(dir).unwrap_or_default().into_iter().map(|entry| entry.name).filter(is_log) {
+                let topic_id = read_partition_metadata(&dir.join(&name)).ok().flatten();
+                found.push((name, topic_id));
+            }
+        }
+    });
+    found.sort();
+    found
 }
 
 /// The segments of `partition` (`topic-0`) with their base offsets, in order.

@@ -128,18 +128,17 @@ impl Client {
         self.send(BrokerId(found.node_id), request).await
     }
 
+    pub async fn describe(&mut self, topic: &str) -> Result<metadata_response::MetadataResponseTopic, ErrorCode> {
+        let topic = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
+        let request =
+            MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
+        Ok(self.send_to_any(&request).await?.topics.remove(0))
+    }
+
     pub async fn route(&mut self, partition: usize) -> Result<Route, ErrorCode> {
         let topic = match self.topic.take() {
             Some(topic) => topic,
-            None => {
-                let topic = metadata_request::MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
-                let request = MetadataRequest {
-                    topics: Some(vec![topic]),
-                    allow_auto_topic_creation: false,
-                    ..Default::default()
-                };
-                self.send_to_any(&request).await?.topics.remove(0)
-            }
+            None => self.describe(TOPIC).await?,
         };
         status(topic.error_code)?;
         let state = topic.partitions.iter().find(|p| p.partition_index == partition as i32).expect("all partitions");

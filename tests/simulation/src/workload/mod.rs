@@ -5,6 +5,7 @@ mod consumer;
 mod offsets;
 pub mod operator;
 mod producer;
+mod topics;
 mod transactions;
 
 pub use consumer::verify_records;
@@ -65,6 +66,7 @@ pub fn start(cluster: &Rc<Cluster>) -> Vec<(&'static str, Task<()>)> {
     clients.extend(one_in(2).then(|| ("committing offsets", spawn(offsets::commit(client())))));
     clients.extend(one_in(3).then(|| ("a transactional producer", spawn(transactions::produce(client())))));
     clients.extend(one_in(3).then(|| ("deleting records", spawn(delete_records(client())))));
+    clients.extend(one_in(3).then(|| ("recreating a topic", spawn(topics::recreate(client())))));
     clients
 }
 

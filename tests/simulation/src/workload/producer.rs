@@ -7,7 +7,7 @@ use crate::random::one_in;
 use crate::replica_log::Batch;
 use crate::wire::status;
 use bytes::Bytes;
-use corelog::base::{ErrorCode, Offset, ProducerEpoch, ProducerId};
+use corelog::base::{ErrorCode, Offset, ProducerEpoch, ProducerId, Uuid};
 use corelog::protocol::messages::*;
 use corelog::record::{BatchBuilder, BatchView};
 use corelog::ring::{clock, sim};
@@ -29,6 +29,15 @@ impl NewBatch {
             builder.append(clock::now().wall, Some(&id.to_be_bytes()), Some(&value), &[]);
         }
         Self { id, records, bytes: builder.build() }
+    }
+
+    pub fn request(&self, topic_id: Uuid, partition: i32, (acks, timeout_ms): (i16, i32)) -> ProduceRequest {
+        use produce_request::{PartitionProduceData, TopicProduceData};
+        let is_transactional = BatchView::parse(&self.bytes).expect("a batch").header().is_transactional();
+        let data = PartitionProduceData { index: partition, records: Some(self.bytes.clone()) };
+        let topic = TopicProduceData { topic_id, partition_data: vec![data].into(), ..Default::default() };
+        let transactional_id = is_transactional.then(|| TRANSACTIONAL_ID.into());
+        ProduceRequest { transactional_id, acks, timeout_ms, topic_data: vec![topic].into() }
     }
 }
 
@@ -77,17 +86,9 @@ pub async fn deliver(client: &mut Client, partition: usize, batch: &NewBatch) ->
 }
 
 async fn send(client: &mut Client, partition: usize, batch: &NewBatch, acks: i16) -> Result<Batch, ErrorCode> {
-    use produce_request::{PartitionProduceData, TopicProduceData};
     let header = BatchView::parse(&batch.bytes).expect("a batch").header();
     let route = client.route(partition).await?;
-    let data = PartitionProduceData { index: partition as i32, records: Some(batch.bytes.clone()) };
-    let topic = TopicProduceData { topic_id: route.topic_id, partition_data: vec![data].into(), ..Default::default() };
-    let request = ProduceRequest {
-        transactional_id: header.is_transactional().then(|| TRANSACTIONAL_ID.into()),
-        acks,
-        timeout_ms: client.timeout_ms * 3 / 4,
-        topic_data: vec![topic].into(),
-    };
+    let request = batch.request(route.topic_id, partition as i32, (acks, client.timeout_ms * 3 / 4));
     let response = client.send(route.leader, &request).await?.responses.remove(0).partition_responses.remove(0);
     match status(response.error_code) {
         // A deposed leader has not seen the producer's latest batches.

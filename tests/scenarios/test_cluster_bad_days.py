@@ -1,0 +1,59 @@
+"""Clusters of corelog alone, with 16, 5 and 1 shards, while operators and faults interfere with each other."""
+
+import pytest
+
+from harness.cluster import CORELOG, wait_for
+
+pytestmark = pytest.mark.corelog
+
+
+@pytest.fixture(scope="module")
+def nodes(module_clusters):
+    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], log_segment_delete_delay_ms=0, offsets_topic_num_partitions=1)
+    for broker, shards in zip(cluster.brokers, (16, 5, 1)):
+        broker.configure(corelog_shards=shards)
+    return cluster
+
+
+@pytest.fixture
+def cluster(nodes):
+    return nodes.start()
+
+
+def create(cluster, names):
+    """Through the controller, so that no broker has to run."""
+    topics = [{"Name": name, "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": [{"BrokerIds": [1, 2, 3]}]} for name in names]
+    results = cluster.ask_controller(cluster[100], 19, 7, Topics=topics, timeoutMs=30000)["Topics"]
+    assert {result["ErrorCode"] for result in results} == {0}, results
+
+
+def delete(cluster, names):
+    results = cluster.ask_controller(cluster[100], 20, 5, TopicNames=names, TimeoutMs=30000)["Responses"]
+    assert {result["ErrorCode"] for result in results} == {0}, results
+
+
+def test_topics_that_are_deleted_and_created_in_one_delta_start_empty(cluster):
+    names = [f"again-{n}" for n in range(24)]
+    create(cluster, names)
+
+    def directories(broker):
+        return sorted(path.name for path in broker.data.glob("again-*"))
+
+    for generation in range(3):
+        value = b"generation %d" % generation
+        if generation:
+            for broker in cluster.brokers:
+                broker.freeze()
+            # This answers the fetches that were waiting, so the next ones get both changes.
+            create(cluster, [f"between-{generation}"])
+            delete(cluster, names)
+            create(cluster, names)
+            cluster.start()
+        create(cluster, [marker := f"after-{generation}"])
+        cluster.wait_for_isr(marker)
+        for name in names:
+            wait_for(lambda: cluster.produce(name, [value]) == 0, f"{name} takes a record", 30)
+            assert all(value in batch for batch in cluster.wait_for_equal_replicas(name))
+        for broker in cluster.brokers:
+            assert broker.running(), broker.tail()
+            wait_for(lambda: directories(broker) == sorted(f"{name}-0" for name in names), lambda: f"only new logs: {directories(broker)}", 30)
