@@ -74,6 +74,15 @@ impl Partition {
         state.has_min_isr() && state.isr().is_some_and(|isr| isr.all_fetched(within, now))
     }
 
+    /// True where another replica could be elected in this leader's place, and none has fetched from it for `silence`.
+    pub fn is_abandoned(&self, silence: Duration, now: Instant) -> bool {
+        let state = self.state.borrow();
+        let Some(isr) = state.isr() else { return false };
+        // Below the minimum ISR, the replicas that left it last are eligible leaders.
+        let has_successor = isr.committed().len() > 1 || isr.proposed().is_some() || !state.has_min_isr();
+        has_successor && now.since(state.elected_at) > silence && !isr.any_fetched(silence, now)
+    }
+
     /// True while this leader may act on an ISR that its metadata does not show yet.
     pub fn has_unrecorded_isr_change(&self) -> bool {
         let state = self.state.borrow();

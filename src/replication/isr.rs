@@ -194,6 +194,11 @@ impl Isr {
         in_sync.all(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
     }
 
+    /// True where any follower has fetched `within` this time.
+    pub fn any_fetched(&self, within: Duration, now: Instant) -> bool {
+        self.followers.iter().any(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
+    }
+
     /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.
     pub fn update_eligibility(&mut self, eligible: impl Fn(BrokerId, i64) -> bool) {
         self.followers.iter_mut().for_each(|it| it.joining = it.joining && eligible(it.id, it.broker_epoch));

@@ -1,5 +1,6 @@
 //! The partitions of this core, as handlers reach them.
 
+use super::replication::admission;
 use super::{Shard, ShardIndex};
 use crate::base::{ErrorCode, Instant, Now, TopicIdPartition};
 use crate::log::{AppendOrigin, Verification};
@@ -31,6 +32,9 @@ impl Shard {
         let Some(partition) = self.partition(id) else {
             return Appending::failed(AppendOutcome::failed(self.why_absent(id)));
         };
+        if let Err(error) = admission::check(self, &partition, now.mono) {
+            return Appending::failed(AppendOutcome::failed(error));
+        }
         if self.is_member() && partition.may_overtake_first_batch(&ask.records, now.mono) {
             return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
         }

@@ -5,6 +5,7 @@ import pytest
 from harness.cluster import CORELOG, wait_for
 
 pytestmark = pytest.mark.corelog
+NOT_LEADER = 6
 
 
 @pytest.fixture(scope="module")
@@ -57,3 +58,16 @@ def test_topics_that_are_deleted_and_created_in_one_delta_start_empty(cluster):
         for broker in cluster.brokers:
             assert broker.running(), broker.tail()
             wait_for(lambda: directories(broker) == sorted(f"{name}-0" for name in names), lambda: f"only new logs: {directories(broker)}", 30)
+
+
+def test_a_leader_without_a_session_takes_writes_only_while_it_cannot_have_been_replaced(cluster):
+    for topic, replicas in {"followed": [1, 2, 3], "abandoned": [1, 3], "single": [1]}.items():
+        cluster.create_topic(topic, [replicas])
+        assert cluster.produce(topic, [b"replicated"]) == 0
+    write = lambda topic: cluster.produce(topic, [b"unreplicated"], acks=1, via=cluster[1])
+    cluster[100].freeze()
+    cluster[3].freeze()
+    wait_for(lambda: write("abandoned") == NOT_LEADER, "the leader refuses", 30)
+    assert (write("followed"), write("single")) == (0, 0)
+    cluster[3].thaw()
+    wait_for(lambda: write("abandoned") == 0, "the follower's fetches are enough", 30)

@@ -31,6 +31,12 @@ pub(super) struct Cluster {
     producer_ids: producer_ids::ProducerIdBlocks,
 }
 
+impl Cluster {
+    pub(super) fn session_renewed(&self) -> Instant {
+        self.session_renewed.get()
+    }
+}
+
 impl Shard {
     /// True for a broker under a quorum of controllers, false for a standalone node.
     pub fn is_member(&self) -> bool {

@@ -3,6 +3,7 @@
 //! It ends with the connection and takes no slot, so consumers cannot crowd followers out. Its partitions are kept by the
 //! cores that own them (`follower_reads`), and only cores on which something happened are asked.
 
+use super::admission::REFRESHES_PER_SESSION;
 use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey};
 use crate::base::local::join_all;
 use crate::base::{Instant, TopicIdPartition};
@@ -13,6 +14,7 @@ use crate::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// How often within `replica.lag.time.max.ms` the progress of idle partitions is recorded.
 const REFRESHES_PER_LAG_TIME: u32 = 8;
@@ -34,7 +36,7 @@ pub struct FollowerSession {
     key: SessionKey,
     wait: Rc<FetchWait>,
     owners: BTreeMap<ShardIndex, Owner>,
-    refresh_at: Instant,
+    refreshed_at: Option<Instant>,
 }
 
 impl FollowerSession {
@@ -42,7 +44,7 @@ impl FollowerSession {
     pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
         let (number, wait) = shard.begin_wait();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
-        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, refresh_at: Instant(0) }
+        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, refreshed_at: None }
     }
 
     /// Adds, changes or removes a partition with the next fetch.
@@ -60,10 +62,9 @@ impl FollowerSession {
     /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
     pub async fn fetch(&mut self, request: FollowerRequest) -> BTreeMap<TopicIdPartition, Fetched> {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        let mut refresh = request.received >= self.refresh_at;
+        let mut refresh = self.refreshed_at.is_none_or(|at| request.received >= at.plus(self.refresh_interval()));
         if refresh {
-            self.refresh_at =
-                request.received.plus(self.shard.live().replication.lag_time_max / REFRESHES_PER_LAG_TIME);
+            self.refreshed_at = Some(request.received);
         }
         let mut results = BTreeMap::new();
         let mut changed = self.wait.take_changed();
@@ -85,6 +86,15 @@ impl FollowerSession {
             // One more round at the end brings the newest high watermarks.
             (refresh, expired) = (false, changed.is_empty() || self.shard.now().mono >= request.deadline);
         }
+    }
+
+    /// Without a controller, only its followers' fetches tell this broker that it still leads an idle partition.
+    fn refresh_interval(&self) -> Duration {
+        let usual = self.shard.live().replication.lag_time_max / REFRESHES_PER_LAG_TIME;
+        let unrenewed_for = self.shard.now().mono.since(self.shard.cluster.session_renewed());
+        let session = self.shard.shared.config.member.as_ref().map(|member| member.session_timeout);
+        let in_doubt = session.filter(|timeout| unrenewed_for >= *timeout / 2);
+        in_doubt.map_or(usual, |timeout| usual.min(timeout / REFRESHES_PER_SESSION))
     }
 
     /// Asks the owners that are due. True where the response must not wait.

@@ -1,6 +1,7 @@
 //! Replication on one core: the fetchers of the partitions it follows, and for those it leads the followers' sessions and
 //! the requests that change the ISR. See docs/REPLICATION.md.
 
+pub(super) mod admission;
 mod alter_partition;
 mod fetch_response;
 mod fetcher;
@@ -13,7 +14,7 @@ pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
 
 use super::{CONTROLLER, Shard};
-use crate::base::{BrokerId, ErrorCode, LeaderEpoch, TopicIdPartition};
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::config::ReplicaSelector;
 use crate::metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
@@ -36,6 +37,8 @@ pub struct Replication {
     sessions: follower_reads::Sessions,
     isr_changes: alter_partition::IsrChanges,
     throttles: throttles::Throttles,
+    /// The last renewal of the session whose expiry was logged.
+    isolation_logged: Cell<Option<Instant>>,
 }
 
 /// Counters since the start.

@@ -25,6 +25,7 @@ pub const REQUIRED: &[&str] = &[
     "topics deleted",
     "transactions aborted",
     "transactions committed",
+    "writes refused by an isolated leader",
 ];
 
 thread_local! {

@@ -5,6 +5,7 @@ mod cluster;
 mod coverage;
 mod faults;
 mod history;
+mod isolation;
 mod metadata;
 mod node;
 mod random;

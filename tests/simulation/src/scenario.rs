@@ -1,8 +1,8 @@
 //! One seed: start a cluster, run clients under faults, let it recover, verify.
 
 use crate::cluster::Cluster;
-use crate::random::{pause, pick};
-use crate::{coverage, faults, node, workload};
+use crate::random::{one_in, pause, pick};
+use crate::{coverage, faults, isolation, node, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -20,6 +20,9 @@ pub async fn run(seed: u64) -> u64 {
     converge(&cluster).await;
     step("creating the topic", workload::create_topic(&cluster)).await;
     let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
+    if !cluster.is_standalone() && one_in(8) {
+        isolation::check(&cluster, one_in(2)).await;
+    }
     let clients = workload::start(&cluster);
     step("stopping a node", faults::inject(&cluster, FAULTS_FOR)).await;
     tracing::info!("the faults are over");

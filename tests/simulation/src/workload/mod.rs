@@ -10,6 +10,7 @@ mod transactions;
 
 pub use consumer::verify_records;
 pub use offsets::verify_offsets;
+pub use producer::write_to;
 
 use crate::cluster::Cluster;
 use crate::coverage::count;

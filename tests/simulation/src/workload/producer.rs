@@ -2,15 +2,17 @@
 
 use super::client::Client;
 use super::{TOPIC, TRIMMED_PARTITION, partition_name};
+use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::one_in;
 use crate::replica_log::Batch;
 use crate::wire::status;
 use bytes::Bytes;
-use corelog::base::{ErrorCode, Offset, ProducerEpoch, ProducerId, Uuid};
+use corelog::base::{BrokerId, ErrorCode, Offset, ProducerEpoch, ProducerId, Uuid};
 use corelog::protocol::messages::*;
 use corelog::record::{BatchBuilder, BatchView};
 use corelog::ring::{clock, sim};
+use std::rc::Rc;
 
 pub const TRANSACTIONAL_ID: &str = "transactions";
 const ACKS_ALL: i16 = -1;
@@ -75,6 +77,13 @@ pub async fn leader_only(mut client: Client, partition: usize, pause_ms_max: u64
             client.back_off().await;
         }
     }
+}
+
+/// One batch with acks=1, whether `broker` leads or not.
+pub async fn write_to(cluster: &Rc<Cluster>, broker: BrokerId, partition: usize) -> Result<(), ErrorCode> {
+    let topic_id = cluster.metadata().image().topic_by_name(TOPIC).expect("the topic").id;
+    let request = NewBatch::new(BatchBuilder::new(Offset::ZERO)).request(topic_id, partition as i32, (1, 500));
+    status(Client::new(cluster).send(broker, &request).await?.responses[0].partition_responses[0].error_code)
 }
 
 /// Sends with acks=all and retries.
