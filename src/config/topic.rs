@@ -1,5 +1,7 @@
 //! Topic-level configuration: overrides over the broker's defaults.
 
+mod tiered;
+
 use super::dynamic::Dynamic;
 use super::settings::Settings;
 use super::synonyms::{SYNONYMS, Synonym, of_broker_key};
@@ -175,10 +177,21 @@ fn in_unit(topic_key: &str, value: &Value, unit: i64) -> Value {
 /// Checks all overrides of a topic, each by itself and together (`LogConfig.validate`). The error is Kafka's sentence
 /// for INVALID_CONFIG.
 pub fn validate(overrides: &[(&str, &str)], defaults: &TopicDefaults) -> Result<(), String> {
+    validate_change(&[], overrides, defaults)
+}
+
+/// [`validate`] for a topic that has the overrides `old`. Tiered storage cannot be turned on, but a topic may have it
+/// from a Java controller.
+pub fn validate_change(
+    old: &[(&str, &str)],
+    overrides: &[(&str, &str)],
+    defaults: &TopicDefaults,
+) -> Result<(), String> {
+    let is_tiered = tiered::is_enabled(&Resolved(&values(old.iter().copied(), defaults)));
     for (name, value) in overrides {
         let key = Table::topic().get(name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
         let value = key.parse(value)?;
-        if *name == "remote.storage.enable" && value == Value::Bool(true) {
+        if *name == "remote.storage.enable" && value == Value::Bool(true) && !is_tiered {
             return Err("Tiered Storage functionality is disabled in the broker. \
                         Topic cannot be configured with remote log storage."
                 .into());
@@ -191,7 +204,7 @@ pub fn validate(overrides: &[(&str, &str)], defaults: &TopicDefaults) -> Result<
             config.min_compaction_lag_ms, config.max_compaction_lag_ms
         ));
     }
-    Ok(())
+    if is_tiered { tiered::check_change(&Resolved(&values(overrides.iter().copied(), defaults))) } else { Ok(()) }
 }
 
 /// The configuration of a topic with `overrides` over the broker's `defaults`. An override that is
@@ -202,6 +215,13 @@ where
     N: AsRef<str>,
     V: AsRef<str>,
 {
+    Resolved(&values(overrides, defaults)).config()
+}
+
+fn values(
+    overrides: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+    defaults: &TopicDefaults,
+) -> Vec<Value> {
     let mut values: Vec<Value> = defaults.rows.iter().map(|row| row.value.clone()).collect();
     for (name, text) in overrides {
         let Some(at) = Table::topic().index(name.as_ref()) else { continue };
@@ -211,7 +231,7 @@ where
             *slot = value;
         }
     }
-    Resolved(&values).config()
+    values
 }
 
 /// Values in the order of [`Table::topic`].

@@ -271,7 +271,8 @@ fn alter_topic(
     let (own, all) = image.broker_configs(context.node);
     let defaults = crate::config::dynamic::topic_defaults(context.config, &own, &all);
     let overrides: Vec<_> = new.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    topic::validate(&overrides, &defaults).map_err(invalid_config)?;
+    let before: Vec<_> = old.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    topic::validate_change(&before, &overrides, &defaults).map_err(invalid_config)?;
     if image.topic_by_name(name).is_none() {
         let text = format!("The topic '{name}' does not exist.");
         return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));

@@ -287,3 +287,31 @@ fn a_list_grows_to_what_a_record_takes_and_no_further() {
         (0..4).map(|n| node.alter(TOPIC, "t1", &[(key, APPEND, Some(&part(n * 3000)))]).0).collect();
     assert_eq!(outcomes, [0, 40, 40, 40]);
 }
+
+#[test]
+fn a_tiered_topic_can_be_changed_and_is_turned_off_only_with_its_remote_segments_deleted() {
+    const ENABLE: &str = "remote.storage.enable";
+    let mut node = Node::new();
+    let (resource_name, name, value) = ("t1".into(), ENABLE.into(), Some("True".into()));
+    node.apply(vec![
+        crate::protocol::messages::ConfigRecord { resource_type: TOPIC, resource_name, name, value }.into(),
+    ]);
+    let set = |key, value| (key, SET, Some(value));
+    for (changes, refused_for) in [
+        (&[set("retention.bytes", "1000")][..], None),
+        (&[set("local.retention.bytes", "1001")], Some("local.retention.bytes")),
+        (&[set("local.retention.ms", "-1")], Some("local.retention.ms")),
+        (&[set("local.retention.bytes", "10")], None),
+        (&[set("remote.log.copy.disable", "true")], Some("must be the same")),
+        (&[set("remote.log.copy.disable", "true"), set("local.retention.bytes", "-2")], None),
+        (&[set("cleanup.policy", "delete,compact")], Some("cleanup.policy")),
+        (&[set(ENABLE, "false")], Some("remote.log.delete.on.disable")),
+        (&[(ENABLE, DELETE, None)], Some("remote.log.delete.on.disable")),
+        (&[set(ENABLE, "false"), set("remote.log.delete.on.disable", "true")], None),
+        (&[set(ENABLE, "true")], Some("Tiered Storage functionality is disabled")),
+    ] {
+        let (code, message) = node.alter(TOPIC, "t1", changes);
+        assert_eq!(code, if refused_for.is_some() { 40 } else { 0 }, "{changes:?}: {message}");
+        assert!(message.contains(refused_for.unwrap_or_default()), "{changes:?}: {message}");
+    }
+}

@@ -1,0 +1,40 @@
+//! The rules for a topic that has tiered storage on Java brokers (KIP-405, KIP-950). A corelog controller has to apply them.
+
+use super::Resolved;
+
+const ENABLE: &str = "remote.storage.enable";
+/// A local limit with this value is the limit of the whole log.
+const SAME_AS_TOTAL: i64 = -2;
+const UNLIMITED: i64 = -1;
+
+pub(super) fn is_enabled(config: &Resolved<'_>) -> bool {
+    config.flag(ENABLE)
+}
+
+/// Checks the next configuration of a topic that has tiered storage now.
+pub(super) fn check_change(config: &Resolved<'_>) -> Result<(), String> {
+    if !is_enabled(config) {
+        return config.flag("remote.log.delete.on.disable").then_some(()).ok_or_else(|| {
+            format!(
+                "{ENABLE} can only be turned off together with remote.log.delete.on.disable=true, which deletes the \
+                 remote segments. To keep them and stop copying, set remote.log.copy.disable=true instead."
+            )
+        });
+    }
+    if config.has("cleanup.policy", "compact") {
+        return Err(format!("A topic with {ENABLE}=true cannot have cleanup.policy=compact."));
+    }
+    for key in ["retention.bytes", "retention.ms"] {
+        let (total, local) = (config.long(key), config.long(&format!("local.{key}")));
+        if local == SAME_AS_TOTAL || local == total {
+            continue;
+        }
+        if total >= 0 && (local == UNLIMITED || local > total) {
+            return Err(format!("local.{key}={local} keeps more than {key}={total}."));
+        }
+        if config.flag("remote.log.copy.disable") {
+            return Err(format!("With remote.log.copy.disable=true, local.{key} must be the same as {key}."));
+        }
+    }
+    Ok(())
+}
