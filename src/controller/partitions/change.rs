@@ -116,6 +116,11 @@ impl PartitionChange<'_> {
         self.draft.image().feature(ELR_VERSION) > 0
     }
 
+    /// A partition that was offline when the feature was turned off has no ISR. Only its ELR says who may lead next.
+    fn uses_elr(&self) -> bool {
+        self.has_elr() || self.current.isr.is_empty()
+    }
+
     /// A reassignment ends when the added replicas are in sync. One that lowers the replication factor waits for all
     /// that remain, so that it does not drop the good copies.
     fn complete_reassignment(&mut self) {
@@ -137,7 +142,7 @@ impl PartitionChange<'_> {
     /// committed record.
     fn update_elr(&mut self) {
         let min_isr = || self.draft.min_isr(self.topic).min(self.target.replicas.len());
-        if !self.has_elr() || self.target.isr.len() >= min_isr() {
+        if !self.uses_elr() || self.target.isr.len() >= min_isr() {
             return self.target.elr.clear();
         }
         let (current, target) = (self.current, &mut self.target);
@@ -175,7 +180,7 @@ impl PartitionChange<'_> {
     /// When no replica is known to be complete, the last leader has most likely lost least.
     fn unclean_leader(&self) -> Option<BrokerId> {
         let target = &self.target;
-        let none_complete = self.has_elr() && target.isr.is_empty() && target.elr.is_empty();
+        let none_complete = self.uses_elr() && target.isr.is_empty() && target.elr.is_empty();
         let last_leader = target.last_known_elr.iter().filter(|_| none_complete && target.last_known_elr.len() == 1);
         let is_allowed = match self.election {
             Election::Clean | Election::Preferred => false,
@@ -203,7 +208,7 @@ impl PartitionChange<'_> {
         target.last_known_elr.clear();
         if !target.isr.contains(&leader) {
             target.isr = vec![leader];
-            target.elr.retain(|id| clean.is_some() && *id != leader);
+            target.elr.retain(|id| has_elr && clean.is_some() && *id != leader);
         }
         if clean.is_none() && target.replicas.len() > 1 {
             tracing::warn!("unclean election of broker {leader} for {}-{index}: records may be lost", self.topic);

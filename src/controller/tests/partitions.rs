@@ -99,6 +99,28 @@ fn an_eligible_replica_leads_only_after_a_clean_shutdown() {
 }
 
 #[test]
+fn a_partition_that_is_offline_when_eligible_leaders_are_turned_off_gets_a_leader_again() {
+    use crate::metadata::features::ELR_VERSION;
+    let turned_off =
+        || vec![crate::protocol::messages::FeatureLevelRecord { name: ELR_VERSION.into(), feature_level: 0 }.into()];
+    let mut cluster = Cluster::offline(30);
+    cluster.node.apply(turned_off());
+    cluster.restart(1, true);
+    assert_eq!(cluster.state(), "-1 [] [2, 3]");
+    cluster.restart(2, true);
+    assert_eq!((&*cluster.state(), cluster.partition().recovery), ("2 [2] []", LeaderRecoveryState::Recovered));
+
+    let mut cluster = Cluster::offline(30);
+    for id in [2, 3] {
+        cluster.register(&registration(id, 2)).unwrap();
+    }
+    assert_eq!(cluster.state(), "-1 [] []");
+    cluster.node.apply(turned_off());
+    cluster.beat(3, |_| {});
+    assert_eq!(cluster.state(), "3 [3] []");
+}
+
+#[test]
 fn the_last_leader_is_elected_when_all_eligible_replicas_crashed() {
     let mut cluster = Cluster::offline(30);
     cluster.restart(3, false);
