@@ -8,7 +8,7 @@ use super::files::FileKind;
 use super::found::FoundSegment;
 use super::index::{Entry, Index, OffsetEntry, TimeEntry};
 use super::producers::Producers;
-use super::scan::{Scanner, Unsound};
+use super::scan::{Scanned, Scanner, Unsound};
 use super::segment::{Segment, TxnIndexState};
 use super::snapshot;
 use super::write::write_index_tails;
@@ -261,35 +261,58 @@ pub(super) fn replay_producers(
     snapshots: &[Offset],
     end: Offset,
 ) -> io::Result<Producers> {
-    let mut from = segments.first().map_or(end, |s| s.base);
-    let mut producers = Producers::default();
-    for &offset in snapshots.iter().rev().filter(|s| **s <= end) {
-        match snapshot::decode(&fs::read(&FileKind::Snapshot.path(dir, offset))?) {
-            Some(loaded) => {
-                (from, producers) = (from.max(offset), loaded);
-                break;
-            }
-            None => tracing::warn!(
-                file = %FileKind::Snapshot.path(dir, offset).display(),
-                "ignoring a malformed producer snapshot; rebuilding producer state from the log"
-            ),
-        }
-    }
-    for segment in segments.iter().filter(|s| s.written.next > from && s.written.size > 0) {
-        let file = File::open(&segment.path(dir), OpenMode::Read)?;
-        let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
-        while let Some(Ok(batch)) = scanner.next()? {
-            if batch.meta.base < from {
-                continue;
-            }
-            match (batch.whole, batch.header) {
-                (Some(whole), _) => _ = replay_producer(&mut producers, &whole),
-                (None, Some(header)) if header.has_producer() && !header.is_control() => {
-                    producers.append(&header, header.base_offset(), header.max_timestamp());
-                }
-                _ => {}
+    let mut replay = ProducerReplay::from_snapshot(dir, segments, snapshots, end)?;
+    replay.read(dir, segments)?;
+    Ok(replay.producers)
+}
+
+/// Producer state on its way from a snapshot to a later offset.
+pub(super) struct ProducerReplay {
+    /// The snapshot covers the batches before this offset.
+    pub from: Offset,
+    pub producers: Producers,
+}
+
+impl ProducerReplay {
+    /// Starts at the newest snapshot at or before `end` that can be read.
+    pub fn from_snapshot(dir: &Path, segments: &[Segment], snapshots: &[Offset], end: Offset) -> io::Result<Self> {
+        let from = segments.first().map_or(end, |s| s.base);
+        for &offset in snapshots.iter().rev().filter(|s| **s <= end) {
+            match snapshot::decode(&fs::read(&FileKind::Snapshot.path(dir, offset))?) {
+                Some(producers) => return Ok(Self { from: from.max(offset), producers }),
+                None => tracing::warn!(
+                    file = %FileKind::Snapshot.path(dir, offset).display(),
+                    "ignoring a malformed producer snapshot; rebuilding producer state from the log"
+                ),
             }
         }
+        Ok(Self { from, producers: Producers::default() })
     }
-    Ok(producers)
+
+    /// Adds all batches of `segments`.
+    pub fn read(&mut self, dir: &Path, segments: &[Segment]) -> io::Result<()> {
+        let from = self.from;
+        for segment in segments.iter().filter(|s| s.written.next > from && s.written.size > 0) {
+            let file = File::open(&segment.path(dir), OpenMode::Read)?;
+            let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
+            while let Some(Ok(batch)) = scanner.next()? {
+                self.add(&batch);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the next batch, unless the snapshot covers it.
+    pub fn add(&mut self, batch: &Scanned<'_>) {
+        if batch.meta.base < self.from {
+            return;
+        }
+        match (&batch.whole, &batch.header) {
+            (Some(whole), _) => _ = replay_producer(&mut self.producers, whole),
+            (None, Some(header)) if header.has_producer() && !header.is_control() => {
+                self.producers.append(header, header.base_offset(), header.max_timestamp());
+            }
+            _ => {}
+        }
+    }
 }

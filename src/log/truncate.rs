@@ -4,7 +4,7 @@ use super::backup::unshare;
 use super::core::Log;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::hints::Hints;
-use super::rebuild::replay_producers;
+use super::rebuild::{ProducerReplay, replay_producers};
 use super::recover::{create_segment_file, delete_segment};
 use super::replace::SEGMENT_FILES;
 use super::scan::Scanner;
@@ -99,10 +99,14 @@ impl Log {
             delete_segment(&self.dir, segment.base)?;
         }
         let (dir, interval) = (self.dir.clone(), self.config.index_interval_bytes);
+        let snapshots = self.snapshots()?;
+        let segments = self.segments.make_contiguous();
+        let mut replay = ProducerReplay::from_snapshot(&dir, segments, &snapshots, target)?;
+        replay.read(&dir, segments.split_last().map_or(&[], |(_, closed)| closed))?;
         let active = self.active_mut();
         SEGMENT_FILES.iter().try_for_each(|kind| unshare(&kind.path(&dir, active.base)))?;
         let file = File::open(&active.path(&dir), OpenMode::ReadWrite)?;
-        let cut = cut_segment(active, &file, target, interval)?;
+        let cut = cut_segment(active, &file, target, interval, &mut replay)?;
         file.set_len(u64::from(cut.written.size))?;
         file.sync_data()?;
         *active = cut;
@@ -114,8 +118,13 @@ impl Log {
         fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
         self.start = self.start.min(end);
         self.flushed = self.flushed.min(end);
-        let snapshots = self.snapshots_upto(end)?;
-        self.producers = replay_producers(&self.dir, self.segments.make_contiguous(), &snapshots, end)?;
+        self.delete_snapshots_after(end)?;
+        self.producers = if replay.from <= end {
+            replay.producers
+        } else {
+            // Compaction has removed the batches just before the snapshot.
+            replay_producers(&dir, self.segments.make_contiguous(), &snapshots, end)?
+        };
         recent_batches::restore(&dir, self.segments.make_contiguous(), &mut self.producers, TimestampMs(0))?;
         self.after_truncation();
         Ok(true)
@@ -137,7 +146,7 @@ impl Log {
         fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
         self.start = offset;
         self.flushed = offset;
-        self.snapshots_upto(Offset(-1))?;
+        self.delete_snapshots_after(Offset(-1))?;
         self.producers.clear();
         self.after_truncation();
         Ok(())
@@ -153,20 +162,17 @@ impl Log {
         self.check_order();
     }
 
-    /// Producer snapshots at or before `end`; those after it are deleted.
-    fn snapshots_upto(&self, end: Offset) -> io::Result<Vec<Offset>> {
-        let mut kept = Vec::new();
-        for entry in fs::read_dir(&self.dir)? {
-            if let Some((FileKind::Snapshot, offset)) = FileKind::parse(&entry.name) {
-                if offset <= end {
-                    kept.push(offset);
-                } else {
-                    fs::remove_file(&self.dir.join(&entry.name))?;
-                }
-            }
-        }
-        kept.sort();
-        Ok(kept)
+    /// The offsets of the producer snapshots, ascending.
+    fn snapshots(&self) -> io::Result<Vec<Offset>> {
+        let files = fs::read_dir(&self.dir)?.into_iter().filter_map(|entry| FileKind::parse(&entry.name));
+        let mut offsets: Vec<_> = files.filter(|(kind, _)| *kind == FileKind::Snapshot).map(|(_, at)| at).collect();
+        offsets.sort();
+        Ok(offsets)
+    }
+
+    fn delete_snapshots_after(&self, end: Offset) -> io::Result<()> {
+        let mut later = self.snapshots()?.into_iter().filter(|offset| *offset > end);
+        later.try_for_each(|offset| fs::remove_file(&FileKind::Snapshot.path(&self.dir, offset)))
     }
 
     fn assert_no_job(&self, what: &str) -> io::Result<()> {
@@ -180,8 +186,15 @@ impl Log {
     }
 }
 
-/// The segment as it is when it ends before the batch that holds `target`; its indexes wait in memory.
-fn cut_segment(segment: &Segment, file: &File, target: Offset, interval: u32) -> io::Result<Segment> {
+/// The segment as it is when it ends before the batch that holds `target`; its indexes wait in memory. The batches
+/// that stay are added to `replay`.
+fn cut_segment(
+    segment: &Segment,
+    file: &File,
+    target: Offset,
+    interval: u32,
+    replay: &mut ProducerReplay,
+) -> io::Result<Segment> {
     let mut cut = Segment::new(segment.base, segment.written.created);
     let mut scanner = Scanner::new(file.clone(), 0, u64::from(segment.written.size), false);
     while let Some(Ok(batch)) = scanner.next()? {
@@ -189,6 +202,7 @@ fn cut_segment(segment: &Segment, file: &File, target: Offset, interval: u32) ->
             break;
         }
         cut.batch_written(&batch.meta, interval);
+        replay.add(&batch);
     }
     Ok(cut)
 }

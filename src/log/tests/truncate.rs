@@ -37,6 +37,23 @@ fn truncation_takes_whole_batches_epochs_and_producer_state_back() {
 }
 
 #[test]
+fn truncation_reads_the_segment_once() {
+    let bytes_read = || {
+        let io = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        io.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse::<u64>().ok()).unwrap()
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    for _ in 0..200 {
+        append(&mut log, batch(1, 10_000, 0));
+    }
+    let (size, before) = (log.size_bytes(), bytes_read());
+    assert!(log.truncate_to(Offset(199)).unwrap());
+    let read = bytes_read() - before;
+    assert!(read < size * 5 / 4, "{read} bytes read from a segment of {size}");
+}
+
+#[test]
 fn truncation_beyond_the_end_drops_only_what_was_not_written() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = filled(dir.path());
