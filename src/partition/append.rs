@@ -37,6 +37,11 @@ impl Appending {
         self.outcome.error == ErrorCode::None
     }
 
+    /// Why it was refused at once; NONE where it was accepted.
+    pub fn error(&self) -> ErrorCode {
+        self.outcome.error
+    }
+
     /// Where it goes; below zero where it was refused.
     pub fn base_offset(&self) -> Offset {
         Offset(self.outcome.base_offset)

@@ -10,6 +10,7 @@ use super::error::append_outcome;
 use crate::base::Now;
 use crate::base::local::{self, Sender};
 use crate::log::{AppendError, Check, Checked, Refusal};
+use crate::record::BatchHeader;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
@@ -68,6 +69,11 @@ impl QueuedAppend {
         self.ask.records.len()
     }
 
+    /// The header of its batch.
+    pub fn header(&self) -> Option<BatchHeader> {
+        BatchHeader::of(&self.ask.records).copied()
+    }
+
     /// Hands the append back to who waits for it.
     pub fn tell(self, appending: Appending) {
         self.tell.send(appending);
@@ -76,7 +82,7 @@ impl QueuedAppend {
 
 impl Partition {
     /// Whether an append has to wait behind others.
-    pub(super) fn has_queued_appends(&self) -> bool {
+    pub fn has_queued_appends(&self) -> bool {
         self.checks.running.get()
     }
 

@@ -3,10 +3,12 @@
 
 mod fetch_session;
 mod isr;
+mod refused_batches;
 #[cfg(test)]
 mod tests;
 mod throttled_replicas;
 
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
+pub use refused_batches::{FirstBatch, RefusedBatches};
 pub use throttled_replicas::ThrottledReplicas;

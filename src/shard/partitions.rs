@@ -5,6 +5,7 @@ use super::{Shard, ShardIndex};
 use crate::base::{ErrorCode, Instant, Now, TopicIdPartition};
 use crate::log::{AppendOrigin, Verification};
 use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition};
+use crate::record::BatchHeader;
 use crate::ring::runtime;
 use bytes::Bytes;
 use std::rc::Rc;
@@ -29,18 +30,27 @@ impl Shard {
 
     /// The ordered step of a client's produce, which came over a connection of core `from`.
     pub fn append(self: &Rc<Self>, id: &TopicIdPartition, ask: AppendAsk, from: ShardIndex, now: Now) -> Appending {
-        let Some(partition) = self.partition(id) else {
-            return Appending::failed(AppendOutcome::failed(self.why_absent(id)));
+        let header = BatchHeader::of(&ask.records).copied();
+        let refuse = |error| {
+            admission::note_outcome(self, id, header, error, now.mono);
+            Appending::failed(AppendOutcome::failed(error))
         };
-        if let Err(error) = admission::check(self, &partition, now.mono) {
-            return Appending::failed(AppendOutcome::failed(error));
-        }
+        let Some(partition) = self.partition(id) else { return refuse(self.why_absent(id)) };
         if self.is_member() && partition.may_overtake_first_batch(&ask.records, now.mono) {
-            return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+            return refuse(ErrorCode::NotLeaderOrFollower);
+        }
+        // A batch that is queued is checked when its turn comes.
+        if !partition.has_queued_appends()
+            && let Some(refused) = admission::refusal(self, &partition, header, now.mono)
+        {
+            return refused;
         }
         self.note_asked(&partition, from);
         let bytes = ask.records.len();
         let appending = partition.append(ask, now);
+        if !appending.is_queued() {
+            admission::note_outcome(self, id, header, appending.error(), now.mono);
+        }
         self.note_append(&partition, &appending, bytes);
         if partition.take_check_due() {
             runtime::spawn(self.clone().check_in_order(partition)).detach();
@@ -74,6 +84,11 @@ impl Shard {
     /// pool, one after the other.
     async fn check_in_order(self: Rc<Self>, partition: Rc<Partition>) {
         while let Some(queued) = partition.next_queued() {
+            let header = queued.header();
+            if let Some(refused) = admission::refusal(&self, &partition, header, self.now().mono) {
+                queued.tell(refused);
+                continue;
+            }
             let appending = match partition.begin_check(&queued, self.now()) {
                 CheckStep::Done(appending) => appending,
                 CheckStep::Elsewhere(check) => {
@@ -81,6 +96,7 @@ impl Shard {
                     partition.finish_check(&queued, checked, self.now())
                 }
             };
+            admission::note_outcome(&self, &partition.id, header, appending.error(), self.now().mono);
             self.note_append(&partition, &appending, queued.bytes());
             queued.tell(appending);
             runtime::yield_now().await;

@@ -1,11 +1,12 @@
 """Clusters of corelog alone, with 16, 5 and 1 shards, while operators and faults interfere with each other."""
 
 import pytest
+from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from harness.cluster import CORELOG, wait_for
 
 pytestmark = pytest.mark.corelog
-NOT_LEADER = 6
+NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
 
 
 @pytest.fixture(scope="module")
@@ -71,3 +72,22 @@ def test_a_leader_without_a_session_takes_writes_only_while_it_cannot_have_been_
     assert (write("followed"), write("single")) == (0, 0)
     cluster[3].thaw()
     wait_for(lambda: write("abandoned") == 0, "the follower's fetches are enough", 30)
+
+
+def produce_idempotently(cluster, topic, producer, sequence):
+    batch = DefaultRecordBatchBuilder(2, 0, False, producer, 0, sequence, 1 << 20)
+    batch.append(0, None, None, b"sequence %d" % sequence, [])
+    data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": bytes(batch.build())}]}]
+    return cluster.ask(0, 9, cluster[1], Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+
+
+def test_a_producers_second_batch_does_not_overtake_its_refused_first(cluster):
+    cluster.create_topic("ordered", [[1, 3]], min_insync_replicas=2)
+    send = lambda producer, sequence: produce_idempotently(cluster, "ordered", producer, sequence)
+    wait_for(lambda: send(6, 5) == 0, "the leader is no longer new, and lets an unknown producer begin anywhere")
+    cluster[3].stop()
+    cluster.wait_for_isr("ordered", [1])
+    assert send(7, 0) == NOT_ENOUGH_REPLICAS
+    cluster[3].start()
+    cluster.wait_for_isr("ordered")
+    assert [send(7, 1), send(7, 0), send(7, 1)] == [NOT_LEADER, 0, 0]

@@ -1,16 +1,68 @@
 //! Batches that a leader refuses although its metadata lets it append them. The error is retriable, and makes the
 //! producer look for the leader again.
 
-use crate::base::{ErrorCode, Instant};
-use crate::partition::Partition;
+use crate::base::{ErrorCode, Instant, TopicIdPartition};
+use crate::partition::{AppendOutcome, Appending, Partition};
+use crate::record::BatchHeader;
+use crate::replication::FirstBatch;
 use crate::shard::Shard;
 
 /// Followers are heard at least so often within `broker.session.timeout.ms` while the session is in doubt.
 pub(super) const REFRESHES_PER_SESSION: u32 = 8;
 
-/// Checks a client's produce before its records are looked at.
-pub(in crate::shard) fn check(shard: &Shard, partition: &Partition, now: Instant) -> Result<(), ErrorCode> {
-    if is_isolated(shard, partition, now) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
+/// The error for a client's batch that has to be refused. `header` is that of the batch.
+pub(in crate::shard) fn refusal(
+    shard: &Shard,
+    partition: &Partition,
+    header: Option<BatchHeader>,
+    now: Instant,
+) -> Option<Appending> {
+    let error = ErrorCode::NotLeaderOrFollower;
+    if is_isolated(shard, partition, now) {
+        note_outcome(shard, &partition.id, header, error, now);
+    } else if !overtakes(shard, partition, header, now) {
+        return None;
+    }
+    Some(Appending::failed(AppendOutcome::failed(error)))
+}
+
+/// Remembers a producer's first batch if the producer is going to send it again.
+pub(in crate::shard) fn note_outcome(
+    shard: &Shard,
+    id: &TopicIdPartition,
+    header: Option<BatchHeader>,
+    error: ErrorCode,
+    now: Instant,
+) {
+    use ErrorCode::{KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower};
+    if matches!(error, KafkaStorageError | NotEnoughReplicas | NotLeaderOrFollower)
+        && let Some(batch) = first_batch(id, shard.partition(id).as_deref(), header)
+    {
+        shard.replication.refused_batches.borrow_mut().refused(batch, now);
+    }
+}
+
+fn overtakes(shard: &Shard, partition: &Partition, header: Option<BatchHeader>, now: Instant) -> bool {
+    let mut refused = shard.replication.refused_batches.borrow_mut();
+    if refused.is_empty() {
+        return false;
+    }
+    refused.expire(now);
+    // A follower's own refusal names the leader.
+    first_batch(&partition.id, Some(partition), header)
+        .is_some_and(|batch| partition.leads().is_some() && refused.overtakes(batch, now))
+}
+
+fn first_batch(
+    id: &TopicIdPartition,
+    partition: Option<&Partition>,
+    header: Option<BatchHeader>,
+) -> Option<FirstBatch> {
+    let header = header.filter(BatchHeader::has_producer)?;
+    let producer = header.producer_id();
+    let is_known = partition.is_some_and(|it| it.with_log(|log| log.producers().get(producer).is_some()));
+    let (epoch, sequence) = (header.producer_epoch(), header.base_sequence());
+    (!is_known).then_some(FirstBatch { partition: *id, producer, epoch, sequence })
 }
 
 /// True where the partition may have a new leader, which would discard what this one acknowledges. An expired session is

@@ -18,8 +18,9 @@ use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::config::ReplicaSelector;
 use crate::metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
+use crate::replication::RefusedBatches;
 use crate::ring::runtime;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ pub struct Replication {
     sessions: follower_reads::Sessions,
     isr_changes: alter_partition::IsrChanges,
     throttles: throttles::Throttles,
+    refused_batches: RefCell<RefusedBatches>,
     /// The last renewal of the session whose expiry was logged.
     isolation_logged: Cell<Option<Instant>>,
 }
