@@ -7,6 +7,7 @@ from harness.cluster import CORELOG, wait_for
 
 pytestmark = pytest.mark.corelog
 NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
+OFFSETS = "__consumer_offsets"
 
 
 @pytest.fixture(scope="module")
@@ -91,3 +92,27 @@ def test_a_producers_second_batch_does_not_overtake_its_refused_first(cluster):
     cluster[3].start()
     cluster.wait_for_isr("ordered")
     assert [send(7, 1), send(7, 0), send(7, 1)] == [NOT_LEADER, 0, 0]
+
+
+def test_a_group_does_not_inherit_the_offsets_of_a_topic_that_was_deleted_while_its_coordinator_was_away(cluster):
+    def commit(topic):
+        cluster.ask(10, 3, Key="heirs")
+        topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 50}]}]
+        response = cluster.ask(8, 8, cluster.wait_for_leader(OFFSETS), GroupId="heirs", GenerationIdOrMemberEpoch=-1, Topics=topics)
+        return response["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+
+    def committed():
+        response = cluster.ask(9, 7, cluster.wait_for_leader(OFFSETS), GroupId="heirs", Topics=None)
+        return response["ErrorCode"] == 0 and [topic["Name"] for topic in response["Topics"]]
+
+    topics = ["deleted", "kept", "replaced"]
+    for topic in topics:
+        cluster.create_topic(topic, [[1, 2, 3]])
+        wait_for(lambda: commit(topic), "the offset is committed")
+    cluster.move_leader(OFFSETS, 3)
+    assert wait_for(committed, "the coordinator answers") == topics
+    cluster[3].freeze()
+    delete(cluster, ["deleted", "replaced"])
+    create(cluster, ["replaced"])
+    cluster.wait_for_leader(OFFSETS, other_than=3)
+    wait_for(lambda: committed() == ["kept"], lambda: f"only the offset of the kept topic is left: {committed()}", 30)

@@ -214,6 +214,18 @@ impl Groups {
         self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
     }
 
+    /// After loading: a topic may have been deleted while no coordinator was there to remove its offsets.
+    pub(super) fn remove_offsets_of_unknown_topics(&mut self, step: &mut Step) {
+        if self.image.metadata_version() == 0 {
+            return;
+        }
+        let keys = self.offsets.keys_of_topics(|_, id| !id.is_zero() && self.image.topic_by_id(&id).is_none());
+        if !keys.is_empty() {
+            tracing::info!(offsets = keys.len(), "removing the committed offsets of deleted topics");
+        }
+        self.remove_offsets(keys, step);
+    }
+
     /// Writes tombstones for offsets, in appends of a bounded size.
     pub(super) fn remove_offsets(&mut self, keys: Vec<Key>, step: &mut Step) {
         for chunk in appends_of(&keys, tombstone_bytes) {

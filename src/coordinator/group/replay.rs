@@ -171,6 +171,7 @@ impl Groups {
         ids.iter().for_each(|id| self.schedule_streams(id, step.now));
         self.ids().iter().for_each(|id| self.settle(id));
         self.schedule_expiry(step.now);
+        self.remove_offsets_of_unknown_topics(step);
         if self.passed_over > 0 {
             tracing::warn!(records = self.passed_over, "skipped records of unsupported types in __consumer_offsets");
         }

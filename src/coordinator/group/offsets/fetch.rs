@@ -47,7 +47,7 @@ impl Groups {
             if stable && self.offsets.is_unstable(group, &topic.name, partition) {
                 return unstable(partition);
             }
-            let found = self.offsets.get(group, &topic.name, partition);
+            let found = self.offsets.get(group, &topic.name, partition).filter(|it| self.is_current(&topic.name, it));
             match found.filter(|committed| same_topic(committed.topic_id, topic.topic_id)) {
                 Some(committed) => known(partition, committed),
                 None => none(partition),
@@ -64,7 +64,8 @@ impl Groups {
         let Some(topics) = self.offsets.group(group) else { return Vec::new() };
         let read =
             |(topic, partitions): (&std::sync::Arc<str>, &std::collections::BTreeMap<i32, OffsetAndMetadata>)| {
-                let partitions = partitions.iter().map(|(&partition, committed)| {
+                let current = partitions.iter().filter(|(_, committed)| self.is_current(topic, committed));
+                let partitions = current.map(|(&partition, committed)| {
                     match stable && self.offsets.is_unstable(group, topic, partition) {
                         true => unstable(partition),
                         false => known(partition, committed),
@@ -76,7 +77,12 @@ impl Groups {
                     ..Default::default()
                 }
             };
-        topics.iter().map(read).collect()
+        topics.iter().map(read).filter(|topic| !topic.partitions.is_empty()).collect()
+    }
+
+    /// False for an offset in an earlier topic of this name, whose tombstone is late or could not be written.
+    fn is_current(&self, topic: &str, committed: &OffsetAndMetadata) -> bool {
+        self.image.topic_by_name(topic).is_none_or(|topic| same_topic(committed.topic_id, topic.id))
     }
 }
 

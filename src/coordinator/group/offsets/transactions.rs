@@ -39,13 +39,15 @@ impl Groups {
         let (mut records, mut entries) = (Vec::new(), Vec::new());
         for (topic, answers) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = Arc::from(&*topic.name);
+            // The request has only the name. The id tells this topic from a later one of that name.
+            let topic_id = self.image.topic_by_name(&name).map_or(Uuid::ZERO, |topic| topic.id);
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
                 let key = (&*group, &*name, partition.partition_index);
                 if let Some(error) = self.partition_error(&admission, key, partition.committed_metadata.as_deref()) {
                     answer.error_code = error.code();
                     continue;
                 }
-                let pending = pending_offset(partition, step.now);
+                let pending = pending_offset(partition, topic_id, step.now);
                 records.push(crate::coordinator::group::records::offset(
                     &group,
                     &name,
@@ -133,15 +135,14 @@ fn validate(group: &ClassicGroup, request: &TxnOffsetCommitRequest) -> Result<()
     Committer { generation: request.generation_id, member_id: &request.member_id, instance_id }.validate(group)
 }
 
-fn pending_offset(partition: &TxnOffsetCommitRequestPartition, now: Now) -> OffsetAndMetadata {
+fn pending_offset(partition: &TxnOffsetCommitRequestPartition, topic_id: Uuid, now: Now) -> OffsetAndMetadata {
     OffsetAndMetadata {
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch.max(-1),
         metadata: Arc::from(partition.committed_metadata.as_deref().unwrap_or("")),
         committed_at: now,
         expires_at: None,
-        // As Kafka: the request names no ids.
-        topic_id: Uuid::ZERO,
+        topic_id,
         record_offset: Offset(-1),
     }
 }
