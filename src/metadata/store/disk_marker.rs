@@ -21,8 +21,18 @@ fn identity(path: &Path) -> io::Result<String> {
     file_identity(path).map(|(inode, born)| format!("inode={inode} born={born} committed="))
 }
 
-/// Why the directory, whose log ends at `end`, may have lost votes or records; `None` if nothing suggests it. Blocking.
-pub fn check(dir: &Path, end: Offset) -> Result<Option<&'static str>, StoreError> {
+/// What the marker says about a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Nothing suggests a loss. The records before this offset are known to be committed.
+    Intact(Offset),
+    /// Why it may have lost votes or records.
+    Suspect(&'static str),
+}
+
+/// Judges a directory whose log ends at `end`. Blocking.
+pub fn check(dir: &Path, end: Offset) -> Result<Verdict, StoreError> {
+    use Verdict::{Intact, Suspect};
     let path = dir.join(DISK_MARKER);
     let failed = |error| StoreError::io(&path, error);
     let bytes = fs::exists(&path).then(|| fs::read_regular(&path, BYTES_MAX)).transpose().map_err(failed)?;
@@ -30,15 +40,16 @@ pub fn check(dir: &Path, end: Offset) -> Result<Option<&'static str>, StoreError
     let is_text = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';
     let text: Option<String> = bytes.map(|bytes| bytes.into_iter().filter(is_text).map(char::from).collect());
     Ok(match text.as_deref().map(str::trim) {
-        Some(TRUSTED) => None,
-        Some(RESTORED) => Some("it is marked as restored"),
-        None if end == Offset::ZERO => Some("it is empty"),
-        _ if !fs::exists(&dir.join(QUORUM_STATE)) => Some("quorum-state is missing"),
+        Some(TRUSTED) => Intact(Offset::ZERO),
+        Some(RESTORED) => Suspect("it is marked as restored"),
+        None if end == Offset::ZERO => Suspect("it is empty"),
+        _ if !fs::exists(&dir.join(QUORUM_STATE)) => Suspect("quorum-state is missing"),
         // Apache Kafka or a standalone node wrote the directory.
-        None => None,
+        None => Intact(Offset::ZERO),
         Some(text) => match text.strip_prefix(&identity(&path).map_err(failed)?).and_then(|rest| rest.parse().ok()) {
-            Some(committed) => (end < Offset(committed)).then_some("it has lost committed records"),
-            None => Some("its files are copies"),
+            Some(committed) if end < Offset(committed) => Suspect("it has lost committed records"),
+            Some(committed) => Intact(Offset(committed)),
+            None => Suspect("its files are copies"),
         },
     })
 }
@@ -69,7 +80,10 @@ mod tests {
     fn copies_and_losses_are_noticed_and_an_operator_can_overrule() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, path) = (dir.path(), dir.path().join(DISK_MARKER));
-        let verdict = |end| check(dir, Offset(end)).unwrap();
+        let verdict = |end| match check(dir, Offset(end)).unwrap() {
+            Verdict::Intact(_) => None,
+            Verdict::Suspect(why) => Some(why),
+        };
         assert_eq!((verdict(0), verdict(9)), (Some("it is empty"), Some("quorum-state is missing")));
         std::fs::write(dir.join(QUORUM_STATE), "").unwrap();
         assert_eq!(verdict(9), None, "taken over from Apache Kafka");
@@ -77,6 +91,7 @@ mod tests {
         assert_eq!(verdict(9), Some("it is marked as restored"));
         write(dir, Some(Offset(7))).unwrap();
         assert_eq!((verdict(7), verdict(6)), (None, Some("it has lost committed records")));
+        assert_eq!(check(dir, Offset(9)).unwrap(), Verdict::Intact(Offset(7)));
         let backup = std::fs::read(&path).unwrap();
         write(dir, Some(Offset(8))).unwrap();
         for len in 0..=backup.len() {

@@ -3,6 +3,7 @@
 use super::{Quorum, convert};
 use crate::base::{Instant, Offset};
 use crate::log::deleted::remove_after;
+use crate::metadata::store::disk_marker::Verdict;
 use crate::metadata::store::{Peeked, QuorumState, SnapshotFile, StoreConfig, StoreError, VoterLog, disk_marker};
 use crate::raft::driver::DELETE_DELAY;
 use crate::raft::replica::{DiskState, Election, Event, Rewrite};
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 /// The pause after a write that found no space.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The disk marker is renewed this often while records are committed.
-const MARKER_INTERVAL: Duration = Duration::from_secs(60);
+/// The disk marker is renewed this often while records are committed. After a crash, later commits are not known.
+const MARKER_INTERVAL: Duration = Duration::from_secs(5);
 
 type SnapshotTask = runtime::Task<Result<SnapshotFile, StoreError>>;
 
@@ -43,19 +44,23 @@ pub(super) async fn open(store: &StoreConfig, peeked: Option<Peeked>) -> Result<
     let (dir, index) = (log.dir().to_owned(), convert::log_index(&log));
     let end = index.end().offset;
     let inspect = move || -> Result<_, StoreError> {
-        let suspicion = disk_marker::check(&dir, end)?;
-        if suspicion.is_some() {
+        let verdict = disk_marker::check(&dir, end)?;
+        if matches!(verdict, Verdict::Suspect(_)) {
             // Before the first fetch, after which the log no longer looks empty.
             disk_marker::write(&dir, None)?;
         }
-        Ok((QuorumState::read(&dir)?, suspicion))
+        Ok((QuorumState::read(&dir)?, verdict))
     };
-    let (stored, suspicion) = runtime::blocking(inspect).await?;
-    if let Some(why) = suspicion {
-        tracing::info!(dir = %log.dir().display(), "checking the metadata log with the other voters because {why}");
-    }
+    let (stored, verdict) = runtime::blocking(inspect).await?;
+    let (committed, needs_recovery) = match verdict {
+        Verdict::Intact(committed) => (committed, false),
+        Verdict::Suspect(why) => {
+            tracing::info!(dir = %log.dir().display(), "checking the metadata log with the other voters because {why}");
+            (Offset::ZERO, true)
+        }
+    };
     let election = stored.map(convert::election).unwrap_or_default();
-    Ok((log, DiskState { election, log: index, needs_recovery: suspicion.is_some() }))
+    Ok((log, DiskState { election, log: index, committed, needs_recovery }))
 }
 
 impl Quorum {
@@ -196,6 +201,7 @@ impl Quorum {
     /// Writes the marker after the start or the recovery, and later if it is older than `interval` and out of date.
     async fn renew_marker(&self, interval: Duration) -> Result<(), StoreError> {
         let (committed, now) = (self.state.borrow_mut().log()?.durably_committed(), clock::mono());
+        let committed = committed.max(self.state.borrow().replica.committed_at_start());
         let is_stale = |(marked, at)| marked < committed && (marked == Offset::ZERO || now.since(at) >= interval);
         if self.state.borrow().replica.is_recovering() || !self.state.borrow().disk.marked.is_none_or(is_stale) {
             return Ok(());

@@ -179,7 +179,8 @@ impl Replica {
 
     /// Starts a change after which the log ends at `end`.
     fn rewrite(&mut self, end: Offset, rewrite: Rewrite) -> bool {
-        if let Some(committed) = self.high_watermark.filter(|committed| end < *committed) {
+        let committed = self.high_watermark.unwrap_or_default().max(self.committed_at_start);
+        if end < committed {
             self.outbox.local(Action::Fail(format!(
                 "this metadata log is committed up to offset {committed}, but the leader's differs from offset {end} on: \
                  other controllers have lost metadata or were formatted again. Nothing was changed; see docs/RAFT.md"

@@ -66,6 +66,8 @@ pub struct DiskState {
     pub election: Election,
     /// The log.
     pub log: LogIndex,
+    /// The records before this offset are known to be committed.
+    pub committed: Offset,
     /// The disk may have lost votes or acknowledged records: it is empty or was restored.
     pub needs_recovery: bool,
 }
@@ -118,6 +120,8 @@ pub struct Replica {
     flushed: Offset,
     /// Never goes back, and never passes the log's end.
     high_watermark: Option<Offset>,
+    /// [`DiskState::committed`]. It only forbids truncations; the high watermark comes from a leader.
+    committed_at_start: Offset,
     rewriting: bool,
     disk_full: bool,
     stopping: bool,
@@ -132,7 +136,7 @@ pub struct Replica {
 impl Replica {
     /// Does nothing until its first step. `seed` randomizes the election timeouts.
     pub fn new(config: ReplicaConfig, disk: DiskState, now: Instant, seed: u64) -> Self {
-        let DiskState { election, log, needs_recovery } = disk;
+        let DiskState { election, log, committed, needs_recovery } = disk;
         let mut replica = Self {
             config,
             election,
@@ -142,6 +146,7 @@ impl Replica {
             flushed: log.end().offset,
             high_watermark: log.snapshot.map(|snapshot| snapshot.offset),
             log,
+            committed_at_start: committed,
             rewriting: false,
             disk_full: false,
             stopping: false,
@@ -335,6 +340,11 @@ impl Replica {
     /// See [`DiskState::needs_recovery`].
     pub fn is_recovering(&self) -> bool {
         self.recovery.is_some()
+    }
+
+    /// See [`DiskState::committed`].
+    pub fn committed_at_start(&self) -> Offset {
+        self.committed_at_start
     }
 
     /// See [`Event::DiskFull`].

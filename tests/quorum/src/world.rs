@@ -133,7 +133,8 @@ impl World {
             auto_join: *auto_join,
         };
         let log = disk.index(&self.history);
-        let found = DiskState { election: disk.election, log, needs_recovery: disk.needs_recovery };
+        let found =
+            DiskState { election: disk.election, log, needs_recovery: disk.needs_recovery, ..Default::default() };
         let replica = Replica::new(config, found, self.now, seed);
         let (tick_at, awaited, serving, election, rewrite, disk_busy) = Default::default();
         self.nodes[node].process =
