@@ -68,11 +68,10 @@ fn first_batch(
 /// True where the partition may have a new leader, which would discard what this one acknowledges. An expired session is
 /// not enough: all controllers may be down. Then the followers go on fetching, while after an election they stop.
 fn is_isolated(shard: &Shard, partition: &Partition, now: Instant) -> bool {
-    let Some(member) = &shard.shared.config.member else { return false };
-    let renewed = shard.cluster.session_renewed();
-    if now.since(renewed) < member.session_timeout.max(member.heartbeat_interval * 2) {
+    let Some(member) = shard.shared.config.member.as_ref().filter(|_| has_session_expired(shard, now)) else {
         return false;
-    }
+    };
+    let renewed = shard.cluster.session_renewed();
     let silence = (member.session_timeout / 2).max(shard.live().replication.fetch_wait_max * 2);
     let is_isolated = partition.is_abandoned(silence, now);
     if is_isolated && shard.replication.isolation_logged.replace(Some(renewed)) != Some(renewed) {
@@ -83,4 +82,11 @@ fn is_isolated(shard: &Shard, partition: &Partition, now: Instant) -> bool {
         );
     }
     is_isolated
+}
+
+/// True on a member that the controller may have fenced, so that its metadata may be out of date.
+pub fn has_session_expired(shard: &Shard, now: Instant) -> bool {
+    shard.shared.config.member.as_ref().is_some_and(|member| {
+        now.since(shard.cluster.session_renewed()) >= member.session_timeout.max(member.heartbeat_interval * 2)
+    })
 }

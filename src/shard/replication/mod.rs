@@ -10,6 +10,7 @@ mod follower_session;
 mod throttles;
 mod truncation;
 
+pub use admission::has_session_expired;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
 
