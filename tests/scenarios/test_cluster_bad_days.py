@@ -1,11 +1,14 @@
 """Clusters of corelog alone, with 16, 5 and 1 shards, while operators and faults interfere with each other."""
 
+import os
 import shutil
 
 import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from harness.cluster import CORELOG, DEADLINE, wait_for
+from harness.loopfs import LoopFs
+from harness.paths import SCRATCH
 
 pytestmark = pytest.mark.corelog
 NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
@@ -144,3 +147,32 @@ def test_voters_keep_their_metadata_when_one_is_formatted_as_a_new_quorum_and_st
     for node in others:
         node.start()
     assert cluster.active_controller() in others
+
+
+@pytest.fixture
+def small_disk():
+    disk = LoopFs(SCRATCH / f"metadata-{os.getpid()}", "ext4", 16)
+    yield disk
+    disk.remove()
+
+
+@pytest.mark.loop_mount
+def test_a_combined_node_gives_up_its_leaderships_while_its_metadata_disk_is_full(small_disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, broker_session_timeout_ms=3000)
+    *others, full = [node.combine() for node in cluster.brokers]
+    full.configure(metadata_log_dir=small_disk.path / "metadata")
+    for node in others:
+        node.start(wait=False)
+    cluster.quorum()
+    cluster.start().create_topic("led", [[3, 1, 2]])
+    filler = small_disk.path / "filler"
+    with open(filler, "wb", buffering=0) as file, pytest.raises(OSError):
+        while True:
+            file.write(bytes(1024))
+    padding = {"Name": "padding", "NumPartitions": 1, "ReplicationFactor": 1, "Configs": [{"Name": "follower.replication.throttled.replicas", "Value": ",".join(f"{n}:9" for n in range(4000))}]}
+    assert cluster.ask(19, 7, Topics=[padding], timeoutMs=30000)["Topics"][0]["ErrorCode"] == 0
+    cluster.wait_for_leader("led", other_than=3, via=cluster[1])
+    wait_for(lambda: cluster.produce("led", [b"lost"], acks=1, via=full) == NOT_LEADER, "the deposed leader refuses", 30)
+    assert cluster.unfenced() == {1, 2}
+    filler.unlink()
+    cluster.wait_for_isr("led")
