@@ -67,6 +67,35 @@ def test_topics_that_are_deleted_and_created_in_one_delta_start_empty(cluster):
             wait_for(lambda: directories(broker) == sorted(f"{name}-0" for name in names), lambda: f"only new logs: {directories(broker)}", 30)
 
 
+@pytest.mark.parametrize("is_standalone", [True, False])
+def test_a_topic_is_replaced_while_its_log_moves_to_another_directory(make_cluster, is_standalone):
+    cluster = make_cluster(CORELOG, controllers=[] if is_standalone else [CORELOG], log_segment_delete_delay_ms=0)
+    broker = cluster[1].configure(log_dirs=2, corelog_shards=5, replica_alter_log_dirs_io_max_bytes_per_second=100)
+    if is_standalone:
+        broker.combine()
+    cluster.start()
+    directories = lambda: [path for root in broker.log_dirs for path in root.glob("moving-0*")]
+
+    def move():
+        (target,) = set(broker.log_dirs) - {broker.partition_dir("moving").parent}
+        response = cluster.ask(34, 2, Dirs=[{"Path": str(target), "Topics": [{"Name": "moving", "Partitions": [0]}]}])
+        assert response["Results"][0]["Partitions"][0]["ErrorCode"] == 0
+        return target
+
+    cluster.create_topic("moving", [[1]])
+    for _ in range(2):
+        assert cluster.produce("moving", [bytes(100_000)]) == 0
+    move()
+    wait_for(lambda: len(directories()) == 2 and all(any(file.stat().st_size for file in path.glob("*.log")) for path in directories()), "the copy has begun")
+    assert cluster.ask(20, 5, TopicNames=["moving"], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+    wait_for(lambda: not directories(), lambda: f"the log and its copy are gone: {directories()}", 30)
+    cluster.create_topic("moving", [[1]])
+    assert cluster.produce("moving", [b"new"]) == 0 and cluster.high_watermark("moving") == 1
+    broker.restart(replica_alter_log_dirs_io_max_bytes_per_second=None)
+    target = move()
+    wait_for(lambda: directories() == [target / "moving-0"] and "was moved" in broker.tail(), "the new log moves")
+
+
 def test_a_leader_without_a_session_takes_writes_only_while_it_cannot_have_been_replaced(cluster):
     for topic, replicas in {"followed": [1, 2, 3], "abandoned": [1, 3], "single": [1]}.items():
         cluster.create_topic(topic, [replicas])
