@@ -25,8 +25,10 @@ const REPEATED_BYTES_PER_ELEMENT: usize = 256;
 /// The controller takes at most 10,000 changes in a request, so those APIs get one such part of the element limit. Their
 /// elements take the longest.
 const METADATA_CHANGE_SHARE: usize = 10;
-/// A request that is charged this much lets others run between its steps.
-const LARGE_REQUEST_BYTES: usize = 4 << 20;
+/// A request that is charged this much pauses between its steps, each of which takes milliseconds.
+const LARGE_REQUEST_BYTES: usize = 16 << 20;
+/// A yield would not do: another client's request needs several turns of the core.
+const PAUSE: Duration = Duration::from_millis(1);
 /// From this size on, a frame may be charged to its core's budget for receiving. Only produce requests free it quickly.
 const COPIED_FRAME_BYTES_MIN: usize = 16 << 10;
 /// Copying or encoding more than this runs off the core.
@@ -59,6 +61,7 @@ pub(super) fn admit(api: &'static Api, ctx: Rc<RequestContext>, mut decoder: Dec
             return ctx.refuse(over);
         }
         let body = if copied_bytes > 0 { copy(&ctx, body).await } else { body };
+        ctx.pause_before_handler().await;
         audit::handle(api, ctx, body).await
     })
 }
@@ -112,17 +115,17 @@ impl RequestContext {
         }
     }
 
-    /// Lets the core's other tasks run between decoding a large request and handling it.
-    pub(super) async fn yield_before_handler(&self) {
+    /// Lets the core serve others between the steps that lead to the handler of a large request.
+    pub(super) async fn pause_before_handler(&self) {
         if self.charged_bytes.get() >= LARGE_REQUEST_BYTES {
-            Box::pin(self.before_handler(runtime::yield_now())).await;
+            Box::pin(self.before_handler(runtime::sleep(PAUSE))).await;
         }
     }
 
-    /// Lets the core's other tasks run between the steps that follow the handler of a large request.
-    pub(super) async fn yield_after_handler(&self) {
+    /// Lets the core serve others between the steps that follow the handler of a large request.
+    pub(super) async fn pause_after_handler(&self) {
         if self.charged_bytes.get() >= LARGE_REQUEST_BYTES {
-            Box::pin(runtime::yield_now()).await;
+            Box::pin(runtime::sleep(PAUSE)).await;
         }
     }
 

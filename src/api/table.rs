@@ -61,7 +61,7 @@ macro_rules! api {
                         Ok(request) => request,
                         Err(e) => return Reply::Close(Close::Malformed(e)),
                     };
-                    $ctx.yield_before_handler().await;
+                    $ctx.pause_before_handler().await;
                     let verdict = $ctx.has_authorizer().then(|| $guard(&$ctx, &mut $request));
                     let (mut response, amendment) = match verdict.unwrap_or(Verdict::Pass) {
                         Verdict::Refuse(response) => (response, None),
@@ -71,7 +71,7 @@ macro_rules! api {
                             Err(close) => return Reply::Close(close),
                         },
                     };
-                    $ctx.yield_after_handler().await;
+                    $ctx.pause_after_handler().await;
                     if let Some(amend) = amendment {
                         amend(&$ctx, &mut response);
                     }

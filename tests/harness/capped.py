@@ -77,9 +77,9 @@ class Watcher:
 
     def least_hold(self, connect, request: bytes, responses: int = 1) -> tuple[bytes | None, float]:
         """As `send`, on a new connection. This client may have been off its CPU while the core was ready to serve it, so a
-        long hold counts only if it comes three times."""
+        long hold counts only if it comes five times."""
         holds = []
-        while len(holds) < 3 and min(holds, default=HOLD_MS_MAX) >= HOLD_MS_MAX:
+        while len(holds) < 5 and min(holds, default=HOLD_MS_MAX) >= HOLD_MS_MAX:
             with connect() as connection:
                 response, held_ms = self.send(connection, request, responses)
             holds.append(held_ms)

@@ -26,16 +26,26 @@ impl<'a> Changes<'a> {
 
     /// One resource, with the error code that the client got for it.
     pub fn add(&mut self, resource_type: &str, name: &str, error_code: i16, details: Value) {
+        self.add_with(resource_type, name, error_code, || details);
+    }
+
+    /// The same for one of very many resources, whose `details` are built only if they get a line.
+    pub fn add_with(&mut self, resource_type: &str, name: &str, error_code: i16, details: impl FnOnce() -> Value) {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         let resource = Some((resource_type, name));
         match ErrorCode::from_wire(error_code) {
-            ErrorCode::None => self.record(Entry { event: Event::Changed, resource, result: "OK", details }),
+            ErrorCode::None => self.record(Entry { event: Event::Changed, resource, result: "OK", details: details() }),
             // These have their `denied` line.
             ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed => {}
             error => {
                 self.failures += 1;
                 if self.failures <= FAILURES_MAX {
-                    self.record(Entry { event: Event::ChangeFailed, resource, result: error.name(), details });
+                    self.record(Entry {
+                        event: Event::ChangeFailed,
+                        resource,
+                        result: error.name(),
+                        details: details(),
+                    });
                 }
             }
         }

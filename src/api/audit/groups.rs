@@ -47,8 +47,13 @@ pub fn reset_offsets(out: &mut Changes<'_>, request: &OffsetCommitRequest, respo
     for topic in &request.topics {
         let name = image.topic_by_id(&topic.topic_id).map_or(&*topic.name, |found| &found.name);
         for it in &topic.partitions {
-            let details = json!({ "topic": name, "partition": it.partition_index, "offset": it.committed_offset });
-            out.add(GROUP, &request.group_id, codes.of((&topic.name, topic.topic_id, it.partition_index)), details);
+            let details = || json!({ "topic": name, "partition": it.partition_index, "offset": it.committed_offset });
+            out.add_with(
+                GROUP,
+                &request.group_id,
+                codes.of((&topic.name, topic.topic_id, it.partition_index)),
+                details,
+            );
         }
     }
 }
@@ -65,7 +70,7 @@ pub fn remove_members(out: &mut Changes<'_>, request: &LeaveGroupRequest, respon
     let codes = Codes::new(response.error_code, results);
     for member in request.members.iter().filter(|member| member.member_id.is_empty()) {
         let instance = member.group_instance_id.as_deref();
-        out.add(GROUP, &request.group_id, codes.of(instance), json!({ "group_instance_id": instance }));
+        out.add_with(GROUP, &request.group_id, codes.of(instance), || json!({ "group_instance_id": instance }));
     }
 }
 
@@ -73,8 +78,8 @@ pub fn delete_offsets(out: &mut Changes<'_>, request: &OffsetDeleteRequest, resp
     let codes = partition_codes!(response.error_code, response.topics, name);
     for topic in &request.topics {
         for it in &topic.partitions {
-            let details = json!({ "topic": &*topic.name, "partition": it.partition_index });
-            out.add(GROUP, &request.group_id, codes.of((&topic.name, it.partition_index)), details);
+            let details = || json!({ "topic": &*topic.name, "partition": it.partition_index });
+            out.add_with(GROUP, &request.group_id, codes.of((&topic.name, it.partition_index)), details);
         }
     }
 }
@@ -88,8 +93,8 @@ pub fn alter_share_offsets(
     for topic in &request.topics {
         for it in &topic.partitions {
             let details =
-                json!({ "topic": &*topic.topic_name, "partition": it.partition_index, "offset": it.start_offset });
-            out.add(GROUP, &request.group_id, codes.of((&topic.topic_name, it.partition_index)), details);
+                || json!({ "topic": &*topic.topic_name, "partition": it.partition_index, "offset": it.start_offset });
+            out.add_with(GROUP, &request.group_id, codes.of((&topic.topic_name, it.partition_index)), details);
         }
     }
 }
@@ -101,6 +106,6 @@ pub fn delete_share_offsets(
 ) {
     let codes = Codes::new(response.error_code, response.responses.iter().map(|it| (&*it.topic_name, it.error_code)));
     for topic in &request.topics {
-        out.add(GROUP, &request.group_id, codes.of(&topic.topic_name), json!({ "topic": &*topic.topic_name }));
+        out.add_with(GROUP, &request.group_id, codes.of(&topic.topic_name), || json!({ "topic": &*topic.topic_name }));
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
     let mut audited: ReplyFuture = Box::pin(async move {
         let mut changes = Changes::new(&ctx);
         let reply = handler.await;
-        ctx.yield_after_handler().await;
+        ctx.pause_after_handler().await;
         if let Reply::Send(Response::Memory(response)) = &reply
             && let Err(e) = describe(&mut changes, body, response.clone())
         {

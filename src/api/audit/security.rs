@@ -6,6 +6,7 @@ use crate::security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+const REFUSED_RENEWERS_MAX: usize = 100;
 const TOKEN: &str = "DELEGATION_TOKEN";
 
 /// Requests and responses have the same fields in different types.
@@ -73,7 +74,9 @@ pub fn create_token(
     request: &CreateDelegationTokenRequest,
     response: &CreateDelegationTokenResponse,
 ) {
-    let renewers = request.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name));
+    // A token that was created has few. A refused request may name any number.
+    let named = if response.error_code == 0 { request.renewers.len() } else { REFUSED_RENEWERS_MAX };
+    let renewers = request.renewers.iter().take(named).map(|it| format!("{}:{}", it.principal_type, it.principal_name));
     let details = json!({
         "token_id": &*response.token_id,
         "owner": format!("{}:{}", response.principal_type, response.principal_name),

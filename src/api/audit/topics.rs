@@ -13,19 +13,21 @@ pub fn create(out: &mut Changes<'_>, request: &CreateTopicsRequest, response: &C
         let configs = topic.configs.iter().map(|it| (&*it.name, public_value(&it.name, it.value.as_deref())));
         let partitions =
             if topic.assignments.is_empty() { topic.num_partitions } else { topic.assignments.len() as i32 };
-        let details = json!({
-            "partitions": partitions,
-            "replication_factor": topic.replication_factor,
-            "configs": configs.collect::<Value>(),
-        });
-        out.add(TOPIC, &topic.name, codes.of(&topic.name), details);
+        let details = || {
+            json!({
+                "partitions": partitions,
+                "replication_factor": topic.replication_factor,
+                "configs": configs.collect::<Value>(),
+            })
+        };
+        out.add_with(TOPIC, &topic.name, codes.of(&topic.name), details);
     }
 }
 
 pub fn delete(out: &mut Changes<'_>, _: &DeleteTopicsRequest, response: &DeleteTopicsResponse) {
     for topic in &response.responses {
         let id = (!topic.topic_id.is_zero()).then(|| topic.topic_id.to_string());
-        out.add(TOPIC, topic.name.as_deref().unwrap_or_default(), topic.error_code, json!({ "topic_id": id }));
+        out.add_with(TOPIC, topic.name.as_deref().unwrap_or_default(), topic.error_code, || json!({ "topic_id": id }));
     }
 }
 
@@ -36,15 +38,15 @@ pub fn create_partitions(
 ) {
     let codes = Codes::new(0, response.results.iter().map(|topic| (&*topic.name, topic.error_code)));
     for topic in request.topics.iter().filter(|_| !request.validate_only) {
-        out.add(TOPIC, &topic.name, codes.of(&topic.name), json!({ "partitions": topic.count }));
+        out.add_with(TOPIC, &topic.name, codes.of(&topic.name), || json!({ "partitions": topic.count }));
     }
 }
 
 pub fn delete_records(out: &mut Changes<'_>, _: &DeleteRecordsRequest, response: &DeleteRecordsResponse) {
     for topic in &response.topics {
         for it in &topic.partitions {
-            let details = json!({ "partition": it.partition_index, "log_start_offset": it.low_watermark });
-            out.add(TOPIC, &topic.name, it.error_code, details);
+            let details = || json!({ "partition": it.partition_index, "log_start_offset": it.low_watermark });
+            out.add_with(TOPIC, &topic.name, it.error_code, details);
         }
     }
 }
@@ -58,8 +60,8 @@ pub fn alter_log_dirs(
     for dir in &request.dirs {
         for topic in &dir.topics {
             for partition in &topic.partitions {
-                let details = json!({ "partition": partition, "log_dir": &*dir.path });
-                out.add(TOPIC, &topic.name, codes.of((&topic.name, *partition)), details);
+                let details = || json!({ "partition": partition, "log_dir": &*dir.path });
+                out.add_with(TOPIC, &topic.name, codes.of((&topic.name, *partition)), details);
             }
         }
     }
@@ -73,8 +75,8 @@ pub fn reassign(
     let codes = partition_codes!(response.error_code, response.responses, name);
     for topic in &request.topics {
         for it in &topic.partitions {
-            let details = json!({ "partition": it.partition_index, "replicas": it.replicas });
-            out.add(TOPIC, &topic.name, codes.of((&topic.name, it.partition_index)), details);
+            let details = || json!({ "partition": it.partition_index, "replicas": it.replicas });
+            out.add_with(TOPIC, &topic.name, codes.of((&topic.name, it.partition_index)), details);
         }
     }
 }
@@ -82,8 +84,8 @@ pub fn reassign(
 pub fn elect_leaders(out: &mut Changes<'_>, request: &ElectLeadersRequest, response: &ElectLeadersResponse) {
     for topic in &response.replica_election_results {
         for it in &topic.partition_result {
-            let details = json!({ "partition": it.partition_id, "unclean": request.election_type == 1 });
-            out.add(TOPIC, &topic.topic, it.error_code, details);
+            let details = || json!({ "partition": it.partition_id, "unclean": request.election_type == 1 });
+            out.add_with(TOPIC, &topic.topic, it.error_code, details);
         }
     }
 }
@@ -93,8 +95,8 @@ pub fn write_markers(out: &mut Changes<'_>, _: &WriteTxnMarkersRequest, response
     for marker in &response.markers {
         for topic in &marker.topics {
             for it in &topic.partitions {
-                let details = json!({ "partition": it.partition_index, "producer_id": marker.producer_id });
-                out.add(TOPIC, &topic.name, it.error_code, details);
+                let details = || json!({ "partition": it.partition_index, "producer_id": marker.producer_id });
+                out.add_with(TOPIC, &topic.name, it.error_code, details);
             }
         }
     }

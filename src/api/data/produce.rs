@@ -67,6 +67,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         let failed = outcomes.iter().any(|o| o.error != ErrorCode::None);
         return if failed { Reply::Close(Close::FailedWithoutAcks) } else { Reply::Silent };
     }
+    ctx.pause_after_handler().await;
     respond(&ctx, topics, outcomes)
 }
 

@@ -77,7 +77,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     if allowance.max_bytes() < request.max_bytes {
         Box::pin(respond::trim_to_batches(&plan, &mut answers, limits.max_bytes)).await;
     }
-    ctx.yield_after_handler().await;
+    ctx.pause_after_handler().await;
     respond::answer(&ctx, plan, answers, limits.max_bytes)
 }
 
