@@ -47,7 +47,8 @@ mod tests {
 
 /// Joins the partitions of topics with the same name. Each topic stays at the place of its first mention.
 pub fn merge_topics<P>(topics: impl IntoIterator<Item = (Str, impl IntoIterator<Item = P>)>) -> Vec<(Str, Vec<P>)> {
-    let (mut merged, mut positions): (Vec<(Str, Vec<P>)>, _) = (Vec::new(), HashMap::new());
+    let mut merged: Vec<(Str, Vec<P>)> = Vec::new();
+    let mut positions = HashMap::new();
     for (name, partitions) in topics {
         let position = *positions.entry(name.clone()).or_insert(merged.len());
         match merged.get_mut(position) {

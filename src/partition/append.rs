@@ -92,17 +92,16 @@ impl Partition {
     }
 
     /// What stands against an append whatever its records are.
-    pub(super) fn may_append_ask(&self, ask: &AppendAsk) -> Result<(), Appending> {
+    pub(super) fn may_append_ask(&self, ask: &AppendAsk) -> Result<(), AppendOutcome> {
         let state = self.state.borrow();
         if let Err(error) = self.may_append(&state, ask.acks) {
             let current_leader = state.current_leader(error);
             // Too few replicas are found in sync only when the partition is there to look at.
             let log_start_offset = if error == ErrorCode::NotEnoughReplicas { state.log.start_offset().0 } else { -1 };
-            let refused = AppendOutcome { current_leader, log_start_offset, ..AppendOutcome::failed(error) };
-            return Err(Appending::failed(refused));
+            return Err(AppendOutcome { current_leader, log_start_offset, ..AppendOutcome::failed(error) });
         }
         if ask.version < ZSTD_FROM && is_zstd(&ask.records) {
-            return Err(Appending::failed(AppendOutcome::failed(ErrorCode::UnsupportedCompressionType)));
+            return Err(AppendOutcome::failed(ErrorCode::UnsupportedCompressionType));
         }
         Ok(())
     }
@@ -122,7 +121,10 @@ impl Partition {
             }
             Err(error) => {
                 let outcome = append_outcome(&error, &self.name, state.log.start_offset());
-                Appending::failed(AppendOutcome { unverified: outcome.guard.map(|_| ask.records.clone()), ..outcome })
+                Appending::failed(AppendOutcome {
+                    unverified: outcome.guard.map(|_| Box::new(ask.records.clone())),
+                    ..outcome
+                })
             }
         }
     }

@@ -66,7 +66,7 @@ pub struct AppendOutcome {
     /// Nothing is appended before the transaction coordinator was asked under this guard.
     pub guard: Option<Guard>,
     /// With a guard: the batch, to be appended again.
-    pub unverified: Option<Bytes>,
+    pub unverified: Option<Box<Bytes>>,
 }
 
 impl AppendOutcome {

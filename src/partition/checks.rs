@@ -127,7 +127,7 @@ impl Partition {
             // The check took its time: whether this node leads is asked again.
             Ok(checked) => match self.may_append_ask(&queued.ask) {
                 Ok(()) => self.append_checked(&queued.ask, checked, now),
-                Err(refused) => refused,
+                Err(refused) => Appending::failed(refused),
             },
             Err(error) => self.refused(&queued.ask, error),
         }
@@ -144,7 +144,7 @@ impl Partition {
     /// Checks what is quickly checked and appends it; `None` where the check takes longer.
     pub(super) fn begin_append(&self, ask: &AppendAsk, now: Now) -> Option<Appending> {
         if let Err(refused) = self.may_append_ask(ask) {
-            return Some(refused);
+            return Some(Appending::failed(refused));
         }
         if ask.check_off_core || self.checks.too_long.predicts(ask.records.len()) {
             return None;

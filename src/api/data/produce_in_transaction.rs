@@ -75,7 +75,8 @@ impl Transaction {
             outcomes[slot] = AppendOutcome::failed(ErrorCode::NotLeaderOrFollower);
             match image.topic_by_id(&id.topic_id) {
                 Some(topic) => {
-                    let ask = AppendAsk { records, verification: Verification::Given(Some(guard)), ..self.terms };
+                    let ask =
+                        AppendAsk { records: *records, verification: Verification::Given(Some(guard)), ..self.terms };
                     unverified.push((TopicPartition::new(topic.name.clone(), id.partition), Item { slot, id, ask }));
                 }
                 None => outcomes[slot].error = ErrorCode::UnknownTopicOrPartition,
