@@ -64,6 +64,8 @@ pub struct ConnectionInfo {
     pub transaction: KnownOpen,
     /// Set by a request that begins where those behind it have to wait for its answer.
     pub holds_up: Cell<bool>,
+    /// A produce was told to look for another leader, which this broker's metadata may not name.
+    pub needs_other_metadata: Cell<bool>,
     /// Its quotas, and its pause.
     pub throttle: Throttle,
     /// Tells offset resets from a consumer's commits, for the audit log.
@@ -109,6 +111,7 @@ impl ConnectionInfo {
             holds_up: Cell::default(),
             throttle: Throttle::default(),
             recent_commit: RecentCommit::default(),
+            needs_other_metadata: Cell::default(),
             reported_as_no_super_user: Cell::default(),
             memory: MemoryAccount::default(),
             client_id: RefCell::default(),

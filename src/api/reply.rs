@@ -56,6 +56,8 @@ pub enum Close {
     },
     /// A produce request with acks=0 failed: closing is the only way to tell the client.
     FailedWithoutAcks,
+    /// A producer asks for the leader while this broker has no session: closing makes it ask another broker.
+    StaleMetadata,
     /// The response could not be encoded: a defect of ours.
     Unencodable(EncodeError),
     /// What the request waited for went away (the broker stops).
@@ -83,6 +85,9 @@ impl std::fmt::Display for Close {
                 write!(f, "version {version} of API key {key} is not supported")
             }
             Self::FailedWithoutAcks => f.write_str("a produce request with acks=0 failed"),
+            Self::StaleMetadata => {
+                f.write_str("the session with the controller has expired; the client has to ask another broker")
+            }
             Self::Unencodable(e) => write!(f, "response cannot be encoded: {e}"),
             Self::Stopping => f.write_str("the broker is stopping"),
             Self::Unanswerable(what) => write!(f, "a request with {what}"),

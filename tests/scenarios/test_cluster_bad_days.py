@@ -9,6 +9,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 from harness.cluster import CORELOG, DEADLINE, wait_for
 from harness.loopfs import LoopFs
 from harness.paths import SCRATCH
+from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
 NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
@@ -105,6 +106,12 @@ def test_a_leader_without_a_session_takes_writes_only_while_it_cannot_have_been_
     cluster[3].freeze()
     wait_for(lambda: write("abandoned") == NOT_LEADER, "the leader refuses", 30)
     assert (write("followed"), write("single")) == (0, 0)
+    with Connection(cluster[1].address) as producer:
+        assert producer.ask(3, 12, Topics=[])
+        data = [{"Name": "abandoned", "PartitionData": [{"Index": 0, "Records": cluster[1].batches("abandoned")[0]}]}]
+        response = producer.ask(0, 9, Acks=1, TimeoutMs=30000, TopicData=data)
+        assert response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == NOT_LEADER
+        assert producer.ask(3, 12, Topics=[]) is None, "a refused producer is made to ask another broker"
     cluster[3].thaw()
     wait_for(lambda: write("abandoned") == 0, "the follower's fetches are enough", 30)
 

@@ -63,6 +63,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     if request_log::is_enabled() {
         request_log::appended(&ctx, &topics, wire_acks, &outcomes);
     }
+    if outcomes.iter().any(|o| o.error == ErrorCode::NotLeaderOrFollower) {
+        ctx.connection.needs_other_metadata.set(true);
+    }
     if acks == Some(RequiredAcks::None) {
         let failed = outcomes.iter().any(|o| o.error != ErrorCode::None);
         return if failed { Reply::Close(Close::FailedWithoutAcks) } else { Reply::Silent };

@@ -13,6 +13,7 @@ use crate::protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use crate::security::acl::{Operation, ResourceType};
+use crate::shard::replication::has_session_expired;
 use std::collections::HashSet;
 
 /// In v0 no topics means all of them.
@@ -32,6 +33,9 @@ const PARTITION_BYTES: usize = 224;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<MetadataResponse, Close> {
+    if ctx.connection.needs_other_metadata.take() && has_session_expired(&ctx.shard, ctx.now.mono) {
+        return Err(Close::StaleMetadata);
+    }
     let image = ctx.shard.image();
     let view = View { image: &image, listener: &ctx.connection.listener };
     let named = request.topics.as_deref().filter(|topics| !(ctx.api_version == EMPTY_MEANS_ALL && topics.is_empty()));
