@@ -187,6 +187,9 @@ fn explain(response: &Response) -> Option<String> {
         (error, Body::ErrorMessage(message)) => return Some(format!("answered {}: {message}", error.name())),
         (E::InconsistentClusterId, _) => "belongs to another cluster: compare cluster.id in meta.properties",
         (E::ClusterAuthorizationFailed, _) => "denies this controller's principal: see its super.users and ACLs",
+        (E::UnknownServerError, _) => {
+            "answered UNKNOWN_SERVER_ERROR: see its log. Until a controller has caught up, it serves only its super.users"
+        }
         (E::InvalidVoterKey, _) => "has another node id or directory id than the voter: remove it and add it again",
         (E::UnknownTopicId, _) => "has no metadata log: this is a broker's listener",
         (error, _) => return Some(format!("answered {}", error.name())),
