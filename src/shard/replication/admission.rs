@@ -34,8 +34,8 @@ pub(in crate::shard) fn note_outcome(
     error: ErrorCode,
     now: Instant,
 ) {
-    use ErrorCode::{KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower};
-    if matches!(error, KafkaStorageError | NotEnoughReplicas | NotLeaderOrFollower)
+    use ErrorCode::{KafkaStorageError, NotEnoughReplicas, NotLeaderOrFollower, ThrottlingQuotaExceeded};
+    if matches!(error, KafkaStorageError | NotEnoughReplicas | NotLeaderOrFollower | ThrottlingQuotaExceeded)
         && let Some(batch) = first_batch(id, shard.partition(id).as_deref(), header)
     {
         shard.replication.refused_batches.borrow_mut().refused(batch, now);
