@@ -29,6 +29,20 @@ pub fn by_topic<'a, P>(
     merged
 }
 
+/// Joins the partitions of topics with the same name. Each topic stays at the place of its first mention.
+pub fn merge_topics<P>(topics: impl IntoIterator<Item = (Str, impl IntoIterator<Item = P>)>) -> Vec<(Str, Vec<P>)> {
+    let mut merged: Vec<(Str, Vec<P>)> = Vec::new();
+    let mut positions = HashMap::new();
+    for (name, partitions) in topics {
+        let position = *positions.entry(name.clone()).or_insert(merged.len());
+        match merged.get_mut(position) {
+            Some((_, earlier)) => earlier.extend(partitions),
+            None => merged.push((name, partitions.into_iter().collect())),
+        }
+    }
+    merged
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -43,18 +57,4 @@ mod tests {
             merged.iter().map(|(name, kept)| (&**name, kept.iter().map(|partition| partition.1).collect())).collect();
         assert_eq!(shown, [("b", vec!['z', 'q', 'r']), ("a", vec!['p'])]);
     }
-}
-
-/// Joins the partitions of topics with the same name. Each topic stays at the place of its first mention.
-pub fn merge_topics<P>(topics: impl IntoIterator<Item = (Str, impl IntoIterator<Item = P>)>) -> Vec<(Str, Vec<P>)> {
-    let mut merged: Vec<(Str, Vec<P>)> = Vec::new();
-    let mut positions = HashMap::new();
-    for (name, partitions) in topics {
-        let position = *positions.entry(name.clone()).or_insert(merged.len());
-        match merged.get_mut(position) {
-            Some((_, earlier)) => earlier.extend(partitions),
-            None => merged.push((name, partitions.into_iter().collect())),
-        }
-    }
-    merged
 }

@@ -22,6 +22,10 @@ const COPIES_PER_STRING: usize = 4;
 /// The limits on a request's strings, for each element that `corelog.request.max.elements` allows.
 const STRING_BYTES_PER_ELEMENT: usize = 64;
 const REPEATED_BYTES_PER_ELEMENT: usize = 256;
+/// A body up to this size is within all limits and is not measured: that would be a twentieth of its work.
+const SMALL_BODY_BYTES_MAX: usize = 512;
+/// What it is charged for each byte: the partitions of a fetch take 32 bytes each.
+const COST_PER_SMALL_BODY_BYTE: usize = ELEMENT_BYTES / 32;
 /// The controller takes at most 10,000 changes in a request, so those APIs get one such part of the element limit. Their
 /// elements take the longest.
 const METADATA_CHANGE_SHARE: usize = 10;
@@ -41,6 +45,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) fn admit(api: &'static Api, ctx: Rc<RequestContext>, mut decoder: Decoder) -> ReplyFuture {
     let body = decoder.rest();
     let copied_bytes = if body.len() >= COPIED_FRAME_BYTES_MIN && api.key != ApiKey::Produce { body.len() } else { 0 };
+    if body.len() <= SMALL_BODY_BYTES_MAX && ctx.try_charge(body.len() * COST_PER_SMALL_BODY_BYTE).is_ok() {
+        return audit::handle(api, ctx, body);
+    }
     let cost = match (request_codec(api.key).measure)(&mut decoder, ctx.api_version) {
         Ok(footprint) => cost(api.key, footprint, ctx.shard.shared.config.network.request_elements_max),
         Err(DecodeError::TooMuchMemory) => Err(OverLimit::Elements),

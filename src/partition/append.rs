@@ -82,7 +82,7 @@ impl Partition {
     /// Step 1 for a client's batch. One that takes long to check waits, and so do those behind it: see
     /// [`take_check_due`](Self::take_check_due).
     pub fn append(&self, ask: AppendAsk, now: Now) -> Appending {
-        if self.has_queued_appends() {
+        if self.has_queued_appends() || ask.is_deferred {
             return self.queue_append(ask, false);
         }
         match self.begin_append(&ask, now) {

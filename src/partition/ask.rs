@@ -40,8 +40,8 @@ pub struct AppendAsk {
     pub version: i16,
     /// Whether the transaction coordinator knows of the batch's transaction.
     pub verification: Verification,
-    /// The request has used up its time on this core, so the batch is checked on another thread.
-    pub check_off_core: bool,
+    /// The request has used up its time on this core, so the batch is queued.
+    pub is_deferred: bool,
     /// The most records that an error names.
     pub record_errors_max: u16,
 }

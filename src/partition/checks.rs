@@ -10,7 +10,7 @@ use super::error::append_outcome;
 use crate::base::Now;
 use crate::base::local::{self, Sender};
 use crate::log::{AppendError, Check, Checked, Refusal};
-use crate::record::BatchHeader;
+use crate::record::{BatchHeader, Compression};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
@@ -146,7 +146,7 @@ impl Partition {
         if let Err(refused) = self.may_append_ask(ask) {
             return Some(Appending::failed(refused));
         }
-        if ask.check_off_core || self.checks.too_long.predicts(ask.records.len()) {
+        if (ask.is_deferred && !is_cheap(&ask.records)) || self.checks.too_long.predicts(ask.records.len()) {
             return None;
         }
         let checked = self.with_log(|log| log.check(ask.records.clone(), now.wall));
@@ -159,6 +159,13 @@ impl Partition {
             }
         }
     }
+}
+
+/// Whether checking the batch costs less than sending it to another thread. The queues of all partitions of a request
+/// take their turns in a row, so a deferred batch must not take the usual millisecond.
+fn is_cheap(records: &[u8]) -> bool {
+    const BYTES_MAX: usize = 4 << 10;
+    records.len() <= BYTES_MAX && BatchHeader::of(records).is_none_or(|it| it.compression() == Some(Compression::None))
 }
 
 #[cfg(test)]

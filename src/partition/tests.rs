@@ -40,7 +40,7 @@ fn produce(partition: &Partition, acks: RequiredAcks) -> Appending {
     let mut batch = BatchBuilder::new(Offset(0));
     batch.append(now().wall, None, Some(b"value"), &[]);
     let ask = AppendAsk {
-        check_off_core: false,
+        is_deferred: false,
         record_errors_max: u16::MAX,
         records: batch.build(),
         acks,

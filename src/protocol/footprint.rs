@@ -86,3 +86,63 @@ pub struct RequestCodec {
 pub(super) fn measure<M: Message>(decoder: &mut Decoder, version: i16) -> Result<Footprint, DecodeError> {
     decoder.measure(|decoder| M::decode(decoder, version).map(drop))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    use crate::protocol::messages::{OffsetCommitRequest, request_codec};
+    use crate::protocol::{ApiKey, decode_request, encode_to_bytes};
+    use rand::{Rng, SeedableRng};
+
+    fn commit(version: i16) -> Bytes {
+        let partition = OffsetCommitRequestPartition { committed_metadata: Some("é".into()), ..Default::default() };
+        let topic =
+            OffsetCommitRequestTopic { name: "abc".into(), partitions: vec![partition; 5], ..Default::default() };
+        let request = OffsetCommitRequest { group_id: "group-1".into(), topics: vec![topic; 2], ..Default::default() };
+        encode_to_bytes(&request, version).unwrap()
+    }
+
+    fn measured(body: Bytes, version: i16, elements_max: usize) -> Result<Footprint, DecodeError> {
+        (request_codec(ApiKey::OffsetCommit).measure)(&mut Decoder::with_element_limit(body, elements_max), version)
+    }
+
+    #[test]
+    fn a_string_counts_once_and_again_for_each_element_below_it() {
+        let expected = Footprint { elements: 12, string_bytes: 7 + 2 * 3 + 10 * 8, repeated_bytes: 7 * 12 + 2 * 3 * 5 };
+        for version in [7, 9] {
+            assert_eq!(measured(commit(version), version, 12), Ok(expected));
+            assert_eq!(measured(commit(version), version, 11), Err(DecodeError::TooMuchMemory));
+        }
+    }
+
+    #[test]
+    fn measuring_accepts_what_decoding_accepts_and_misses_no_element() {
+        let seed = rand::random();
+        println!("seed {seed}");
+        let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+        for _ in 0..20_000 {
+            let version = random.random_range(2..=9);
+            let mut body = commit(version).to_vec();
+            for _ in 0..random.random_range(1..4) {
+                let at = random.random_range(0..body.len());
+                body[at] = if random.random() { random.random() } else { random.random_range(0..4) };
+            }
+            let footprint = measured(body.clone().into(), version, usize::MAX);
+            match decode_request::<OffsetCommitRequest>(body.into(), version) {
+                Ok(request) => {
+                    let elements: usize = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+                    assert!(footprint.unwrap().elements >= elements);
+                }
+                Err(error) => assert_eq!(footprint, Err(error)),
+            }
+        }
+    }
+
+    #[test]
+    fn only_versions_with_a_code_for_the_whole_request_have_an_error_response() {
+        let has = |key, version| (request_codec(key).error_response)(44, version).is_some();
+        assert!(has(ApiKey::Fetch, 7) && !has(ApiKey::Fetch, 6) && !has(ApiKey::Produce, 9));
+        assert!(has(ApiKey::FindCoordinator, 3) && !has(ApiKey::FindCoordinator, 4));
+    }
+}

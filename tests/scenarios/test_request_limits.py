@@ -83,7 +83,7 @@ def test_a_large_group_that_is_named_many_times_is_described_as_far_as_memory_al
         assert 10 < errors.count(0) < 100 and errors == [0] * errors.count(0) + [POLICY_VIOLATION] * (2000 - errors.count(0))
         assert len(groups[0]["Members"][0]["MemberMetadata"]) == 900_000
     assert node.metric("corelog_requests_over_limit_total") == 1
-    assert "corelog.request.memory.bytes" in node.broker.log.read_text()
+    node.until_logs("corelog.request.memory.bytes")
     node.until_requests_hold_nothing()
 
 
@@ -112,7 +112,7 @@ def test_a_request_of_millions_of_elements_is_refused_before_it_is_decoded(node,
     with node.connect("bob") as bob:
         response = bob.ask_bytes(key, version, encode(key, version, **body))
     assert (response and wire.decode(key, version, response)["ErrorCode"]) == error
-    assert "corelog.request.max.elements" in node.broker.log.read_text()
+    node.until_logs("corelog.request.max.elements")
     assert node.peak_mib() < 128
 
 
@@ -127,7 +127,7 @@ def test_the_limits_are_keys(make_broker):
     node = CappedNode(make_broker(), corelog_request_max_elements=1000, corelog_request_memory_bytes=1 << 20)
     keys = lambda count, length=1: node.connect("alice").ask(FIND_COORDINATOR, 4, CoordinatorKeys=["g" * length] * count)
     assert len(keys(1000)["Coordinators"]) == 1000 and keys(1001) is None
-    delete = lambda count: node.admin.ask(20, 5, TopicNames=["none"] * count)
+    delete = lambda count: node.admin.ask(20, 5, TopicNames=["absent"] * count)
     assert delete(100) and delete(101) is None
     assert keys(10, 6000) and keys(10, 7000) is None
     assert keys(1000, 60) is None, "within the element limit, beyond three quarters of the memory"
@@ -174,7 +174,7 @@ def test_slow_senders_do_not_hold_up_ordinary_requests_and_are_closed_for_large_
         assert error(carol.ask_bytes(PRODUCE, 8, produce_body(large_batch(900_000)))) == 0
         assert error(carol.ask_bytes(PRODUCE, 8, produce_body(large_batch(900_000), partitions=[0] * 60))) == 0
     stop.set()
-    assert "arrives too slowly" in node.broker.log.read_text()
+    node.until_logs("arrives too slowly")
 
 
 def test_long_polls_that_fill_the_budget_are_closed_when_another_request_needs_it(node):
@@ -252,3 +252,9 @@ def test_delegation_tokens_are_bounded_in_bytes(make_broker):
         create = lambda: wire.decode(CREATE_TOKEN, 2, bob.ask_bytes(CREATE_TOKEN, 2, encode(CREATE_TOKEN, 2, Renewers=renewers)))["ErrorCode"]
         errors = [create() for _ in range(300)]
     assert 0 < errors.count(0) < 300 and set(errors[errors.count(0):]) == {POLICY_VIOLATION}
+
+
+def test_a_subscription_is_bounded_in_bytes(node):
+    heartbeat = dict(GroupId="g", MemberId="m", RebalanceTimeoutMs=1000, TopicPartitions=[], SubscribedTopicNames=[f"t{n:999}" for n in range(4000)])
+    response = node.connect("alice").ask(68, 1, **heartbeat)
+    assert response["ErrorCode"] == 42 and "bytes in all" in response["ErrorMessage"]

@@ -37,7 +37,7 @@ const BY_TOPIC_ID: i16 = 13;
 const WITH_LEADER: i16 = 10;
 /// The most invalid records that one response names.
 const RECORD_ERRORS_MAX: usize = 1_000;
-/// How long the batches of one request may be checked on a core. Each further one costs a trip to another thread.
+/// How long the batches of one request may be checked on a core. Further ones are queued, which costs more.
 const CHECKS_ON_CORE_MAX: Duration = Duration::from_millis(20);
 
 /// Answers one produce request. The frame is dropped before anything is awaited: the wait for followers may be long.
@@ -118,7 +118,7 @@ impl Appends {
             deadline: ctx.now.mono.plus_ms(i64::from(request.timeout_ms)),
             version: ctx.api_version,
             verification: id.map_or(Verification::Off, |_| in_transaction::verification(ctx)),
-            check_off_core: false,
+            is_deferred: false,
             record_errors_max: 0,
         };
         let (mut items, mut outcomes) = (Vec::with_capacity(1), Vec::with_capacity(1));
@@ -263,10 +263,10 @@ fn find<'a>(
 /// On the owner: the ordered step for all items at once, then the wait for each.
 async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardIndex) -> Vec<(usize, AppendOutcome)> {
     let now = shard.now();
-    // The order of a partition's batches forbids a yield, so what exceeds the time slice is checked off the core.
+    // The order of a partition's batches forbids a yield, so what exceeds the time slice is queued.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
     let begin = |mut item: Item<AppendAsk>| {
-        item.ask.check_off_core = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
+        item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
         (item.slot, item.id, shard.append(&item.id, item.ask, from, now))
     };
     let begun: Vec<_> = items.into_iter().map(begin).collect();

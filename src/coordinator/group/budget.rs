@@ -7,10 +7,13 @@ use super::consumer::Refusal;
 use crate::base::ErrorCode;
 use crate::base::footprint::{self, slot};
 use crate::base::state_budget::{Claim, Exceeded, KEY, StateKind};
+use crate::protocol::Str;
 use std::sync::Arc;
 
 /// Topic names in the subscription of one member.
 pub const SUBSCRIPTION_TOPICS_MAX: usize = 100_000;
+/// Their bytes together.
+const SUBSCRIPTION_BYTES_MAX: usize = 3 << 20;
 /// Topic names in the subscriptions of one group. Assignors and heartbeats take time in proportion.
 pub const GROUP_TOPICS_MAX: usize = 250_000;
 /// The key of each record of a group repeats its id. What the id has beyond this length is charged per member, offset
@@ -124,11 +127,14 @@ pub fn check_records(id: &str, records: usize) -> Result<(), Exceeded> {
 }
 
 /// Refuses a subscription to too many topics, before it is copied.
-pub fn check_subscription(topics: usize) -> Result<(), Refusal> {
-    if topics <= SUBSCRIPTION_TOPICS_MAX {
+pub fn check_subscription(topics: &[Str]) -> Result<(), Refusal> {
+    let bytes: usize = topics.iter().map(|name| name.as_bytes().len()).sum();
+    if topics.len() <= SUBSCRIPTION_TOPICS_MAX && bytes <= SUBSCRIPTION_BYTES_MAX {
         return Ok(());
     }
-    let text = format!("A member can subscribe to at most {SUBSCRIPTION_TOPICS_MAX} topics by name.");
+    let text = format!(
+        "A member can subscribe to at most {SUBSCRIPTION_TOPICS_MAX} topics by name, with {SUBSCRIPTION_BYTES_MAX} bytes in all."
+    );
     Err(Refusal::new(ErrorCode::InvalidRequest, text))
 }
 

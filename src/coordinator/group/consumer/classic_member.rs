@@ -143,7 +143,7 @@ impl Groups {
         let protocol = request.protocols.first().ok_or_else(|| inconsistent("The member has no protocol."))?;
         let subscription = read_subscription(&protocol.metadata)
             .ok_or_else(|| Refusal::new(ErrorCode::UnknownServerError, "The subscription cannot be read."))?;
-        check_subscription(subscription.topics.len())?;
+        check_subscription(&subscription.topics)?;
         let downgraded = group.downgrades_with(request).filter(|_| self.may_downgrade(group)).cloned();
         let mut entries = Vec::new();
         let mut replaced = None;

@@ -143,7 +143,7 @@ impl Groups {
     fn upgraded_member(&self, member: &Member, protocol: &str, epoch: i32) -> Result<ConsumerMember, &'static str> {
         const MALFORMED: &str = "the embedded consumer protocol is malformed";
         let subscription = member.metadata(protocol).and_then(read_subscription).ok_or(MALFORMED)?;
-        check_subscription(subscription.topics.len()).map_err(|_| "a member subscribes to too many topics")?;
+        check_subscription(&subscription.topics).map_err(|_| "a member subscribes to too many topics")?;
         let assigned = match member.assignment.is_empty() {
             true => Partitions::new(),
             false => {

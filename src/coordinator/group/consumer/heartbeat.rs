@@ -97,7 +97,7 @@ impl Groups {
             _ if epoch < STATIC_LEAVE_EPOCH => return invalid("MemberEpoch is invalid."),
             _ => {}
         }
-        check_subscription(request.subscribed_topic_names.as_ref().map_or(0, Vec::len))?;
+        check_subscription(request.subscribed_topic_names.as_deref().unwrap_or_default())?;
         let assignors = &self.config.consumer.assignors;
         match request.server_assignor.as_deref() {
             Some(name) if !assignors.iter().any(|assignor| assignor.name() == name) => {

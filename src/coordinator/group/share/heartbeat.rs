@@ -156,7 +156,7 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     if request.member_epoch < LEAVE_EPOCH {
         return invalid("MemberEpoch is invalid.");
     }
-    Ok(check_subscription(request.subscribed_topic_names.as_ref().map_or(0, Vec::len))?)
+    Ok(check_subscription(request.subscribed_topic_names.as_deref().unwrap_or_default())?)
 }
 
 fn check_epoch(share: &ShareGroup, group: &str, id: &Arc<str>, epoch: i32) -> Result<(), Refusal> {
