@@ -143,9 +143,29 @@ pub async fn release_free_memory() {
     CACHE.with(Cache::clear);
     #[cfg(target_env = "gnu")]
     if !super::sim::is_active() {
-        // SAFETY: takes a number, and may be called on any thread.
-        super::pool::blocking(|| unsafe { libc::malloc_trim(0) }).await;
+        shrink_own_heap();
+        super::pool::blocking(|| {
+            shrink_own_heap();
+            // SAFETY: takes a number, and may be called on any thread.
+            unsafe { libc::malloc_trim(0) }
+        })
+        .await;
     }
+}
+
+/// `malloc_trim` skips the free end of a thread's heap, and after large blocks glibc lets that grow to 64 MiB. This fixes
+/// its thresholds where a block of 4 MiB would leave them, and makes it apply them to the calling thread's heap.
+#[cfg(target_env = "gnu")]
+fn shrink_own_heap() {
+    const MAPPED_FROM_BYTES: i32 = 4 << 20;
+    /// glibc looks at the end of the heap when a block of 64 KiB or more is freed.
+    const TRIGGER_BYTES: usize = 96 << 10;
+    // SAFETY: `mallopt` takes numbers and locks what it changes.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_FROM_BYTES);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * MAPPED_FROM_BYTES);
+    }
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(TRIGGER_BYTES)));
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ def test_topics_that_are_deleted_and_created_in_one_delta_start_empty(cluster):
 @pytest.mark.parametrize("is_standalone", [True, False])
 def test_a_topic_is_replaced_while_its_log_moves_to_another_directory(make_cluster, is_standalone):
     cluster = make_cluster(CORELOG, controllers=[] if is_standalone else [CORELOG], log_segment_delete_delay_ms=0)
-    broker = cluster[1].configure(log_dirs=2, corelog_shards=5, replica_alter_log_dirs_io_max_bytes_per_second=100)
+    broker = cluster[1].configure(log_dirs=2, corelog_shards=5)
     if is_standalone:
         broker.combine()
     cluster.start()
@@ -83,6 +83,13 @@ def test_a_topic_is_replaced_while_its_log_moves_to_another_directory(make_clust
         assert response["Results"][0]["Partitions"][0]["ErrorCode"] == 0
         return target
 
+    def limit_moves(bytes_per_second):
+        config = {"Name": "replica.alter.log.dirs.io.max.bytes.per.second", "Value": str(bytes_per_second)}
+        response = cluster.ask(44, 1, Resources=[{"ResourceType": 4, "ResourceName": "1", "Configs": [config]}])
+        assert response["Responses"][0]["ErrorCode"] == 0
+
+    # Metadata is applied in order, so the rate is in effect when the topic is served.
+    limit_moves(100)
     cluster.create_topic("moving", [[1]])
     for _ in range(2):
         assert cluster.produce("moving", [bytes(100_000)]) == 0
@@ -92,7 +99,8 @@ def test_a_topic_is_replaced_while_its_log_moves_to_another_directory(make_clust
     wait_for(lambda: not directories(), lambda: f"the log and its copy are gone: {directories()}", 30)
     cluster.create_topic("moving", [[1]])
     assert cluster.produce("moving", [b"new"]) == 0 and cluster.high_watermark("moving") == 1
-    broker.restart(replica_alter_log_dirs_io_max_bytes_per_second=None)
+    limit_moves(1 << 30)
+    broker.restart()
     target = move()
     wait_for(lambda: directories() == [target / "moving-0"] and "was moved" in broker.tail(), "the new log moves")
 

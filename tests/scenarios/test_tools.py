@@ -380,7 +380,8 @@ def test_two_members_share_a_group(server, protocol):
     members = [Running(command, f"member {n}") for n in range(2)]
     try:
         def shares():
-            group = json.loads(ours("consumer-groups", *server, "--describe", "--group", name, "--json").out or "[]")
+            # Until a member has joined, the group does not exist; `--output json` keeps that error out of stdout.
+            group = json.loads(ours("consumer-groups", *server, "--describe", "--group", name, "--output", "json").out or "[]")
             return sorted(len(member["assignment"]) for member in group[0]["members"]) if group else []
 
         end = 40
