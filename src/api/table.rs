@@ -63,6 +63,9 @@ macro_rules! api {
                     };
                     $ctx.pause_before_handler().await;
                     let verdict = $ctx.has_authorizer().then(|| $guard(&$ctx, &mut $request));
+                    if verdict.is_some() {
+                        $ctx.pause_before_handler().await;
+                    }
                     let (mut response, amendment) = match verdict.unwrap_or(Verdict::Pass) {
                         Verdict::Refuse(response) => (response, None),
                         allowed => match $answer {

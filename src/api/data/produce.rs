@@ -40,16 +40,24 @@ const RECORD_ERRORS_MAX: usize = 1_000;
 /// How long the batches of one request may be checked on a core. Further ones are queued, which costs more.
 const CHECKS_ON_CORE_MAX: Duration = Duration::from_millis(20);
 
-/// Answers one produce request. The frame is dropped before anything is awaited: the wait for followers may be long.
+/// Answers one produce request. The frame is dropped before the wait for followers, which may be long.
 pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     let (wire_acks, topics, appends) = match decode_request::<ProduceRequest>(body, ctx.api_version) {
         Ok(request) => {
+            ctx.pause_before_handler().await;
+            let checked =
+                RequiredAcks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks).and_then(|acks| {
+                    let id = request.transactional_id.as_ref();
+                    Ok((acks, id.map_or(Ok(None), |id| producer(&ctx, &request, id))?))
+                });
+            ctx.pause_before_handler().await;
             let mut topics = Vec::with_capacity(request.topic_data.len());
-            let appends = Appends::of(&ctx, &request, &mut topics);
+            let appends = Appends::of(&ctx, &request, checked, &mut topics);
             (request.acks, topics, appends)
         }
         Err(e) => return Reply::Close(Close::Malformed(e)),
     };
+    ctx.pause_before_handler().await;
     let acks = RequiredAcks::from_wire(wire_acks);
     if acks == Some(RequiredAcks::None) {
         ctx.shard.exempt_request_time();
@@ -85,12 +93,13 @@ struct Appends {
 
 impl Appends {
     /// Also fills `topics` with the response's topics and partitions, as yet without results.
-    fn of(ctx: &RequestContext, request: &ProduceRequest, topics: &mut Vec<TopicProduceResponse>) -> Self {
+    fn of(
+        ctx: &RequestContext,
+        request: &ProduceRequest,
+        checked: Result<(RequiredAcks, Option<(i64, i16)>), ErrorCode>,
+        topics: &mut Vec<TopicProduceResponse>,
+    ) -> Self {
         let acks = RequiredAcks::from_wire(request.acks);
-        let checked = acks.ok_or(ErrorCode::InvalidRequiredAcks).and_then(|acks| {
-            let producer = request.transactional_id.as_ref().map_or(Ok(None), |id| producer(ctx, request, id))?;
-            Ok((acks, producer))
-        });
         let appends = checked.and_then(|(acks, producer)| Self::resolve(ctx, request, acks, producer, topics));
         appends.unwrap_or_else(|error| {
             *topics = request.topic_data.iter().map(|topic| topic_response(&topic, all_partitions(&topic))).collect();

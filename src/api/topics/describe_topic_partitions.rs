@@ -1,6 +1,7 @@
 //! DescribeTopicPartitions (key 75, v0): topics page by page, with eligible leader replicas (KIP-966).
 
 use crate::api::RequestContext;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::api::topics::topic_view::{View, raw};
 use crate::base::ErrorCode;
@@ -39,10 +40,16 @@ pub async fn handle(
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let mut response = DescribeTopicPartitionsResponse::default();
     let check = if all { RequestContext::is_authorized } else { RequestContext::authorize };
-    let names = names.into_iter().filter(|name| **name >= *from);
-    let (names, denied): (Vec<_>, Vec<_>) =
-        names.partition(|name| check(ctx, Operation::Describe, ResourceType::Topic, name));
-    for name in names {
+    let (mut allowed, mut denied, mut pace) = (Vec::new(), Vec::new(), Pace::default());
+    for (step, name) in names.into_iter().filter(|name| **name >= *from).enumerate() {
+        pace.yield_if_due_at_step(step).await;
+        match check(ctx, Operation::Describe, ResourceType::Topic, &name) {
+            true => allowed.push(name),
+            false => denied.push(name),
+        }
+    }
+    for (step, name) in allowed.into_iter().enumerate() {
+        pace.yield_if_due_at_step(step).await;
         if left == 0 {
             response.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
             break;
@@ -64,7 +71,8 @@ pub async fn handle(
             break;
         }
     }
-    for topic in &mut response.topics {
+    for (step, topic) in response.topics.iter_mut().enumerate() {
+        pace.yield_if_due_at_step(step).await;
         let name = topic.name.as_deref().unwrap_or_default();
         topic.topic_authorized_operations = ctx.authorized_operations(ResourceType::Topic, name);
     }

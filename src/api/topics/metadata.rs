@@ -47,7 +47,7 @@ pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<Me
             .collect(),
         Some(named) => match wrongly_named(named, ctx.api_version) {
             Some(error) => return Ok(refused(named, ctx.api_version, error)),
-            None => asked(ctx, view, named, request.allow_auto_topic_creation),
+            None => asked(ctx, view, named, request.allow_auto_topic_creation).await,
         },
     };
     ctx.charge_memory(found.iter().flatten().map(|topic| (topic.partitions.len() + 2) * PARTITION_BYTES).sum()).await?;
@@ -109,7 +109,7 @@ fn failed(name: Option<Str>, error: ErrorCode) -> MetadataResponseTopic {
 }
 
 /// The topics a request names, each once. Where it has ids, its names do not count (as in Kafka).
-fn asked<'a>(
+async fn asked<'a>(
     ctx: &RequestContext,
     view: View<'a>,
     named: &[MetadataRequestTopic],
@@ -131,8 +131,9 @@ fn asked<'a>(
     let may_create = may_create && ctx.shard.shared.config.topics.auto_create;
     let (mut seen, mut to_create) = (HashSet::new(), Vec::new());
     let names = named.iter().filter_map(|topic| topic.name.as_ref()).filter(|name| seen.insert(&***name));
-    let mut topics = Vec::new();
-    for name in names {
+    let (mut topics, mut pace) = (Vec::with_capacity(named.len()), Pace::default());
+    for (step, name) in names.enumerate() {
+        pace.yield_if_due_at_step(step).await;
         topics.push(match view.image.topic_by_name(name) {
             _ if !may_describe(name) => Err(MetadataResponseTopic {
                 name: Some(name.clone()),
