@@ -26,9 +26,9 @@ const REPEATED_BYTES_PER_ELEMENT: usize = 256;
 const SMALL_BODY_BYTES_MAX: usize = 512;
 /// What it is charged for each byte: the partitions of a fetch take 32 bytes each.
 const COST_PER_SMALL_BODY_BYTE: usize = ELEMENT_BYTES / 32;
-/// The controller takes at most 10,000 changes in a request, so those APIs get one such part of the element limit. Their
-/// elements take the longest.
-const METADATA_CHANGE_SHARE: usize = 10;
+/// APIs whose elements take the longest get one such part of the element limit. That is more than the 10,000 changes that
+/// the controller takes in a request, and more than a Kafka Streams topology has.
+const SLOW_ELEMENTS_SHARE: usize = 10;
 /// A request that is charged this much pauses between its steps, each of which takes milliseconds.
 const LARGE_REQUEST_BYTES: usize = 16 << 20;
 /// A yield would not do: another client's request needs several turns of the core.
@@ -75,7 +75,7 @@ pub(super) fn admit(api: &'static Api, ctx: Rc<RequestContext>, mut decoder: Dec
 
 fn cost(key: ApiKey, footprint: Footprint, elements_max: usize) -> Result<usize, OverLimit> {
     let Footprint { elements, string_bytes, repeated_bytes } = footprint;
-    if changes_metadata(key) && elements > elements_max / METADATA_CHANGE_SHARE
+    if has_slow_elements(key) && elements > elements_max / SLOW_ELEMENTS_SHARE
         || string_bytes > elements_max * STRING_BYTES_PER_ELEMENT
         || repeated_bytes > elements_max * REPEATED_BYTES_PER_ELEMENT
     {
@@ -194,11 +194,17 @@ impl Drop for RequestContext {
     }
 }
 
-const fn changes_metadata(key: ApiKey) -> bool {
+const fn has_slow_elements(key: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         key,
-        AlterConfigs | IncrementalAlterConfigs | DeleteTopics | CreateAcls | DeleteAcls | AlterUserScramCredentials
+        AlterConfigs
+            | IncrementalAlterConfigs
+            | DeleteTopics
+            | CreateAcls
+            | DeleteAcls
+            | AlterUserScramCredentials
+            | StreamsGroupHeartbeat
     )
 }
 

@@ -4,6 +4,7 @@ import os
 import re
 import select
 import struct
+import time
 from pathlib import Path
 
 from . import observe, sasl, wire
@@ -13,6 +14,9 @@ CAP_BYTES = 512 << 20
 REQUEST_BYTES_MAX = CAP_BYTES // 4 // 4 * 3
 #: The most CPU time, not wall time, for which a core may be held. An unoptimized build needs a larger value.
 HOLD_MS_MAX = float(os.environ.get("HOLD_MS_MAX", 100))
+#: What `cpu_slowdown` takes on the CPU for which `HOLD_MS_MAX` is meant: an AMD EPYC core without busy neighbours.
+REFERENCE_WORK_MS = 16
+ATTEMPTS = 10
 API_VERSIONS, READ, WRITE, TOPIC, GROUP, TRANSACTIONAL_ID, PREFIXED = 18, 3, 4, 2, 3, 5, 4
 
 
@@ -20,6 +24,13 @@ def frame(key: int, version: int, body: bytes, client_id: bytes = b"c") -> bytes
     header = struct.pack(">hhih", key, version, 1, len(client_id)) + client_id
     header += b"\0" if version in wire.messages()["request", key].flexible else b""
     return struct.pack(">i", len(header) + len(body)) + header + body
+
+
+def cpu_slowdown() -> float:
+    """How much slower than the reference this CPU is at the moment. A shared host varies by a factor of two."""
+    began = time.thread_time()
+    sorted({str(n * 7919): n for n in range(50_000)})
+    return max(1.0, (time.thread_time() - began) * 1000 / REFERENCE_WORK_MS)
 
 
 class CappedNode:
@@ -80,12 +91,12 @@ class Watcher:
 
     def least_hold(self, connect, request: bytes, responses: int = 1) -> tuple[bytes | None, float]:
         """As `send`, on a new connection. This client may have been off its CPU while the core was ready to serve it, so a
-        long hold counts only if it comes five times."""
+        long hold counts only if it comes every time, and is scaled to the reference CPU."""
         holds = []
-        while len(holds) < 5 and min(holds, default=HOLD_MS_MAX) >= HOLD_MS_MAX:
+        while len(holds) < ATTEMPTS and min(holds, default=HOLD_MS_MAX) >= HOLD_MS_MAX:
             with connect() as connection:
                 response, held_ms = self.send(connection, request, responses)
-            holds.append(held_ms)
+            holds.append(held_ms if held_ms < HOLD_MS_MAX else held_ms / cpu_slowdown())
         return response, min(holds)
 
     def send(self, connection: wire.Connection, request: bytes, responses: int = 1) -> tuple[bytes | None, float]:

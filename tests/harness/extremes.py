@@ -14,8 +14,9 @@ STRING_MAX = 0x7FFF
 TEXT_MARK, NUMBER_MARK = "@@@@@@", 0x7A7A7A7A
 #: What the node charges for an element, with its share of the strings above it (docs/LIMITS.md).
 ELEMENT_BYTES = 800
-METADATA_CHANGE_ELEMENTS_MAX = 25_000
-METADATA_CHANGES = {"AlterConfigs", "IncrementalAlterConfigs", "DeleteTopics", "CreateAcls", "DeleteAcls", "AlterUserScramCredentials"}
+SLOW_ELEMENTS_MAX = 25_000
+APIS_WITH_SLOW_ELEMENTS = {"AlterConfigs", "IncrementalAlterConfigs", "DeleteTopics", "CreateAcls", "DeleteAcls", "AlterUserScramCredentials",
+                           "StreamsGroupHeartbeat"}
 GROUPS = {"JoinGroup": "g-join", "ConsumerGroup": "g-consumer", "ShareGroup": "g-share", "ShareFetch": "g-share",
           "ShareAcknowledge": "g-share", "StreamsGroup": "g-streams", "DescribeGroups": "g-classic", "DeleteGroups": "g-none"}
 VALUES = {
@@ -67,8 +68,8 @@ class Requests:
     def __init__(self, key: int, version: int, topic_id: uuid.UUID, records: bytes, budget: int):
         self.message, self.version = wire.messages()["request", key], version
         self.topic_id, self.records, self.budget = topic_id, records, budget
-        if self.message.name.removesuffix("Request") in METADATA_CHANGES:
-            self.budget = min(budget, METADATA_CHANGE_ELEMENTS_MAX * ELEMENT_BYTES)
+        if self.message.name.removesuffix("Request") in APIS_WITH_SLOW_ELEMENTS:
+            self.budget = min(budget, SLOW_ELEMENTS_MAX * ELEMENT_BYTES)
         self.writer = Writer(self.message, version)
         self.group = next((group for name, group in GROUPS.items() if name in self.message.name), "g-offsets")
 

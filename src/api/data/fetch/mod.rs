@@ -44,6 +44,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
             return ctx.refuse(over);
         }
     }
+    ctx.pause_before_handler().await;
     let mut plan = match Plan::make(&ctx, &request) {
         Ok(plan) => plan,
         Err(error) => return respond::failed(&ctx, error_of(&error)),
@@ -71,6 +72,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         // A session whose partitions are all forgotten, or an empty fetch: nothing to wait for.
         Vec::new()
     } else {
+        ctx.pause_before_handler().await;
         wait::run(&ctx.shard, items, slots, limits).await
     };
     let mut answers: Vec<_> = early.iter_mut().zip(read).map(|(early, read)| early.take().unwrap_or(read)).collect();
