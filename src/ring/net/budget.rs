@@ -106,9 +106,14 @@ pub(super) struct Ticket {
 }
 
 impl Ticket {
+    /// Whether less than half of the budget is used.
+    pub(super) fn is_budget_half_empty(&self) -> bool {
+        self.budget.used() < self.budget.limit / 2
+    }
+
     /// Ready with the bytes the next receive may take, when the frame may go on.
     pub(super) fn poll_piece(&self, cx: &Context<'_>) -> Poll<usize> {
-        let is_half_empty = self.budget.used() < self.budget.limit / 2;
+        let is_half_empty = self.is_budget_half_empty();
         if !is_half_empty && !self.may_go_on(cx) {
             self.paused_at.set(self.paused_at.get().or_else(|| Some(clock::mono())));
             return Poll::Pending;

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// A frame claimed to be larger gets room as its bytes arrive, doubling.
 const ROOM_AT_ONCE_BYTES_MAX: usize = 4 << 20;
+/// The same when the budget is short. Room is not charged, and every connection with a paused frame would hold some.
+const SCARCE_ROOM_AT_ONCE_BYTES_MAX: usize = 16 << 10;
 
 /// How often a frame that is not arriving looks whether others wait for its memory.
 const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +42,8 @@ impl LargeFrame {
     /// An empty frame of `stream` that will have `len` bytes.
     pub fn new(stream: &Stream, len: usize) -> Self {
         let ticket = Core::with(|core| core.budget.begin(len, stream.is_outbound()));
-        let mut buffer = Buffer::with_capacity(len.min(ROOM_AT_ONCE_BYTES_MAX));
+        let room = if ticket.is_budget_half_empty() { ROOM_AT_ONCE_BYTES_MAX } else { SCARCE_ROOM_AT_ONCE_BYTES_MAX };
+        let mut buffer = Buffer::with_capacity(len.min(room));
         buffer.charge_to(ticket.charge());
         Self { buffer, len, ticket }
     }
