@@ -177,6 +177,16 @@ def test_slow_senders_do_not_hold_up_ordinary_requests_and_are_closed_for_large_
     node.until_logs("arrives too slowly")
 
 
+def test_frames_that_are_only_announced_take_little_memory(node):
+    senders = [node.connect("admin") for _ in range(400)]
+    for sender in senders:
+        sender.socket.sendall(frame(PRODUCE, 8, bytes(4 * MB))[:40_000])
+    received = lambda: node.metric("corelog_memory_used_bytes", budget="large frames")
+    observe.eventually(lambda: received() > 0.9 * 40_000 * len(senders), "all frames have begun")
+    response = node.admin.ask_bytes(PRODUCE, 8, produce_body(large_batch(900_000)))
+    assert wire.decode(PRODUCE, 8, response)["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+
 def test_long_polls_that_fill_the_budget_are_closed_when_another_request_needs_it(node):
     polls = [node.connect("alice") for _ in range(4)]
     for connection in polls:

@@ -36,6 +36,8 @@ pub(crate) struct Budget {
     used: AtomicUsize,
     /// The part of `used` that ordinary frames hold.
     used_by_ordinary: AtomicUsize,
+    /// What the frames that are being received have allocated ahead of their bytes.
+    reserved_room: AtomicUsize,
     state: Mutex<State>,
 }
 
@@ -45,6 +47,7 @@ impl Budget {
             limit,
             used: AtomicUsize::new(0),
             used_by_ordinary: AtomicUsize::new(0),
+            reserved_room: AtomicUsize::new(0),
             state: Mutex::default(),
         })
     }
@@ -71,6 +74,7 @@ impl Budget {
             number,
             is_ordinary: len <= ORDINARY_BYTES_MAX,
             is_response,
+            reserved_room: 0,
             counted_from: Cell::new(clock::mono()),
             paused_at: Cell::new(None),
         }
@@ -100,20 +104,27 @@ pub(super) struct Ticket {
     number: u64,
     is_ordinary: bool,
     is_response: bool,
+    reserved_room: usize,
     /// When it began, moved on by the time for which the budget has paused it.
     counted_from: Cell<Instant>,
     paused_at: Cell<Option<Instant>>,
 }
 
 impl Ticket {
-    /// Whether less than half of the budget is used.
-    pub(super) fn is_budget_half_empty(&self) -> bool {
-        self.budget.used() < self.budget.limit / 2
+    /// Whether the frame may allocate `bytes` before they arrive. Such room is not charged, so it is limited by itself.
+    pub(super) fn try_reserve_room(&mut self, bytes: usize) -> bool {
+        let (half, room) = (self.budget.limit / 2, &self.budget.reserved_room);
+        let is_granted = self.budget.used() < half && room.load(Ordering::Relaxed) + bytes <= half;
+        if is_granted {
+            room.fetch_add(bytes, Ordering::Relaxed);
+            self.reserved_room += bytes;
+        }
+        is_granted
     }
 
     /// Ready with the bytes the next receive may take, when the frame may go on.
     pub(super) fn poll_piece(&self, cx: &Context<'_>) -> Poll<usize> {
-        let is_half_empty = self.is_budget_half_empty();
+        let is_half_empty = self.budget.used() < self.budget.limit / 2;
         if !is_half_empty && !self.may_go_on(cx) {
             self.paused_at.set(self.paused_at.get().or_else(|| Some(clock::mono())));
             return Poll::Pending;
@@ -154,6 +165,7 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
+        self.budget.reserved_room.fetch_sub(self.reserved_room, Ordering::Relaxed);
         if self.is_response || self.paused_at.get().is_some() {
             self.budget.update(|state| _ = state.responses.remove(&self.number));
         }

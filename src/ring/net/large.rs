@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// A frame claimed to be larger gets room as its bytes arrive, doubling.
 const ROOM_AT_ONCE_BYTES_MAX: usize = 4 << 20;
-/// The same when the budget is short. Room is not charged, and every connection with a paused frame would hold some.
+/// The same when the budget is short, or many frames are incomplete.
 const SCARCE_ROOM_AT_ONCE_BYTES_MAX: usize = 16 << 10;
 
 /// How often a frame that is not arriving looks whether others wait for its memory.
@@ -41,8 +41,9 @@ pub struct LargeFrame {
 impl LargeFrame {
     /// An empty frame of `stream` that will have `len` bytes.
     pub fn new(stream: &Stream, len: usize) -> Self {
-        let ticket = Core::with(|core| core.budget.begin(len, stream.is_outbound()));
-        let room = if ticket.is_budget_half_empty() { ROOM_AT_ONCE_BYTES_MAX } else { SCARCE_ROOM_AT_ONCE_BYTES_MAX };
+        let mut ticket = Core::with(|core| core.budget.begin(len, stream.is_outbound()));
+        let is_granted = ticket.try_reserve_room(len.min(ROOM_AT_ONCE_BYTES_MAX));
+        let room = if is_granted { ROOM_AT_ONCE_BYTES_MAX } else { SCARCE_ROOM_AT_ONCE_BYTES_MAX };
         let mut buffer = Buffer::with_capacity(len.min(room));
         buffer.charge_to(ticket.charge());
         Self { buffer, len, ticket }

@@ -28,7 +28,7 @@ impl Default for RingConfig {
             ring_entries: 1024,
             receive_buffers: 512,
             receive_buffer_bytes: 32 << 10,
-            large_frames_budget_bytes: 256 << 20,
+            large_frames_budget_bytes: 192 << 20,
             large_frame_stalls_after: Duration::from_secs(10),
             pack_light_load: true,
         }
