@@ -187,10 +187,13 @@ fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send
     pool.submit(Box::new(move || {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
         let done = result.map_or(Outcome::Panicked, Outcome::Done);
-        let before = std::mem::replace(&mut *shared.lock().unwrap_or_else(PoisonError::into_inner), done);
-        if let Outcome::Running(Some(waker)) = before {
-            waker.fire();
-        }
+        let deliver = move || {
+            let before = std::mem::replace(&mut *shared.lock().unwrap_or_else(PoisonError::into_inner), done);
+            if let Outcome::Running(Some(waker)) = before {
+                waker.fire();
+            }
+        };
+        if sim::is_active() { sim::finish_blocking(Box::new(deliver)) } else { deliver() }
     }));
     Blocking(outcome)
 }

@@ -218,10 +218,13 @@ impl File {
         if super::fault::check(&self.0.path, super::fault::Op::Allocate).is_err() {
             return Ok(false);
         }
+        let file = match &self.0.file {
+            Descriptor::Real(file) => file,
+            Descriptor::Simulated(file) => return file.reserve(pos + len).map(|()| true),
+        };
         let Ok((pos, len)) = i64::try_from(pos).and_then(|pos| Ok((pos, i64::try_from(len)?))) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
-        let Descriptor::Real(file) = &self.0.file else { return Ok(true) };
         match fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, pos, len) {
             Err(nix::errno::Errno::EOPNOTSUPP | nix::errno::Errno::ENOSYS) => Ok(false),
             other => Ok(other.map(|()| true)?),

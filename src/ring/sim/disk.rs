@@ -3,8 +3,11 @@
 //! A power cut keeps a random prefix of each file's writes since its last sync, independently of other files. The last
 //! of them may be torn at the end of a sector. It also keeps a random prefix of the changes of names since any
 //! directory was synced, as a journal does.
+//!
+//! Space is counted in bytes, and holes take none. A full mount takes the part of a write that fits, and no new name.
 
 use super::machine::{Machine, Process};
+use super::mount::{self, Mount};
 use super::{random, world};
 use crate::base::Instant;
 use crate::ring::file::OpenMode;
@@ -35,6 +38,8 @@ pub(super) struct FileSystem {
     undo: Vec<NameChange>,
     inodes: Vec<Inode>,
     pub(super) stalled_until: Instant,
+    /// Those that have had a fault, by path.
+    pub(super) mounts: BTreeMap<String, Mount>,
 }
 
 #[derive(Default)]
@@ -43,6 +48,9 @@ struct Inode {
     durable: Content,
     unsynced: Vec<Write>,
     mtime_ms: i64,
+    mount: String,
+    /// Where the preallocated space ends.
+    reserved_to: usize,
 }
 
 /// `bytes`, then a hole up to `len`.
@@ -75,6 +83,10 @@ impl Content {
 }
 
 impl Inode {
+    fn allocated_bytes(&self) -> usize {
+        self.cached.bytes.len().max(self.reserved_to)
+    }
+
     fn sync(&mut self) {
         self.unsynced.drain(..).for_each(|write| self.durable.apply(&write));
     }
@@ -88,7 +100,35 @@ fn survivors(count: usize) -> usize {
 impl FileSystem {
     pub(super) fn new() -> Self {
         let names = BTreeMap::from([(String::new(), Entry::Directory)]);
-        Self { names, undo: Vec::new(), inodes: Vec::new(), stalled_until: Instant::default() }
+        Self { names, undo: Vec::new(), inodes: Vec::new(), stalled_until: Instant::default(), mounts: BTreeMap::new() }
+    }
+
+    pub(super) fn used_bytes(&self, mount: &str) -> usize {
+        let bytes = |(_, entry): (&String, &Entry)| match *entry {
+            Entry::Directory => 0,
+            Entry::File(inode) => self.inodes[inode].allocated_bytes(),
+        };
+        self.below(mount).map(bytes).sum()
+    }
+
+    fn free_bytes(&self, mount: &str) -> usize {
+        let capacity = self.mounts.get(mount).and_then(|mount| mount.capacity);
+        capacity.map_or(Disk::BYTES as usize, |capacity| capacity.saturating_sub(self.used_bytes(mount)))
+    }
+
+    /// The length up to which a file can be written.
+    fn len_max(&self, inode: usize) -> usize {
+        self.inodes[inode].allocated_bytes() + self.free_bytes(&self.inodes[inode].mount)
+    }
+
+    fn mount_stalled_until(&self, mount: &str) -> Instant {
+        self.mounts.get(mount).map_or_else(Instant::default, |mount| mount.stalled_until)
+    }
+
+    /// Notes that an operation needs the mount's device.
+    fn use_device(&self, mount: &str) {
+        let latest = &world().job_stalled_until;
+        latest.set(latest.get().max(self.mount_stalled_until(mount)));
     }
 
     pub(super) fn cut_power(&mut self) {
@@ -133,6 +173,10 @@ impl FileSystem {
             return Err(io::Error::from_raw_os_error(libc::EEXIST));
         }
         self.check_parent(path)?;
+        self.use_device(mount::of(path));
+        if self.free_bytes(mount::of(path)) == 0 {
+            return Err(no_space());
+        }
         self.change_names(vec![(path.to_owned(), Some(entry))]);
         Ok(())
     }
@@ -150,6 +194,10 @@ impl FileSystem {
         };
         DirEntry { name: name.to_owned(), is_dir: entry == Entry::Directory, len, mtime_ms }
     }
+}
+
+fn no_space() -> io::Error {
+    io::Error::from_raw_os_error(libc::ENOSPC)
 }
 
 fn key(path: &Path) -> &str {
@@ -173,7 +221,7 @@ pub(super) async fn wait() {
 pub struct Disk(Machine);
 
 impl Disk {
-    /// Its size. It never fills up.
+    /// The size of each mount.
     pub const BYTES: u64 = 1 << 40;
 
     fn look<R>(self, look: impl FnOnce(&FileSystem) -> R) -> R {
@@ -187,6 +235,10 @@ impl Disk {
         Ok(change(&mut world().disks.borrow_mut()[self.0.0]))
     }
 
+    pub fn free_bytes(self, path: &Path) -> u64 {
+        self.look(|fs| fs.free_bytes(mount::of(key(path))) as u64)
+    }
+
     pub fn stat(self, path: &Path) -> io::Result<DirEntry> {
         self.look(|fs| Ok(fs.describe("", fs.entry(key(path))?)))
     }
@@ -195,7 +247,8 @@ impl Disk {
         let inode = match (self.look(|fs| fs.entry(key(path))), mode) {
             (_, OpenMode::CreateNew) | (Err(_), OpenMode::Create) => self.change(|fs| {
                 let inode = fs.inodes.len();
-                fs.inodes.push(Inode { mtime_ms: world().wall().0, ..Inode::default() });
+                let mount = mount::of(key(path)).to_owned();
+                fs.inodes.push(Inode { mtime_ms: world().wall().0, mount, ..Inode::default() });
                 fs.create(key(path), Entry::File(inode)).map(|()| inode)
             })??,
             (Ok(Entry::File(inode)), _) => inode,
@@ -234,6 +287,7 @@ impl Disk {
         let (from, to) = (key(from), key(to));
         self.change(|fs| {
             fs.check_parent(to)?;
+            fs.use_device(mount::of(to));
             if fs.below(to).next().is_some() {
                 return Err(io::Error::from_raw_os_error(libc::ENOTEMPTY));
             }
@@ -249,6 +303,7 @@ impl Disk {
     /// Removes a file, or a directory with all in it, if it is there.
     pub fn remove(self, path: &Path) -> io::Result<()> {
         self.change(|fs| {
+            fs.use_device(mount::of(key(path)));
             let paths = fs.below(key(path)).map(|(path, _)| path.clone()).chain([key(path).to_owned()]);
             let change = paths.map(|path| (path, None)).collect();
             fs.change_names(change);
@@ -257,7 +312,10 @@ impl Disk {
 
     pub fn sync_dir(self, path: &Path) -> io::Result<()> {
         self.stat(path)?;
-        self.change(|fs| fs.undo.clear())
+        self.change(|fs| {
+            fs.use_device(mount::of(key(path)));
+            fs.undo.clear();
+        })
     }
 
     pub fn sync_all(self) -> io::Result<()> {
@@ -293,7 +351,23 @@ impl File {
 
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         world().record(crc32c::crc32c(bytes).into());
-        self.write(Write::At(position as usize, bytes.to_vec()))
+        let fits = self.disk.look(|fs| fs.len_max(self.inode)).saturating_sub(position as usize).min(bytes.len());
+        if fits > 0 || bytes.is_empty() {
+            self.write(Write::At(position as usize, bytes[..fits].to_vec()))?;
+        }
+        if fits < bytes.len() { Err(no_space()) } else { Ok(()) }
+    }
+
+    /// Allocates the first `len` bytes without changing the length.
+    pub fn reserve(&self, len: u64) -> io::Result<()> {
+        self.disk.change(|fs| {
+            if len as usize > fs.len_max(self.inode) {
+                return Err(no_space());
+            }
+            let reserved_to = &mut fs.inodes[self.inode].reserved_to;
+            *reserved_to = (len as usize).max(*reserved_to);
+            Ok(())
+        })?
     }
 
     pub fn set_len(&self, len: u64) -> io::Result<()> {
@@ -302,7 +376,11 @@ impl File {
 
     fn write(&self, write: Write) -> io::Result<()> {
         self.disk.change(|fs| {
+            fs.use_device(&fs.inodes[self.inode].mount);
             let inode = &mut fs.inodes[self.inode];
+            if let Write::SetLen(len) = write {
+                inode.reserved_to = inode.reserved_to.min(len);
+            }
             inode.cached.apply(&write);
             inode.unsynced.push(write);
             inode.mtime_ms = world().wall().0;
@@ -310,19 +388,31 @@ impl File {
     }
 
     pub fn sync(&self) -> io::Result<()> {
-        self.disk.change(|fs| fs.inodes[self.inode].sync())
+        self.disk.change(|fs| {
+            fs.use_device(&fs.inodes[self.inode].mount);
+            fs.inodes[self.inode].sync();
+        })
     }
 
     /// A sync through the ring. It may not cover what is written meanwhile.
     pub async fn sync_slowly(&self) -> io::Result<()> {
+        self.wait_for_mount().await;
         wait().await;
         self.sync()?;
         wait().await;
         Ok(())
     }
 
+    async fn wait_for_mount(&self) {
+        let until = self.disk.look(|fs| fs.mount_stalled_until(&fs.inodes[self.inode].mount));
+        if until > world().now.get() {
+            sleep_until(until).await;
+        }
+    }
+
     /// Before a read or an append. Most are served by the page cache at once.
     pub async fn wait_if_busy(&self) {
+        self.wait_for_mount().await;
         if self.disk.look(|fs| fs.stalled_until) > world().now.get() {
             wait().await;
         } else if let Some(delay) = world().hiccup() {

@@ -169,6 +169,7 @@ pub fn spawn_core<T: 'static>(future: impl Future<Output = T> + 'static) -> loca
 pub fn spawn_blocking(job: Box<dyn FnOnce() + Send>) {
     spawn_thread(Process::current(), async move {
         super::disk::wait().await;
+        world().job_stalled_until.take();
         job();
     });
 }

@@ -3,13 +3,14 @@
 //! A thread is simulated while it is inside [`run`]. Everything that varies (the order of cores, latencies, random bytes,
 //! what a power cut leaves) is drawn from one seed. `tests/simulation` runs whole clusters on it.
 //!
-//! Not simulated: TLS, name lookups (use IP addresses), port 0, the audit log, full and failing disks.
+//! Not simulated: TLS, name lookups (use IP addresses), port 0, the audit log, disks that fail with EIO.
 //!
 //! A killed process runs no destructors, so its memory is leaked: give each large simulation a process of its own.
 
 mod disk;
 mod executor;
 mod machine;
+mod mount;
 mod network;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ pub(super) use disk::{Disk, File, disk};
 pub(super) use executor::{Task, spawn, spawn_background, spawn_blocking, spawn_core};
 pub(super) use machine::stop_signal;
 pub use machine::{Crash, Machine, cores_ended};
+pub(super) use mount::finish_blocking;
 pub(super) use network::{Listener, Socket};
 
 use super::timer::Timers;
@@ -50,6 +52,8 @@ pub(super) struct World {
     random: Cell<u64>,
     trace: Cell<u64>,
     hiccups: Cell<Hiccups>,
+    /// The latest end of a stall among the mounts that the current blocking job has used.
+    job_stalled_until: Cell<Instant>,
     executor: RefCell<executor::Executor>,
     machines: RefCell<machine::Machines>,
     network: RefCell<network::Network>,

@@ -81,3 +81,37 @@ fn only_a_power_cut_loses_writes_and_only_unsynced_ones() {
     assert_eq!(outcomes(Crash::PowerCut, |path| fs::write_atomic(path, b"n")), ["n", "old"]);
     assert_eq!(outcomes(Crash::PowerCut, |path| fs::write_replacing(path, b"n")), ["", "n", "old"]);
 }
+
+#[test]
+fn a_full_mount_takes_what_fits_and_gets_the_space_of_removed_files_back() {
+    run(1, async {
+        let is_full = |result: std::io::Result<()>| result.is_err_and(|e| crate::ring::errno::is_disk_full(&e));
+        ["/a", "/b"].iter().for_each(|dir| fs::create_dir_all(Path::new(dir)).unwrap());
+        fs::write_atomic(Path::new("/a/old"), b"12345").unwrap();
+        Machine::current().fill_mount("/a", Some(3));
+        let file = File::open(Path::new("/a/new"), OpenMode::Create).unwrap();
+        assert!(is_full(file.preallocate(0, 4).map(drop)));
+        assert!(is_full(file.write_at(b"abcd", 0)));
+        assert_eq!(fs::read(Path::new("/a/new")).unwrap(), b"abc");
+        assert!(is_full(fs::create_dir_all(Path::new("/a/dir"))));
+        fs::write_atomic(Path::new("/b/other"), b"12345").unwrap();
+        fs::remove_file(Path::new("/a/old")).unwrap();
+        assert_eq!(fs::free_and_total_bytes(Path::new("/a")).unwrap().0, 5);
+        Machine::current().fill_mount("/a", None);
+        file.write_at(&[0; 100], 0).unwrap();
+    });
+}
+
+#[test]
+fn a_stalled_mount_delays_only_the_jobs_that_use_it() {
+    run(1, async {
+        ["/a", "/b"].iter().for_each(|dir| fs::create_dir_all(Path::new(dir)).unwrap());
+        Machine::current().stall_mount("/a", MINUTE);
+        let write = |path: &'static str| runtime::blocking(move || fs::write_atomic(Path::new(path), b"x"));
+        let stalled = write("/a/file");
+        write("/b/file").await.unwrap();
+        assert!(elapsed() < MINUTE);
+        stalled.await.unwrap();
+        assert!(elapsed() >= MINUTE);
+    });
+}
