@@ -40,7 +40,10 @@ struct State {
     has_power: bool,
     starts: u32,
     running: Option<Running>,
+    power_cut_watcher: Option<PowerCutWatcher>,
 }
+
+type PowerCutWatcher = Rc<dyn Fn(&dyn Fn())>;
 
 #[derive(Default)]
 struct Running {
@@ -57,7 +60,7 @@ impl Machine {
     pub fn new(address: Ipv4Addr) -> Self {
         world().disks.borrow_mut().push(super::disk::FileSystem::new());
         let all = &mut world().machines.borrow_mut().all;
-        all.push(State { address, has_power: true, starts: 0, running: None });
+        all.push(State { address, has_power: true, starts: 0, running: None, power_cut_watcher: None });
         Self(all.len() - 1)
     }
 
@@ -115,9 +118,18 @@ impl Machine {
         drop(self.state(|state| state.running.take()));
         if crash == Crash::PowerCut {
             self.state(|state| state.has_power = false);
-            world().disks.borrow_mut()[self.0].cut_power();
+            let cut = || world().disks.borrow_mut()[self.0].cut_power();
+            match self.state(|state| state.power_cut_watcher.clone()) {
+                Some(watcher) => watcher(&cut),
+                None => cut(),
+            }
         }
         world().network.borrow_mut().close_all(self);
+    }
+
+    /// Lets `watcher` read the disk before and after each power cut. It must call its argument, which does the damage.
+    pub fn watch_power_cuts(self, watcher: impl Fn(&dyn Fn()) + 'static) {
+        self.state(|state| state.power_cut_watcher = Some(Rc::new(watcher)));
     }
 
     /// Ends the process after so many further changes to the disk: in the middle of a checkpoint or a truncation.

@@ -2,13 +2,17 @@
 
 use crate::coverage::count;
 use crate::history::History;
+use crate::losses;
 use crate::metadata::Metadata;
 use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
 use crate::random::{one_in, pick};
-use crate::replica_log::{self, Batch, LOG_DIRS};
+use crate::replica_log::{self, Batch, LOG_DIRS, METADATA_DIR};
+use crate::situation::Situation;
+use crate::workload::table::{self, Table};
 use crate::workload::{TOPIC, partition_name};
 use corelog::base::local::Event;
-use corelog::base::{BrokerId, ErrorCode};
+use corelog::base::{BrokerId, ErrorCode, Uuid};
+use corelog::metadata::PartitionRegistration;
 use corelog::metadata::store::{METADATA_PARTITION_DIR, Voter};
 use corelog::protocol::ApiKey;
 use corelog::ring::sim;
@@ -22,8 +26,16 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("offsets.topic.num.partitions", &["1"]),
     ("transaction.state.log.num.partitions", &["1"]),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", &["1000"]),
-    // Compaction would make the replicas' logs differ.
-    ("log.cleaner.enable", &["false"]),
+    ("log.cleaner.backoff.ms", &["200"]),
+    ("log.cleaner.dedupe.buffer.size", &["2097152"]),
+    ("group.initial.rebalance.delay.ms", &["0", "300"]),
+    ("group.min.session.timeout.ms", &["1000"]),
+    ("group.consumer.min.session.timeout.ms", &["1000"]),
+    ("group.consumer.session.timeout.ms", &["1500"]),
+    ("group.consumer.min.heartbeat.interval.ms", &["300"]),
+    ("group.consumer.heartbeat.interval.ms", &["300"]),
+    ("group.consumer.assignment.interval.ms", &["0", "1000"]),
+    ("metadata.log.dir", &[LOG_DIRS[0], METADATA_DIR]),
     ("log.index.interval.bytes", &["256", "4096"]),
     ("log.segment.delete.delay.ms", &["500", "60000"]),
     ("log.flush.offset.checkpoint.interval.ms", &["2000", "60000"]),
@@ -35,6 +47,7 @@ const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
     ("controller.listener.names", &["CONTROLLER"]),
     ("broker.heartbeat.interval.ms", &["400"]),
     ("broker.session.timeout.ms", &["1500"]),
+    ("corelog.log.dir.stall.timeout.ms", &["2000"]),
     ("leader.imbalance.check.interval.seconds", &["2", "300", "300"]),
     ("controller.quorum.election.timeout.ms", &["200", "500"]),
     ("controller.quorum.election.backoff.max.ms", &["300"]),
@@ -60,6 +73,10 @@ pub struct Cluster {
     pub history: RefCell<History>,
     /// The faults are over: clients finish.
     pub healed: Cell<bool>,
+    /// A broker's log was damaged, or its disk emptied. That happens once in a seed.
+    pub has_lost_files: Cell<bool>,
+    /// The same for a voter.
+    pub has_emptied_voter: Cell<bool>,
     /// More metadata was committed.
     pub changed: Event,
     metadata: RefCell<Metadata>,
@@ -80,9 +97,11 @@ fn choose_settings(more: &[(&'static str, &[&str])]) -> Vec<(&'static str, Strin
 }
 
 /// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
-fn choose_nodes(brokers: u8) -> Vec<Node> {
+fn choose_nodes(brokers: u8, situation: Situation) -> Vec<Node> {
     let first = pick(&[1, brokers + 1]);
-    let (controllers, is_static) = (first..first + pick(&[1, 3, 3]), one_in(2));
+    // Only a quorum that is kept in the log can be formatted with `--standalone`.
+    let (voters, is_static) = if situation == Situation::Reformat { (3, false) } else { (pick(&[1, 3, 3]), one_in(2)) };
+    let controllers = first..first + voters;
     tracing::info!(brokers, ?controllers, is_static);
     let mut settings = choose_settings(CLUSTER_SETTINGS);
     let prefix = |id| if is_static { format!("{id}@") } else { String::new() };
@@ -102,23 +121,31 @@ fn choose_nodes(brokers: u8) -> Vec<Node> {
         settings.extend([("process.roles", Vec::from_iter(roles).join(",")), choose_shards()]);
         Node::new(id, is_broker, is_controller.then(|| voters.clone()), settings)
     };
-    (1..controllers.end.max(brokers + 1)).map(node).inspect(Node::format).collect()
+    (1..controllers.end.max(brokers + 1)).map(node).inspect(|node| node.format(&node.voters)).collect()
 }
 
 impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
-    pub fn start(brokers: u8) -> Rc<Self> {
+    pub fn start(brokers: u8, situation: Situation) -> Rc<Self> {
         let nodes = match brokers {
             1 => vec![Node::new(1, true, None, [choose_settings(STANDALONE_SETTINGS), vec![choose_shards()]].concat())],
-            _ => choose_nodes(brokers),
+            _ => choose_nodes(brokers, situation),
         };
         nodes.iter().for_each(Node::start);
-        let (history, healed, changed, metadata) = Default::default();
-        Rc::new(Self { nodes, history, healed, changed, metadata })
+        let (history, healed, has_lost_files, has_emptied_voter, changed, metadata) = Default::default();
+        Rc::new(Self { nodes, history, healed, has_lost_files, has_emptied_voter, changed, metadata })
     }
 
     pub fn is_standalone(&self) -> bool {
         self.nodes.len() == 1
+    }
+
+    pub fn is_only_controller(&self, node: &Node) -> bool {
+        node.is_controller && self.nodes.iter().filter(|node| node.is_controller).count() == 1
+    }
+
+    pub fn has_had_disk_fault(&self) -> bool {
+        self.nodes.iter().any(|node| node.has_had_disk_fault.get())
     }
 
     /// What is committed at this moment. Empty for a standalone node.
@@ -159,13 +186,13 @@ impl Cluster {
         &self.nodes[sim::random(self.brokers().len() as u64) as usize]
     }
 
-    /// False after an unclean election, with which Kafka's protocol may lose committed records.
+    /// False after an election that an operator forced, or after committed records were lost on all disks.
     pub fn is_durable(&self, topic: &str, partition: usize) -> bool {
         self.metadata().is_durable(topic, partition)
     }
 
-    pub fn has_newer_leader(&self, partition: usize, leader_epoch: i32) -> bool {
-        self.metadata().partition(TOPIC, partition).is_some_and(|state| state.leader_epoch.0 > leader_epoch)
+    pub fn has_newer_leader(&self, topic: &str, partition: usize, leader_epoch: i32) -> bool {
+        self.metadata().partition(topic, partition).is_some_and(|state| state.leader_epoch.0 > leader_epoch)
     }
 
     /// A client has learned that `batch` is committed.
@@ -181,14 +208,22 @@ impl Cluster {
     /// waiting for the faults that would make it a real one.
     pub fn check_leader_candidates(&self, partition: usize) {
         let (metadata, name) = (self.metadata(), partition_name(partition));
-        let Some(state) = metadata.partition(TOPIC, partition).filter(|_| metadata.is_durable(TOPIC, partition)) else {
-            return;
-        };
+        let Some(state) = metadata.partition(TOPIC, partition) else { return };
         let history = &self.history.borrow().partitions[partition];
-        let Some(batch) = history.last().filter(|batch| batch.offset >= history.deleted_before) else { return };
+        let last = match (metadata.is_durable(TOPIC, partition), metadata.allows_unclean_elections) {
+            (true, _) => history.last(),
+            (false, true) => None,
+            // Some records were lost on all disks. That excuses no others.
+            (false, false) => {
+                let surviving = state.replicas.iter().flat_map(|id| losses::surviving(self.node(*id), &name));
+                let is_committed = |batch: &Batch| history.committed.get(&batch.offset) == Some(batch);
+                surviving.map(|(batch, _)| batch).filter(is_committed).max_by_key(|batch| batch.offset)
+            }
+        };
+        let Some(batch) = last.filter(|batch| batch.offset >= history.deleted_before) else { return };
         for &id in state.isr.iter().chain(&state.elr) {
             let (node, registered) = (self.node(id), metadata.image().broker(id).expect("a registered broker"));
-            let excused = node.has_had_power_cut_since(registered.incarnation_id);
+            let excused = node.has_had_loss_since(registered.incarnation_id) || node.losses.was_damaged(&name);
             assert!(
                 excused || replica_log::contains(node.machine, &name, batch),
                 "{name}: broker {id} could be elected, and lacks the committed {batch:?}"
@@ -219,8 +254,15 @@ impl Cluster {
         }
         for (id, state) in metadata.image().partitions() {
             let name = metadata.name_of(id);
-            if state.isr.len() < state.replicas.len() || state.is_reassigning() {
+            if state.isr.len() < state.replicas.len()
+                || state.is_reassigning()
+                || state.directories.contains(&Uuid::LOST)
+            {
                 return Err(format!("{name} is under-replicated: {state:?}"));
+            }
+            if name == table::PARTITION_NAME {
+                self.compare_tables(state)?;
+                continue;
             }
             let is_ours = name == partition_name(id.partition as usize);
             let start =
@@ -240,6 +282,16 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Each replica compacts by itself, so their logs differ.
+    fn compare_tables(&self, state: &PartitionRegistration) -> Result<(), String> {
+        let table_of = |broker: BrokerId| Table::read(self.node(broker).machine);
+        let expected = table_of(state.leader);
+        match state.replicas.iter().find(|broker| table_of(**broker) != expected) {
+            Some(&broker) => Err(format!("broker {broker} has {:?}, and the leader {expected:?}", table_of(broker))),
+            None => Ok(()),
+        }
     }
 
     /// The last checks and counts of a seed.

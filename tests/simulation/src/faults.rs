@@ -2,8 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::coverage::count;
+use crate::disks::{self, Loss};
 use crate::node::Node;
+use crate::outage;
 use crate::random::{millis, one_in, pause, pick};
+use crate::situation::Situation;
 use crate::workload::operator::{self, Election};
 use corelog::base::BrokerId;
 use corelog::peer::before;
@@ -22,6 +25,12 @@ enum Fault {
     RestartInPlace,
     Freeze,
     StallDisk,
+    StallMount,
+    FillMount,
+    /// The broker is stopped, and returns with a damaged log or an empty disk.
+    LoseFiles,
+    /// All nodes stop, if none is being restarted.
+    Outage,
     StallConnections,
     ResetConnections,
     /// One direction between two nodes.
@@ -47,6 +56,9 @@ const FAULTS: &[Fault] = &[
     Fault::RestartInPlace,
     Fault::Freeze,
     Fault::StallDisk,
+    Fault::StallMount,
+    Fault::FillMount,
+    Fault::LoseFiles,
     Fault::StallConnections,
     Fault::ResetConnections,
     Fault::CutLink,
@@ -74,21 +86,26 @@ struct Injector {
     cluster: Rc<Cluster>,
     /// Nodes that a fault is going to start again.
     restarting: RefCell<BTreeSet<BrokerId>>,
-    has_emptied_disk: Cell<bool>,
+    is_outage: Cell<bool>,
 }
 
 /// Injects overlapping faults for `duration`, and returns when the last has ended and all nodes are started.
-pub async fn inject(cluster: &Rc<Cluster>, duration: Duration) {
+pub async fn inject(cluster: &Rc<Cluster>, situation: Situation, duration: Duration) {
     // A seed with few kinds of faults reaches deeper into their combinations than one with all.
     let mut kinds: Vec<_> = (0..pick(&[3, 6, 20])).map(|_| pick(FAULTS)).collect();
     kinds.extend(one_in(10).then_some(Fault::Elect(Election::Unclean)));
+    kinds.extend(one_in(10).then_some(Fault::Outage));
+    kinds.extend(match situation {
+        Situation::DiskFull => Some(Fault::FillMount),
+        Situation::DiskStall => Some(Fault::StallMount),
+        // Brokers then learn of a deletion and the next creation at once.
+        Situation::Recreate => Some(Fault::Freeze),
+        _ => None,
+    });
     let interval_ms_max = pick(&[500, 1000, 1800]);
     sim::set_hiccups(Hiccups { one_in: pick(&[0, 200, 30, 10]), longest: millis(10..800) });
-    let injector = Rc::new(Injector {
-        cluster: cluster.clone(),
-        restarting: RefCell::default(),
-        has_emptied_disk: Cell::new(false),
-    });
+    let injector =
+        Rc::new(Injector { cluster: cluster.clone(), restarting: RefCell::default(), is_outage: Cell::new(false) });
     let (end, mut faults) = (sim::elapsed() + duration, Vec::new());
     while sim::elapsed() < end {
         if one_in(4) {
@@ -113,7 +130,7 @@ impl Injector {
         let isolated: Vec<_> = cluster.nodes.iter().filter(|node| !node.is_broker).collect();
         match fault {
             Fault::ControllerFailover => Some((cluster.node(cluster.metadata().active_controller()?), pick(FAILOVERS))),
-            Fault::EmptyControllerDisk if isolated.len() < 3 || self.has_emptied_disk.replace(true) => {
+            Fault::EmptyControllerDisk if isolated.len() < 3 || cluster.has_emptied_voter.replace(true) => {
                 self.aim(Fault::ControllerFailover)
             }
             Fault::EmptyControllerDisk => Some((pick(&isolated), fault)),
@@ -132,12 +149,21 @@ impl Injector {
         };
         tracing::info!("FAULT {fault:?}, node {}, {duration:?}", node.id);
         match fault {
-            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk => {
+            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk | Fault::LoseFiles => {
                 return self.restart(node, fault, duration / 2).await;
             }
             Fault::RestartInPlace => return self.restart(node, fault, duration / 10).await,
             Fault::Freeze => machine.freeze(duration),
-            Fault::StallDisk => machine.stall_disk(duration),
+            Fault::Outage => return self.outage().await,
+            Fault::StallDisk => {
+                node.has_had_disk_fault.set(true);
+                machine.stall_disk(duration);
+            }
+            Fault::StallMount => disks::stall(node, disks::choose_mount(node), duration),
+            Fault::FillMount => {
+                let _full = disks::fill(node, disks::choose_mount(node), pick(&[0, 100, 3000]));
+                return sleep(duration).await;
+            }
             Fault::StallConnections => machine.stall_connections(duration),
             Fault::ResetConnections => return machine.reset_connections(),
             _ if cluster.is_standalone() => return,
@@ -160,8 +186,20 @@ impl Injector {
         sleep(duration).await;
     }
 
+    async fn outage(&self) {
+        let cluster = &self.cluster;
+        if self.restarting.borrow().is_empty() && !self.is_outage.replace(true) {
+            outage::run(cluster, one_in(2).then(|| (cluster.any_broker(), Loss::choose()))).await;
+            self.is_outage.set(false);
+        }
+    }
+
     async fn restart(&self, node: &Node, fault: Fault, downtime: Duration) {
         let machine = node.machine;
+        // A node that an outage has started again would stay down.
+        if self.is_outage.get() {
+            return;
+        }
         let is_owner = self.restarting.borrow_mut().insert(node.id);
         match fault {
             // Also during a shutdown, or after it.
@@ -182,7 +220,9 @@ impl Injector {
             sleep(downtime).await;
             if matches!(fault, Fault::EmptyControllerDisk) {
                 count("controller disks emptied");
-                node.format();
+                disks::replace(node, &node.voters);
+            } else if matches!(fault, Fault::LoseFiles) {
+                disks::lose(&self.cluster, node, Loss::choose());
             }
             self.cluster.start_again(node);
             self.restarting.borrow_mut().remove(&node.id);

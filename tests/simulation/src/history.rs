@@ -1,6 +1,7 @@
 //! What the cluster has promised its clients. A promise that contradicts an earlier one panics.
 
 use crate::replica_log::Batch;
+use crate::workload::{group, table};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -9,6 +10,8 @@ pub struct History {
     /// Acknowledged offset commits, by group.
     pub offsets: BTreeMap<String, i64>,
     pub transactions: Vec<Transaction>,
+    pub keys: table::Keys,
+    pub owners: group::Owners,
 }
 
 #[derive(Default)]

@@ -3,14 +3,18 @@
 mod campaign;
 mod cluster;
 mod coverage;
+mod disks;
 mod faults;
 mod history;
 mod isolation;
+mod losses;
 mod metadata;
 mod node;
+mod outage;
 mod random;
 mod replica_log;
 mod scenario;
+mod situation;
 mod wire;
 mod workload;
 
@@ -33,13 +37,16 @@ struct Arguments {
     /// Print the faults and the logs of all nodes from this level up (info, debug).
     #[arg(long, requires = "seed")]
     log: Option<tracing::Level>,
+    /// Give every seed this situation, instead of letting it choose.
+    #[arg(long)]
+    situation: Option<situation::Situation>,
     #[command(flatten)]
     campaign: campaign::Options,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let Some(seed) = arguments.seed else { return campaign::run(&arguments.campaign) };
+    let Some(seed) = arguments.seed else { return campaign::run(&arguments.campaign, arguments.situation) };
     HASH_SEED.store(seed, Ordering::Relaxed);
     let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
     if let Some(level) = arguments.log {
@@ -55,7 +62,7 @@ fn main() -> ExitCode {
     }));
     // A new thread draws new keys for its hash maps.
     let simulate = move || {
-        let trace = sim::run(seed, scenario::run(seed));
+        let trace = sim::run(seed, scenario::run(seed, arguments.situation));
         println!("trace {trace:016x}\n{}", coverage::report());
     };
     std::thread::spawn(simulate).join().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)

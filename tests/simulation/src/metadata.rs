@@ -1,8 +1,9 @@
 //! The committed metadata, replayed record by record from the controllers' disks. The checks take it for the truth.
 
 use crate::coverage::count;
+use crate::losses;
 use crate::node::{MIN_ISR, Node};
-use crate::replica_log;
+use crate::replica_log::{self, Batch};
 use corelog::base::{BrokerId, TopicIdPartition, Uuid};
 use corelog::metadata::image::Provenance;
 use corelog::metadata::loader::Loader;
@@ -18,7 +19,7 @@ pub struct Metadata {
     loader: Loader,
     /// Each batch by its end offset: epoch and checksum, and the image after it.
     batches: BTreeMap<i64, ((i32, u32), MetadataImage)>,
-    /// Partitions that elected a leader that need not have all committed records.
+    /// Partitions whose leader need not have all committed records.
     lossy: BTreeSet<TopicIdPartition>,
     leaders: BTreeMap<i32, BrokerId>,
 }
@@ -48,7 +49,7 @@ impl Metadata {
 
     /// Reads on to the highest high watermark of any controller.
     pub fn catch_up(&mut self, nodes: &[Node]) {
-        for node in nodes {
+        for node in nodes.iter().filter(|node| !node.is_stranger.get()) {
             let Some(quorum) = node.controller_shard().and_then(|shard| shard.quorum()) else { continue };
             if let Some(epoch) = quorum.active_epoch() {
                 assert_eq!(*self.leaders.entry(epoch).or_insert(node.id), node.id, "two leaders in epoch {epoch}");
@@ -59,7 +60,7 @@ impl Metadata {
             let status = quorum.status();
             let end = status.high_watermark.0;
             // A leader's own disk may lag. Any log with a batch of its epoch at this offset has the same batches before.
-            for source in nodes.iter().filter(|source| source.is_controller) {
+            for source in nodes.iter().filter(|source| source.is_controller && !source.is_stranger.get()) {
                 if end > self.end_offset() {
                     let bytes = replica_log::bytes(source.machine, METADATA_PARTITION_DIR);
                     let log = record::batches(&bytes).map_while(Result::ok);
@@ -101,11 +102,15 @@ impl Metadata {
         }
         self.loader.apply(&[], provenance).expect("no records");
         self.batches.insert(end, ((epoch.0, header.crc()), self.image().clone()));
-        self.check_partitions();
+        self.check_partitions(nodes);
     }
 
     fn contains(&self, end_offset: i64, identity: (i32, u32)) -> bool {
         self.batches.get(&end_offset).is_some_and(|(committed, _)| *committed == identity)
+    }
+
+    pub fn has_batch(&self, batch: &Batch) -> bool {
+        self.batches.get(&batch.end_offset).is_some_and(|((_, crc), _)| *crc == batch.crc)
     }
 
     fn inspect(&mut self, record: &MetadataRecord, nodes: &[Node]) {
@@ -144,12 +149,13 @@ impl Metadata {
         let is_election = ![old.leader, BrokerId::NONE].contains(leader);
         let is_completed = !new.is_reassigning() && old.adding_replicas.iter().any(|id| new.replicas.contains(id));
         let is_unclean = is_election && !is_completed && !old.isr.contains(leader) && !old.elr.contains(leader);
-        let was_last_leader = old.last_known_elr == [*leader];
+        let lost = |state: &PartitionRegistration| state.directories.iter().filter(|id| **id == Uuid::LOST).count();
         let events = [
             ("elections from the ISR", is_election && old.isr.contains(leader)),
             ("elections from the ELR", is_election && old.elr.contains(leader)),
-            ("elections of the last known leader", is_unclean && was_last_leader),
-            ("elections, unclean", is_unclean && !was_last_leader),
+            ("elections without an eligible replica", is_unclean),
+            ("replicas reported as lost", lost(new) > lost(old)),
+            ("replicas reported as well again", lost(new) < lost(old) && new.replicas == old.replicas),
             ("ELR members dropped after an unclean shutdown", new.isr == old.isr && new.elr.len() < old.elr.len()),
             ("ISR expansions", new.isr.len() > old.isr.len()),
             ("ISR shrinks", new.isr.len() < old.isr.len()),
@@ -159,24 +165,39 @@ impl Metadata {
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
         if is_unclean {
             assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
-            if !was_last_leader || nodes.iter().any(|node| node.id == *leader && node.has_had_power_cut()) {
-                tracing::info!("{} may lose committed records", self.name_of(id));
-                self.lossy.insert(id);
-            }
-            assert!(was_last_leader || self.allows_unclean_elections, "nobody asked for an unclean election: {new:?}");
+            self.inspect_unclean_election(id, old, nodes);
         }
     }
 
+    /// Unless it is excused here, such an election must keep all committed records, like any other.
+    fn inspect_unclean_election(&mut self, id: TopicIdPartition, old: &PartitionRegistration, nodes: &[Node]) {
+        let name = self.name_of(id);
+        let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
+        if self.allows_unclean_elections || losses::has_lost_all_copies(nodes, &replicas, &name) {
+            tracing::info!("{name} may lose committed records");
+            count(if self.allows_unclean_elections { "losses excused: forced" } else { "losses excused: on no disk" });
+            self.lossy.insert(id);
+        }
+        // The last eligible replica may be dropped by the same record.
+        let was_needed = old.isr.len() + old.elr.len() <= 1;
+        assert!(was_needed || self.allows_unclean_elections, "nobody asked for an unclean election in {old:?}");
+    }
+
     /// What holds after every decision of a controller.
-    fn check_partitions(&self) {
+    fn check_partitions(&self, nodes: &[Node]) {
         for (id, state) in self.image().partitions() {
+            let is_lost = |id: BrokerId| state.directory_of(id) == Uuid::LOST;
             let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
                 && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
-                && !state.directories.contains(&Uuid::LOST)
+                && nodes.iter().all(|node| {
+                    node.has_had_disk_fault.get() || !state.replicas.contains(&node.id) || !is_lost(node.id)
+                })
                 && match state.leader {
-                    BrokerId::NONE => state.isr.is_empty() && !state.elr.iter().any(|id| self.is_active(*id)),
-                    leader => state.isr.contains(&leader),
+                    BrokerId::NONE => {
+                        state.isr.is_empty() && !state.elr.iter().any(|id| self.is_active(*id) && !is_lost(*id))
+                    }
+                    leader => state.isr.contains(&leader) && !is_lost(leader),
                 };
             assert!(is_valid, "{} is in an invalid state: {state:?}", self.name_of(id));
         }
@@ -184,6 +205,9 @@ impl Metadata {
 
     /// A broker's image is one that was committed.
     pub fn check_applied(&self, node: &Node) {
+        if node.is_stranger.get() {
+            return;
+        }
         let Some(image) = node.broker_shard().map(|shard| shard.image()).filter(|image| image.offset().0 >= 0) else {
             return;
         };

@@ -1,13 +1,14 @@
 //! One machine with a broker, a controller or both, and a look into its running process.
 
-use crate::replica_log::LOG_DIRS;
+use crate::losses::Losses;
+use crate::replica_log::{LOG_DIRS, METADATA_DIR};
 use corelog::base::local::Event;
 use corelog::base::{BrokerId, Uuid};
 use corelog::config::Config;
 use corelog::metadata::{features, store};
 use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
-use corelog::ring::{clock, fs, runtime};
+use corelog::ring::{clock, runtime};
 use corelog::shard::{Ending, Shard};
 use corelog::{broker, storage};
 use std::cell::{Cell, RefCell};
@@ -36,8 +37,14 @@ pub struct Node {
     pub machine: Machine,
     pub is_broker: bool,
     pub is_controller: bool,
+    /// What it is formatted with.
+    pub voters: storage::Quorum,
+    pub losses: Rc<Losses>,
+    /// A disk of it has been full, stalled or damaged.
+    pub has_had_disk_fault: Cell<bool>,
+    /// It runs a quorum of its own, which the checks ignore.
+    pub is_stranger: Cell<bool>,
     config: Config,
-    voters: storage::Quorum,
     process: Rc<Process>,
 }
 
@@ -50,8 +57,10 @@ struct Process {
     replaced: Cell<bool>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
-    /// The incarnations since the last power cut, if there was one.
-    since_power_cut: RefCell<Option<Vec<Uuid>>>,
+    /// It may refuse to follow controllers that have lost metadata.
+    may_exit: Cell<bool>,
+    /// The incarnations since the last power cut or new disk, if there was one.
+    since_loss: RefCell<Option<Vec<Uuid>>>,
 }
 
 pub fn address(id: u8) -> Ipv4Addr {
@@ -72,9 +81,15 @@ impl Node {
         let listeners = listeners.iter().flatten().map(|(name, port)| format!("{name}://{}:{port}", address(id)));
         settings.extend([("node.id", id.to_string()), ("listeners", Vec::from_iter(listeners).join(","))]);
         let overrides: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
+        let (machine, losses) = (Machine::new(address(id)), Rc::<Losses>::default());
+        let watched = losses.clone();
+        machine.watch_power_cuts(move |cut| watched.record(machine, cut));
         Self {
             id: BrokerId(id.into()),
-            machine: Machine::new(address(id)),
+            machine,
+            losses,
+            has_had_disk_fault: Cell::new(false),
+            is_stranger: Cell::new(false),
             is_broker,
             is_controller,
             config: Config::from_overrides(&overrides).expect("a valid configuration"),
@@ -83,21 +98,26 @@ impl Node {
         }
     }
 
-    /// Empties the disk and formats it.
-    pub fn format(&self) {
+    pub fn log_dirs(&self) -> &'static [&'static str] {
+        &LOG_DIRS[..self.config.log_dirs.len()]
+    }
+
+    pub fn metadata_mount(&self) -> &'static str {
+        if *self.config.metadata_log_dir == *Path::new(METADATA_DIR) { METADATA_DIR } else { LOG_DIRS[0] }
+    }
+
+    /// Formats the directories that are empty.
+    pub fn format(&self, quorum: &storage::Quorum) {
         let finalized = features::REGISTERED.iter().filter(|feature| feature.name != features::KRAFT_VERSION);
         let request = storage::FormatRequest {
             config: &self.config,
             cluster_id: CLUSTER_ID.into(),
-            quorum: self.voters.clone(),
+            quorum: quorum.clone(),
             release: "4.3-IV0",
             bootstrap: store::bootstrap_records(&Vec::from_iter(finalized.map(|feature| (feature.name, feature.max)))),
-            ignore_formatted: false,
+            ignore_formatted: true,
         };
-        self.machine.with_disk(|| {
-            LOG_DIRS.iter().for_each(|dir| fs::remove_dir_all(Path::new(dir)).expect("a healthy disk"));
-            storage::format(&request, clock::now().wall).expect("an empty disk");
-        });
+        self.machine.with_disk(|| storage::format(&request, clock::now().wall)).expect("an empty disk");
     }
 
     pub fn start(&self) {
@@ -107,7 +127,7 @@ impl Node {
         process.replaced.set(false);
         process.asked_to_stop.set(false);
         if !machine.has_power() {
-            process.since_power_cut.replace(Some(Vec::new()));
+            self.forget_incarnations();
         }
         SHARDS.with_borrow_mut(|shards| shards.retain(|(owner, _), _| *owner != machine));
         machine.start(async move {
@@ -122,6 +142,7 @@ impl Node {
                 }
                 Ok(broker::Stopped::Restart(session)) => process.session.set(session),
                 Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
+                Err(failure) if process.may_exit.get() => tracing::info!("node {id} exited: {failure}"),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }
         });
@@ -131,13 +152,19 @@ impl Node {
         self.process.replaced.get()
     }
 
-    pub fn has_had_power_cut(&self) -> bool {
-        !self.machine.has_power() || self.process.since_power_cut.borrow().is_some()
+    pub fn may_exit(&self, may_exit: bool) {
+        self.process.may_exit.set(may_exit);
     }
 
-    /// Whether the power was cut after `incarnation` had started.
-    pub fn has_had_power_cut_since(&self, incarnation: Uuid) -> bool {
-        let later = self.process.since_power_cut.borrow();
+    /// The disk may no longer have what the processes so far wrote.
+    pub fn forget_incarnations(&self) {
+        self.process.since_loss.replace(Some(Vec::new()));
+        self.process.session.take();
+    }
+
+    /// Whether the power was cut or the disk replaced after `incarnation` had started.
+    pub fn has_had_loss_since(&self, incarnation: Uuid) -> bool {
+        let later = self.process.since_loss.borrow();
         !self.machine.has_power() || later.as_ref().is_some_and(|later| !later.contains(&incarnation))
     }
 
@@ -166,7 +193,7 @@ impl Node {
 impl Process {
     fn attach(&self, handle: &broker::Handle) {
         self.handle.replace(Some(handle.clone()));
-        if let Some(incarnations) = &mut *self.since_power_cut.borrow_mut() {
+        if let Some(incarnations) = &mut *self.since_loss.borrow_mut() {
             incarnations.push(handle.shared.identity.incarnation_id);
         }
         for mailbox in handle.shared.controller.iter().chain([&handle.first_core]) {

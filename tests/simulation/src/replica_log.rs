@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 
 /// A broker uses the first or both.
 pub const LOG_DIRS: [&str; 2] = ["/a", "/b"];
+/// The metadata log is here, or in the first log dir.
+pub const METADATA_DIR: &str = "/m";
+pub const MOUNTS: [&str; 3] = [LOG_DIRS[0], LOG_DIRS[1], METADATA_DIR];
 
 /// The place and identity of a record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,9 +48,9 @@ pub fn directories(machine: Machine) -> Vec<(String, Option<Uuid>)> {
 }
 
 /// The segments of `partition` (`topic-0`) with their base offsets, in order.
-fn segments(partition: &str) -> Vec<(i64, PathBuf)> {
+pub fn segments(partition: &str) -> Vec<(i64, PathBuf)> {
     let mut segments = Vec::new();
-    for dir in LOG_DIRS.map(|dir| Path::new(dir).join(partition)) {
+    for dir in MOUNTS.map(|dir| Path::new(dir).join(partition)) {
         for entry in fs::read_dir(&dir).unwrap_or_default() {
             if let Some(base) = entry.name.strip_suffix(".log") {
                 segments.push((base.parse().expect("a base offset"), dir.join(&entry.name)));
@@ -67,6 +70,11 @@ fn read_segment(path: &Path) -> Vec<(Batch, i32)> {
 /// All batches, each with its leader epoch.
 pub fn read(machine: Machine, partition: &str) -> Vec<(Batch, i32)> {
     machine.with_disk(|| segments(partition).iter().flat_map(|(_, path)| read_segment(path)).collect())
+}
+
+/// The base offset of the first segment.
+pub fn start(machine: Machine, partition: &str) -> i64 {
+    machine.with_disk(|| segments(partition).first().map_or(0, |(base, _)| *base))
 }
 
 /// All segments in one piece.

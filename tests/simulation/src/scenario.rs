@@ -2,7 +2,9 @@
 
 use crate::cluster::Cluster;
 use crate::random::{one_in, pause, pick};
-use crate::{coverage, faults, isolation, node, workload};
+use crate::situation::Situation;
+use crate::workload::table;
+use crate::{coverage, faults, isolation, node, outage, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -10,45 +12,62 @@ use std::time::Duration;
 
 const STANDALONE_EVERY: u64 = 20;
 const FAULTS_FOR: Duration = Duration::from_secs(7);
+/// After a staged situation.
+const LATER_FAULTS_FOR: Duration = Duration::from_secs(3);
 /// For each step that runs without faults.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the trace hash.
-pub async fn run(seed: u64) -> u64 {
-    let cluster = Cluster::start(if seed.is_multiple_of(STANDALONE_EVERY) { 1 } else { pick(&[3, 3, 4]) });
+pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
+    let is_standalone = seed.is_multiple_of(STANDALONE_EVERY) && forced.is_none_or(|it| it == Situation::Mixed);
+    let situation = forced.unwrap_or_else(|| if is_standalone { Situation::Mixed } else { Situation::choose() });
+    let has_table = situation == Situation::Compaction || one_in(10);
+    tracing::info!(?situation, has_table);
+    let cluster = Cluster::start(if is_standalone { 1 } else { pick(&[3, 3, 4]) }, situation);
     let _following = runtime::spawn(follow_metadata(cluster.clone()));
-    converge(&cluster).await;
+    eventually(|| cluster.converged()).await;
     step("creating the topic", workload::create_topic(&cluster)).await;
     let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
-    if !cluster.is_standalone() && one_in(8) {
-        isolation::check(&cluster, one_in(2)).await;
+    match situation {
+        Situation::Isolation => isolation::check(&cluster, one_in(2)).await,
+        Situation::Reformat => outage::reformat_first(&cluster).await,
+        _ => {}
     }
-    let clients = workload::start(&cluster);
-    step("stopping a node", faults::inject(&cluster, FAULTS_FOR)).await;
+    if has_table {
+        step("creating the compacted topic", table::create(&cluster)).await;
+    }
+    let clients = workload::start(&cluster, situation, has_table);
+    let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
+    let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };
+    step("stopping a node", faults::inject(&cluster, situation, duration)).await;
     tracing::info!("the faults are over");
     cluster.healed.set(true);
     let _supervising = runtime::spawn(supervise(cluster.clone()));
     for (name, client) in clients {
         step(name, client).await;
     }
-    converge(&cluster).await;
+    eventually(|| cluster.converged()).await;
+    if has_table {
+        eventually(|| table::verify(&cluster)).await;
+        table::count_removed(&cluster);
+    }
     step("reading all records", workload::verify_records(&cluster)).await;
     step("reading all committed offsets", workload::verify_offsets(&cluster)).await;
     if !(0..workload::PARTITIONS).all(|partition| cluster.is_durable(workload::TOPIC, partition)) {
-        coverage::count("seeds in which an unclean election excused a loss");
+        coverage::count("seeds with an excused loss");
     }
     cluster.finish();
     sim::trace_hash()
 }
 
-async fn step(name: &str, work: impl Future<Output = ()>) {
+async fn step<T>(name: &str, work: impl Future<Output = T>) -> T {
     let finished = before(clock::mono().plus(STEP_TIMEOUT), work).await;
-    assert!(finished.is_some(), "{name} did not finish within {STEP_TIMEOUT:?}");
+    finished.unwrap_or_else(|| panic!("{name} did not finish within {STEP_TIMEOUT:?}"))
 }
 
-async fn converge(cluster: &Cluster) {
+async fn eventually(converged: impl Fn() -> Result<(), String>) {
     let deadline = sim::elapsed() + STEP_TIMEOUT;
-    while let Err(why) = cluster.converged() {
+    while let Err(why) = converged() {
         assert!(sim::elapsed() < deadline, "the cluster does not converge: {why}");
         pause(300..400).await;
     }

@@ -91,6 +91,8 @@ impl Client {
             None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),
         };
         let version = match R::API {
+            // The last version in which a member gets its id without an error.
+            ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
             ApiKey::InitProducerId => 5,
             ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
             _ => *R::VERSIONS.end(),
@@ -153,6 +155,10 @@ impl Client {
         Ok(route)
     }
 
+    pub fn is_retriable(&self, error: ErrorCode) -> bool {
+        RETRIABLE.contains(&error) || (error == ErrorCode::KafkaStorageError && self.cluster.has_had_disk_fault())
+    }
+
     /// Repeats `attempt` until it succeeds or its error is not retriable.
     pub async fn retry<T>(
         &mut self,
@@ -160,7 +166,7 @@ impl Client {
     ) -> Result<T, ErrorCode> {
         loop {
             match attempt(self).await {
-                Err(error) if RETRIABLE.contains(&error) => self.back_off().await,
+                Err(error) if self.is_retriable(error) => self.back_off().await,
                 result => return result,
             }
         }

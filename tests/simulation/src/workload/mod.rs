@@ -2,21 +2,25 @@
 
 mod client;
 mod consumer;
+pub mod group;
 mod offsets;
 pub mod operator;
 mod producer;
+pub mod table;
 mod topics;
 mod transactions;
 
 pub use consumer::verify_records;
-pub use offsets::verify_offsets;
-pub use producer::write_to;
+pub use offsets::{commit_once, verify_offsets};
+pub use producer::{write_once, write_to};
 
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::{one_in, pause, pick};
+use crate::situation::Situation;
 use crate::wire::status;
 use client::Client;
+use corelog::base::ErrorCode;
 use corelog::protocol::messages::*;
 use corelog::ring::runtime::{Task, spawn};
 use std::rc::Rc;
@@ -31,27 +35,33 @@ pub fn partition_name(partition: usize) -> String {
 }
 
 pub async fn create_topic(cluster: &Rc<Cluster>) {
-    let mut configs = vec![("segment.ms", pick(&["1500", "5000", "604800000"]))];
+    let mut configs = vec![("segment.ms", pick(&["700", "1500", "5000", "604800000"]))];
     configs.extend(one_in(6).then_some(("flush.messages", "1")));
-    tracing::info!("creating the topic with {configs:?}");
-    let configs = configs.into_iter().map(|(name, value)| create_topics_request::CreatableTopicConfig {
+    create(cluster, TOPIC, PARTITIONS, &configs).await;
+}
+
+async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &[(&str, &str)]) {
+    tracing::info!("creating {name} with {configs:?}");
+    let configs = configs.iter().map(|&(name, value)| create_topics_request::CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),
     });
     let topic = create_topics_request::CreatableTopic {
-        name: TOPIC.into(),
-        num_partitions: PARTITIONS as i32,
+        name: name.into(),
+        num_partitions: partitions as i32,
         replication_factor: cluster.brokers().len().min(3) as i16,
         configs: configs.collect(),
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let create = async |client: &mut Client| status(client.send_to_any(&request).await?.topics[0].error_code);
-    Client::new(cluster).retry(create).await.expect("a new topic");
+    // The response to an earlier attempt may have been lost.
+    let created = Client::new(cluster).retry(create).await;
+    assert!(matches!(created, Ok(()) | Err(ErrorCode::TopicAlreadyExists)), "{created:?} for a new topic");
 }
 
 /// Starts this seed's clients. They end once the cluster has healed.
-pub fn start(cluster: &Rc<Cluster>) -> Vec<(&'static str, Task<()>)> {
+pub fn start(cluster: &Rc<Cluster>, situation: Situation, has_table: bool) -> Vec<(&'static str, Task<()>)> {
     let client = || Client::new(cluster);
     let mut clients = Vec::new();
     for partition in 0..PARTITIONS {
@@ -67,7 +77,14 @@ pub fn start(cluster: &Rc<Cluster>) -> Vec<(&'static str, Task<()>)> {
     clients.extend(one_in(2).then(|| ("committing offsets", spawn(offsets::commit(client())))));
     clients.extend(one_in(3).then(|| ("a transactional producer", spawn(transactions::produce(client())))));
     clients.extend(one_in(3).then(|| ("deleting records", spawn(delete_records(client())))));
-    clients.extend(one_in(3).then(|| ("recreating a topic", spawn(topics::recreate(client())))));
+    let operators = if situation == Situation::Recreate { 2 } else { usize::from(one_in(4)) };
+    clients.extend((0..operators).map(|_| ("recreating a topic", spawn(topics::recreate(client())))));
+    clients.extend(has_table.then(|| ("writing a table", spawn(table::write(client())))));
+    if situation == Situation::Group || one_in(10) {
+        let is_classic = one_in(2);
+        let member = |index| ("a group's member", spawn(group::take_part(client(), index, is_classic)));
+        clients.extend((0..pick(&[2, PARTITIONS])).map(member));
+    }
     clients
 }
 

@@ -6,27 +6,38 @@ use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::wire::status;
 use corelog::protocol::messages::*;
+use corelog::ring::sim;
 use std::rc::Rc;
 
 const PARTITION: usize = 1;
 
 pub async fn commit(mut client: Client) {
-    use offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
     while client.next_round(700).await {
-        let group = format!("group-{}", client.cluster.history.borrow().offsets.len());
-        let committed_offset = client.history(PARTITION).last().map_or(0, |batch| batch.end_offset);
-        let partition =
-            OffsetCommitRequestPartition { partition_index: PARTITION as i32, committed_offset, ..Default::default() };
-        let topic = OffsetCommitRequestTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
-        let request =
-            OffsetCommitRequest { group_id: group.as_str().into(), topics: vec![topic], ..Default::default() };
-        let commit = async |client: &mut Client| {
-            status(client.send_to_coordinator(Coordinator::Group, &request).await?.topics[0].partitions[0].error_code)
-        };
-        client.retry(commit).await.expect("an offset commit");
-        count("offsets committed");
-        client.cluster.history.borrow_mut().offsets.insert(group, committed_offset);
+        commit_to_new_group(&mut client).await;
     }
+}
+
+/// Returns when one commit has been acknowledged.
+pub async fn commit_once(cluster: Rc<Cluster>) {
+    let mut client = Client::new(&cluster);
+    client.timeout_ms = 1000;
+    commit_to_new_group(&mut client).await;
+}
+
+async fn commit_to_new_group(client: &mut Client) {
+    use offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    let group = format!("group-{}", sim::random(u64::MAX));
+    let committed_offset = client.history(PARTITION).last().map_or(0, |batch| batch.end_offset);
+    let partition =
+        OffsetCommitRequestPartition { partition_index: PARTITION as i32, committed_offset, ..Default::default() };
+    let topic = OffsetCommitRequestTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
+    let request = OffsetCommitRequest { group_id: group.as_str().into(), topics: vec![topic], ..Default::default() };
+    let commit = async |client: &mut Client| {
+        status(client.send_to_coordinator(Coordinator::Group, &request).await?.topics[0].partitions[0].error_code)
+    };
+    client.retry(commit).await.expect("an offset commit");
+    count("offsets committed");
+    client.cluster.history.borrow_mut().offsets.insert(group, committed_offset);
 }
 
 /// Every acknowledged commit is there.

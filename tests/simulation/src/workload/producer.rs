@@ -21,6 +21,8 @@ pub struct NewBatch {
     pub id: u64,
     records: i32,
     bytes: Bytes,
+    /// Sent only with a transactional batch.
+    transactional_id: &'static str,
 }
 
 impl NewBatch {
@@ -30,7 +32,12 @@ impl NewBatch {
         for _ in 0..records {
             builder.append(clock::now().wall, Some(&id.to_be_bytes()), Some(&value), &[]);
         }
-        Self { id, records, bytes: builder.build() }
+        Self { id, ..Self::of(builder, TRANSACTIONAL_ID) }
+    }
+
+    /// A batch with the records that `builder` has, and without an id.
+    pub fn of(builder: BatchBuilder, transactional_id: &'static str) -> Self {
+        Self { id: 0, records: builder.count() as i32, bytes: builder.build(), transactional_id }
     }
 
     pub fn request(&self, topic_id: Uuid, partition: i32, (acks, timeout_ms): (i16, i32)) -> ProduceRequest {
@@ -38,7 +45,7 @@ impl NewBatch {
         let is_transactional = BatchView::parse(&self.bytes).expect("a batch").header().is_transactional();
         let data = PartitionProduceData { index: partition, records: Some(self.bytes.clone()) };
         let topic = TopicProduceData { topic_id, partition_data: vec![data].into(), ..Default::default() };
-        let transactional_id = is_transactional.then(|| TRANSACTIONAL_ID.into());
+        let transactional_id = is_transactional.then(|| self.transactional_id.into());
         ProduceRequest { transactional_id, acks, timeout_ms, topic_data: vec![topic].into() }
     }
 }
@@ -86,6 +93,17 @@ pub async fn write_to(cluster: &Rc<Cluster>, broker: BrokerId, partition: usize)
     status(Client::new(cluster).send(broker, &request).await?.responses[0].partition_responses[0].error_code)
 }
 
+/// Returns when one batch has been acknowledged with acks=all. Each attempt has a new one, so none is a duplicate.
+pub async fn write_once(cluster: Rc<Cluster>, partition: usize) {
+    let mut client = Client::new(&cluster);
+    client.timeout_ms = 1000;
+    let attempt = async |client: &mut Client| {
+        send(client, partition, &NewBatch::new(BatchBuilder::new(Offset::ZERO)), ACKS_ALL).await
+    };
+    let stored = client.retry(attempt).await.expect("a write");
+    cluster.committed(partition, stored);
+}
+
 /// Sends with acks=all and retries.
 pub async fn deliver(client: &mut Client, partition: usize, batch: &NewBatch) -> Result<(), ErrorCode> {
     let stored = client.retry(async |client| send(client, partition, batch, ACKS_ALL).await).await?;
@@ -101,7 +119,9 @@ async fn send(client: &mut Client, partition: usize, batch: &NewBatch, acks: i16
     let response = client.send(route.leader, &request).await?.responses.remove(0).partition_responses.remove(0);
     match status(response.error_code) {
         // A deposed leader has not seen the producer's latest batches.
-        Err(ErrorCode::OutOfOrderSequenceNumber) if client.cluster.has_newer_leader(partition, route.leader_epoch) => {
+        Err(ErrorCode::OutOfOrderSequenceNumber)
+            if client.cluster.has_newer_leader(TOPIC, partition, route.leader_epoch) =>
+        {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         status => status?,

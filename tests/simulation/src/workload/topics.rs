@@ -88,7 +88,8 @@ async fn write(client: &mut Client) -> Result<(), ErrorCode> {
         );
         let response = client.send(BrokerId(partition.leader_id), &request).await?;
         let written = status(response.responses[0].partition_responses[0].error_code);
-        assert_ne!(written, Err(ErrorCode::KafkaStorageError), "{TOPIC}-{} is offline", partition.partition_index);
+        let is_offline = written == Err(ErrorCode::KafkaStorageError) && !client.cluster.has_had_disk_fault();
+        assert!(!is_offline, "{TOPIC}-{} is offline", partition.partition_index);
         written?;
     }
     Ok(())

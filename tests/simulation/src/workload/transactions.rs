@@ -11,7 +11,7 @@ use corelog::base::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use corelog::protocol::messages::*;
 use corelog::record::BatchBuilder;
 
-type Producer = (ProducerId, ProducerEpoch);
+pub type Producer = (ProducerId, ProducerEpoch);
 
 fn partitions() -> impl Iterator<Item = usize> {
     (0..PARTITIONS).filter(|partition| *partition != TRIMMED_PARTITION)
@@ -40,9 +40,9 @@ pub async fn produce(mut client: Client) {
     }
 }
 
-async fn init(client: &mut Client) -> Result<Producer, ErrorCode> {
+pub async fn init(client: &mut Client, transactional_id: &str) -> Result<Producer, ErrorCode> {
     let request = InitProducerIdRequest {
-        transactional_id: Some(TRANSACTIONAL_ID.into()),
+        transactional_id: Some(transactional_id.into()),
         transaction_timeout_ms: pick(&[2000, 10_000]),
         ..Default::default()
     };
@@ -58,7 +58,7 @@ async fn run(
 ) -> Result<Producer, ErrorCode> {
     let (id, epoch) = match producer {
         Some(producer) => producer,
-        None => init(client).await?,
+        None => init(client, TRANSACTIONAL_ID).await?,
     };
     for partition in partitions() {
         let batch = NewBatch::new(BatchBuilder::new(Offset::ZERO).producer(id, epoch, 0).transactional());
@@ -67,15 +67,25 @@ async fn run(
     }
     let committed = !one_in(3);
     transaction.outcome = if committed { Outcome::Unknown } else { Outcome::Aborted };
+    let next = end(client, TRANSACTIONAL_ID, (id, epoch), committed).await?;
+    transaction.outcome = if committed { Outcome::Committed } else { Outcome::Aborted };
+    Ok(next)
+}
+
+pub async fn end(
+    client: &mut Client,
+    transactional_id: &str,
+    (id, epoch): Producer,
+    committed: bool,
+) -> Result<Producer, ErrorCode> {
     let request = EndTxnRequest {
-        transactional_id: TRANSACTIONAL_ID.into(),
+        transactional_id: transactional_id.into(),
         producer_id: id.0,
         producer_epoch: epoch.0,
         committed,
     };
     let response =
         client.retry(async |client| client.send_to_coordinator(Coordinator::Transaction, &request).await).await?;
-    transaction.outcome = if committed { Outcome::Committed } else { Outcome::Aborted };
     count(if committed { "transactions committed" } else { "transactions aborted" });
     Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
 }

@@ -1,0 +1,67 @@
+//! What the faults have taken from each disk. This tells a record that was on no surviving disk from one that an
+//! election threw away.
+
+use crate::node::Node;
+use crate::replica_log::{self, Batch};
+use corelog::ring::sim::Machine;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A batch's offset and leader epoch, which compaction does not change.
+type BatchId = (i64, i32);
+
+/// The losses of one machine.
+#[derive(Default)]
+pub struct Losses {
+    /// By partition name.
+    batches: RefCell<BTreeMap<String, BTreeSet<BatchId>>>,
+    damaged: RefCell<Option<String>>,
+}
+
+fn batch_ids(machine: Machine, name: &str) -> Vec<BatchId> {
+    replica_log::read(machine, name).iter().map(|(batch, epoch)| (batch.offset, *epoch)).collect()
+}
+
+impl Losses {
+    /// Notes what `fault` removes. Recovery drops what follows the first missing batch, so that is lost too.
+    pub fn record(&self, machine: Machine, fault: impl FnOnce()) {
+        let names = replica_log::directories(machine).into_iter().map(|(name, _)| name);
+        let before = Vec::from_iter(names.map(|name| (batch_ids(machine, &name), name)));
+        fault();
+        for (before, name) in before {
+            let after = BTreeSet::from_iter(batch_ids(machine, &name));
+            let lost = before.into_iter().skip_while(|id| after.contains(id));
+            self.batches.borrow_mut().entry(name).or_default().extend(lost);
+        }
+    }
+
+    /// A damaged log may be rebuilt, so all of it counts as lost.
+    pub fn record_damage(&self, machine: Machine, name: &str) {
+        self.batches.borrow_mut().entry(name.to_owned()).or_default().extend(batch_ids(machine, name));
+        self.damaged.replace(Some(name.to_owned()));
+    }
+
+    pub fn was_damaged(&self, name: &str) -> bool {
+        self.damaged.borrow().as_deref() == Some(name)
+    }
+
+    fn includes(&self, name: &str, id: BatchId) -> bool {
+        self.batches.borrow().get(name).is_some_and(|lost| lost.contains(&id))
+    }
+}
+
+/// The batches on the node's disk that no fault has hit.
+pub fn surviving(node: &Node, name: &str) -> Vec<(Batch, i32)> {
+    let mut log = replica_log::read(node.machine, name);
+    log.retain(|(batch, epoch)| !node.losses.includes(name, (batch.offset, *epoch)));
+    log
+}
+
+/// Whether a batch may have been committed, and is now on no disk of `replicas`. It takes two copies to commit.
+pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str) -> bool {
+    let surviving = replicas.iter().flat_map(|node| surviving(node, name));
+    let surviving = BTreeSet::from_iter(surviving.map(|(batch, epoch)| (batch.offset, epoch)));
+    let lost = nodes.iter().flat_map(|node| node.losses.batches.borrow().get(name).cloned().unwrap_or_default());
+    let was_replicated = |id: &BatchId| nodes.iter().filter(|node| node.losses.includes(name, *id)).count() >= 2;
+    lost.filter(was_replicated).any(|id| !surviving.contains(&id))
+}

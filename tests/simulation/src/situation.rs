@@ -1,0 +1,152 @@
+//! What a seed is about. A situation is staged while nothing else goes wrong, so its outcome is certain. After that its
+//! fault is among the random ones.
+
+use crate::cluster::Cluster;
+use crate::coverage::count;
+use crate::disks::{self, Loss};
+use crate::node::Node;
+use crate::outage;
+use crate::random::{millis, one_in, pause, pick};
+use crate::workload::operator::{self, Election};
+use crate::workload::{self, PARTITIONS, TOPIC, table};
+use corelog::peer::before;
+use corelog::ring::clock;
+use corelog::ring::runtime::{sleep, sleep_until, spawn};
+use corelog::ring::sim::{self, Crash};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Within this time all partitions take writes again. The longest wait is `replica.lag.time.max.ms` and a quarter.
+const WRITABLE_WITHIN: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Situation {
+    /// Random faults alone.
+    Mixed,
+    /// A leader's session expires.
+    Isolation,
+    /// A leader's or follower's disk is full.
+    DiskFull,
+    /// A leader's or follower's disk stalls.
+    DiskStall,
+    /// A broker returns with a damaged log, or with an empty disk.
+    DiskLoss,
+    /// All nodes stop at once. One may return with a damaged log or an empty disk.
+    Outage,
+    /// An emptied voter is formatted as a new quorum and starts first.
+    Reformat,
+    /// A replica of a compacted topic is away for longer than `delete.retention.ms`.
+    Compaction,
+    /// Consumers join and leave a group.
+    Group,
+    /// Two operators delete and create the same topic.
+    Recreate,
+}
+
+impl Situation {
+    pub fn choose() -> Self {
+        use Situation::*;
+        let others = [Isolation, DiskFull, DiskStall, DiskLoss, Outage, Outage, Reformat, Compaction, Group, Recreate];
+        if sim::random(5) < 2 { Mixed } else { pick(&others) }
+    }
+
+    /// Stages a situation that needs running clients. False if this is none.
+    pub async fn stage(self, cluster: &Rc<Cluster>) -> bool {
+        if !matches!(self, Self::DiskFull | Self::DiskStall | Self::DiskLoss | Self::Outage | Self::Compaction) {
+            return false;
+        }
+        // Until there are records, and some closed segments.
+        pause(800..2500).await;
+        match self {
+            Self::DiskLoss => disk_loss(cluster).await,
+            Self::Outage => all_nodes_down(cluster).await,
+            Self::Compaction => replica_away(cluster).await,
+            _ => unusable_disk(cluster, self).await,
+        }
+        true
+    }
+}
+
+/// Mostly a leader.
+fn choose_victim(cluster: &Cluster) -> &Node {
+    let leader =
+        cluster.metadata().partition(TOPIC, sim::random(PARTITIONS as u64) as usize).expect("the topic").leader;
+    if one_in(4) { cluster.any_broker() } else { cluster.node(leader) }
+}
+
+/// Every partition has two healthy replicas, so it takes writes with acks=all, and offsets can be committed.
+async fn check_writable(cluster: &Rc<Cluster>, since: &str) {
+    let deadline = clock::mono().plus(WRITABLE_WITHIN);
+    let probes =
+        Vec::from_iter((0..PARTITIONS).map(|partition| spawn(workload::write_once(cluster.clone(), partition))));
+    let commit = spawn(workload::commit_once(cluster.clone()));
+    for (partition, probe) in probes.into_iter().enumerate() {
+        if before(deadline, probe).await.is_none() {
+            let state = cluster.metadata().partition(TOPIC, partition).cloned();
+            panic!("{TOPIC}-{partition} takes no writes {WRITABLE_WITHIN:?} after {since}: {state:?}");
+        }
+    }
+    assert!(before(deadline, commit).await.is_some(), "no offset is committed {WRITABLE_WITHIN:?} after {since}");
+}
+
+async fn unusable_disk(cluster: &Rc<Cluster>, situation: Situation) {
+    // A new internal topic would be no test of its existing replicas.
+    workload::commit_once(cluster.clone()).await;
+    let victim = choose_victim(cluster);
+    let mount = disks::choose_mount(victim);
+    if mount == victim.metadata_mount() && cluster.is_only_controller(victim) {
+        return;
+    }
+    tracing::info!("FAULT {situation:?}, node {}, {mount}", victim.id);
+    if situation == Situation::DiskFull {
+        let _full = disks::fill(victim, mount, 0);
+        check_writable(cluster, "a disk filled up").await;
+        count("writes beside a full disk");
+        pause(0..1500).await;
+    } else {
+        disks::stall(victim, mount, WRITABLE_WITHIN);
+        let end = clock::mono().plus(WRITABLE_WITHIN);
+        check_writable(cluster, "a disk stalled").await;
+        count("writes beside a stalled disk");
+        sleep_until(end).await;
+    }
+}
+
+async fn disk_loss(cluster: &Rc<Cluster>) {
+    let victim = choose_victim(cluster);
+    outage::stop(victim, pick(&[None, None, Some(Crash::Kill)])).await;
+    disks::lose(cluster, victim, Loss::choose());
+    pause(0..1000).await;
+    cluster.start_again(victim);
+    // It leads again if the others take it for healthy.
+    pause(2000..3500).await;
+    operator::elect_all(cluster, Election::Preferred).await;
+    check_writable(cluster, "a broker returned without a part of its files").await;
+    count("writes after a loss of files");
+}
+
+async fn all_nodes_down(cluster: &Rc<Cluster>) {
+    let loss = (!one_in(4)).then(|| (choose_victim(cluster), Loss::choose()));
+    outage::run(cluster, loss).await;
+    // The quorum has to be elected, and the old sessions have to expire.
+    sleep(Duration::from_secs(2)).await;
+    check_writable(cluster, "all nodes were started again").await;
+    count("writes after an outage");
+}
+
+async fn replica_away(cluster: &Rc<Cluster>) {
+    let replicas = cluster.metadata().partition(table::TOPIC, 0).map(|state| state.replicas.clone());
+    let can_leave = |node: &&Node| !cluster.is_only_controller(node);
+    let Some(victim) = replicas.iter().flatten().map(|id| cluster.node(*id)).find(can_leave) else { return };
+    let away = millis(3000..6000);
+    tracing::info!("FAULT away, node {}, {away:?}", victim.id);
+    if one_in(3) {
+        victim.machine.freeze(away);
+        sleep(away).await;
+    } else {
+        outage::stop(victim, pick(&[None, Some(Crash::Kill)])).await;
+        sleep(away).await;
+        cluster.start_again(victim);
+    }
+    count("replicas away for longer than delete.retention.ms");
+}
