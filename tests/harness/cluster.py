@@ -34,6 +34,8 @@ CORELOG = "corelog" if IS_CORELOG else JAVA
 CONTROLLER = os.environ.get("CONTROLLER", JAVA)
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 FIRST_CONTROLLER = 100
+#: of the brokers 1, 2, 3, 4, ...: no two neighbours have a partition on the same core
+SHARDS = (16, 5, 1)
 BOOTSTRAP = "bootstrap.checkpoint"
 
 DEFAULTS = {
@@ -98,6 +100,7 @@ class ClusterNode(Broker):
             "log.dirs": ",".join(map(str, self.log_dirs)),
             "controller.quorum.voters": ",".join(f"{node.id}@{node.controller_address}" for node in self.cluster.controllers),
             "corelog.admin.listener": "{host}:0",
+            "corelog.shards": None if self.is_controller else SHARDS[(self.id - 1) % len(SHARDS)],
             **self.cluster.properties,
             **self.properties,
         }

@@ -1,4 +1,4 @@
-"""Clusters of corelog alone, with 16, 5 and 1 shards, while operators and faults interfere with each other."""
+"""Clusters of corelog alone, while operators and faults interfere with each other."""
 
 import os
 import shutil
@@ -18,10 +18,7 @@ OFFSETS = "__consumer_offsets"
 
 @pytest.fixture(scope="module")
 def nodes(module_clusters):
-    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], log_segment_delete_delay_ms=0, offsets_topic_num_partitions=1)
-    for broker, shards in zip(cluster.brokers, (16, 5, 1)):
-        broker.configure(corelog_shards=shards)
-    return cluster
+    return module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], log_segment_delete_delay_ms=0, offsets_topic_num_partitions=1)
 
 
 @pytest.fixture

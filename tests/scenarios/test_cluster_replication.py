@@ -5,7 +5,7 @@ import uuid
 import pytest
 from kafka.record.memory_records import MemoryRecords
 
-from harness.cluster import CORELOG, JAVA, wait_for
+from harness.cluster import CORELOG, JAVA, SHARDS, wait_for
 from harness.wire import Connection
 
 NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, UNKNOWN_TOPIC_ID = 6, 7, 19, 100
@@ -17,7 +17,7 @@ both_ways = pytest.mark.parametrize(("leader", "follower"), [(1, 3), (3, 1)])
 def nodes(module_clusters):
     selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
     limits = {"replica.fetch.max.bytes": 100_000, "replica.fetch.response.max.bytes": 200_000}
-    return module_clusters(CORELOG, CORELOG, JAVA, controllers=[CORELOG], racks="abc", replica_selector_class=selector, corelog_cores=2, **limits)
+    return module_clusters(CORELOG, CORELOG, JAVA, controllers=[CORELOG], racks="abc", replica_selector_class=selector, **limits)
 
 
 @pytest.fixture
@@ -149,10 +149,10 @@ def test_a_throttled_replica_is_overtaken_until_the_throttle_is_lifted(cluster, 
 
 @pytest.mark.corelog
 def test_a_followers_session_keeps_a_bounded_number_of_unknown_partitions(cluster):
-    cores, each = 2, 11_000
+    cores, each = SHARDS[1], 11_000
     topics = [{"TopicId": uuid.UUID(int=777), "Partitions": [{"Partition": index} for index in range(cores * each)]}]
     errors = lambda response: [p["ErrorCode"] for topic in response["Responses"] for p in topic["Partitions"]]
-    with Connection(cluster[1].address, timeout=60) as connection:
+    with Connection(cluster[2].address, timeout=60) as connection:
         first = connection.ask(1, 13, ReplicaId=9, SessionEpoch=0, Topics=topics)
         assert errors(first) == [UNKNOWN_TOPIC_ID] * cores * each
         second = connection.ask(1, 13, ReplicaId=9, SessionId=first["SessionId"], SessionEpoch=1)
