@@ -7,6 +7,7 @@ use crate::base::BrokerId;
 use crate::base::local::join_all;
 use crate::metadata::MetadataImage;
 use crate::ring::runtime;
+use crate::shard::repair::FaultRecord;
 use crate::shard::{ControllerFacts, Shard, ShardIndex};
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,11 +17,14 @@ const CORE_TIME: Duration = Duration::from_secs(2);
 /// Partitions of the image that are read before other tasks get their turn.
 const PARTITIONS_AT_ONCE: usize = 2048;
 
+/// The report names so many replicas that have a fault.
+const FAULTS_LISTED_MAX: usize = 20;
+
 /// How the broker is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Ok,
-    /// It serves, but some log directories take no writes.
+    /// It serves, but some log directories take no writes, or some replicas have a fault.
     Degraded,
     /// It does not serve, or takes no writes at all.
     Unavailable,
@@ -60,24 +64,28 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         Phase::Stopping => "stopping",
     };
     let log_dirs = &shard.shared.log_dirs;
-    let (mut failed, mut full, mut writable) = (Vec::new(), Vec::new(), 0);
+    let (mut failed, mut full, mut stalled, mut writable) = (Vec::new(), Vec::new(), Vec::new(), 0);
     for dir in log_dirs.dirs() {
         if dir.health().has_failed() {
             failed.push(dir.path().display().to_string());
         } else if dir.health().is_full() {
             full.push(dir.path().display().to_string());
+        } else if dir.health().is_stalled() {
+            stalled.push(dir.path().display().to_string());
         } else {
             writable += 1;
         }
     }
     failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
-    let dirs = failed.len() + full.len() + writable;
+    let dirs = failed.len() + full.len() + stalled.len() + writable;
     let member = Member::of(shard);
     let quorum = controller_facts(shard).await.map(|controller| controller.quorum);
     let is_in_quorum = quorum.as_ref().is_some_and(|it| it.leader.is_some() && !it.recovering && !it.disk_full);
     // The broker of a combined node serves during an election.
     let is_active = member.map_or(is_in_quorum || !shard.is_controller(), |it| it.standing() == Standing::Active);
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
+    let (fault_count, faults) = shard.shared.replica_faults.sample(FAULTS_LISTED_MAX);
+    let status = if status == Status::Ok && fault_count > 0 { Status::Degraded } else { status };
     let identity = &shard.shared.identity;
     let mut report = serde_json::json!({
         "status": status.name(),
@@ -97,10 +105,17 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
         report.insert("membership".into(), member.standing().name().into());
         report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
+        report.insert("stalled_log_dirs".into(), stalled.into());
+        report.insert("unhealthy_replicas".into(), fault_count.into());
+        report.insert("replica_faults".into(), faults.iter().map(fault_json).collect());
         report
             .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&shard.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, format!("{report}\n"))
+}
+
+fn fault_json(record: &FaultRecord) -> serde_json::Value {
+    serde_json::json!({ "partition": record.name.to_string(), "fault": record.fault.name(), "cause": record.cause })
 }
 
 /// `None` also where the controller does not answer in time.

@@ -85,6 +85,7 @@ impl Server {
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
         let services = SharedServices {
+            replica_faults: Default::default(),
             request_budget: RequestBudget::new(request_memory),
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
             identity,

@@ -41,6 +41,8 @@ pub struct MemberConfig {
     pub controlled_shutdown: bool,
     /// `log.dir.failure.timeout.ms`.
     pub log_dir_failure_timeout: Duration,
+    /// `corelog.log.dir.stall.timeout.ms`.
+    pub log_dir_stall_timeout: Duration,
     /// `controller.quorum.request.timeout.ms`.
     pub quorum_request_timeout: Duration,
     /// `controller.quorum.retry.backoff.ms`.
@@ -66,6 +68,7 @@ impl MemberConfig {
             registration_timeout: duration("initial.broker.registration.timeout.ms"),
             controlled_shutdown: s.flag("controlled.shutdown.enable"),
             log_dir_failure_timeout: duration("log.dir.failure.timeout.ms"),
+            log_dir_stall_timeout: duration("corelog.log.dir.stall.timeout.ms"),
             quorum_request_timeout: duration("controller.quorum.request.timeout.ms"),
             quorum_retry_backoff: duration("controller.quorum.retry.backoff.ms"),
             quorum_fetch_bytes_max: s.number("controller.quorum.fetch.max.bytes"),

@@ -151,10 +151,13 @@ impl Log {
         self.health = health.clone();
     }
 
-    /// A write or fsync failed: nothing in the directory is acknowledged any more.
-    pub(super) fn fail(&mut self) {
+    /// A write or fsync failed: nothing in the directory is acknowledged any more. A missing or malformed file says
+    /// nothing about the other logs.
+    pub(super) fn fail(&mut self, error: &std::io::Error) {
         self.offline = true;
-        self.health.fail();
+        if !crate::ring::errno::is_of_one_file(error) {
+            self.health.fail();
+        }
     }
 
     /// Stops appends for good: the directory failed elsewhere.

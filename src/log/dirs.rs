@@ -4,6 +4,7 @@ use super::config::LogConfig;
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir, random_id};
 use super::files::read_partition_metadata;
+use super::loss::Loss;
 use super::names::{self, DirKind};
 use super::open::set_aside;
 use super::progress::Progress;
@@ -12,7 +13,7 @@ use crate::ring::fs;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A log to open, as the metadata knows it.
@@ -50,6 +51,10 @@ pub struct LogDirs {
     pub(super) crash_ends: Mutex<HashMap<TopicPartition, (Uuid, Offset)>>,
     /// Partitions whose directory this start did not find. Their records may come back: they are not created.
     missing: Mutex<HashSet<TopicIdPartition>>,
+    /// What logs lack that are about to be served.
+    pub(super) losses: Mutex<HashMap<TopicIdPartition, Loss>>,
+    /// See [`Self::opened_or_deleted`].
+    pub(super) opened_or_deleted: AtomicU64,
 }
 
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -83,7 +88,14 @@ impl LogDirs {
             ready: Mutex::default(),
             crash_ends: Mutex::default(),
             missing: Mutex::default(),
+            losses: Mutex::default(),
+            opened_or_deleted: AtomicU64::new(0),
         })
+    }
+
+    /// How many logs were opened or deleted since the start. It tells a long metadata change from a blocked one.
+    pub fn opened_or_deleted(&self) -> u64 {
+        self.opened_or_deleted.load(Ordering::Relaxed)
     }
 
     /// Logs and bytes that this start has left to recover; zeroes before and after.
@@ -219,6 +231,7 @@ impl LogDirs {
     /// disk stays there, and the next log of its name goes to another log dir.
     pub fn delete_unopened(&self, id: &TopicIdPartition, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
         locked(&self.missing).remove(id);
+        self.take_loss(id);
         let Some(dir) = self.of_partition(partition) else { return Ok(None) };
         let path = dir.path().join(partition.to_string());
         if !dir.health().has_failed() && fs::exists(&path) {
@@ -236,5 +249,6 @@ impl LogDirs {
     fn free_name(&self, dir: &LogDir, partition: &TopicPartition) {
         dir.forget(partition);
         self.remove_place(partition);
+        self.opened_or_deleted.fetch_add(1, Ordering::Relaxed);
     }
 }

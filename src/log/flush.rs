@@ -95,7 +95,7 @@ impl Log {
     pub fn complete_flush(&mut self, job: FlushJob, result: io::Result<()>) -> io::Result<Offset> {
         self.flushing = false;
         if let Err(error) = result {
-            self.fail();
+            self.fail(&error);
             return Err(error);
         }
         if self.is_offline() {

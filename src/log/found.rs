@@ -31,6 +31,8 @@ pub struct Found {
     pub segments: BTreeMap<Offset, FoundSegment>,
     /// Producer snapshots.
     pub snapshots: BTreeSet<Offset>,
+    /// The base offsets that had an offset index and a time index, but no segment.
+    pub orphaned_indexes: BTreeSet<Offset>,
 }
 
 /// KRaft snapshots on their way out are the metadata log's to delete.
@@ -57,6 +59,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
             None => {}
         }
     }
+    let mut orphans = BTreeSet::new();
     for (kind, base, len) in indexes {
         match (found.segments.get_mut(&base), kind) {
             (Some(segment), FileKind::OffsetIndex) => segment.offset_index = Some(len),
@@ -66,6 +69,9 @@ pub fn find(dir: &Path) -> io::Result<Found> {
             (None, _) => {
                 tracing::warn!(file = %kind.path(dir, base).display(), "deleting an index file that has no segment");
                 fs::remove_file(&kind.path(dir, base))?;
+                if matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex) && !orphans.insert(base) {
+                    found.orphaned_indexes.insert(base);
+                }
             }
         }
     }

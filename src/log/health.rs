@@ -1,7 +1,7 @@
-//! How a log directory is: in order, full, or failed for good.
+//! How a log directory is: in order, full, stalled, or failed for good.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// Shared by a log directory and its logs on all cores. A write or fsync that failed is known to all of them at once:
 /// after it nothing in the directory is acknowledged, whatever is under way. That never ends. A full disk does: until
@@ -15,6 +15,20 @@ struct State {
     full: AtomicBool,
     cared_for: AtomicBool,
     told: AtomicBool,
+    stalled: AtomicBool,
+    /// The writes that wait for the disk, in two groups. New ones join the current group while the other one drains.
+    waiting: [AtomicUsize; 2],
+    current_group: AtomicBool,
+}
+
+/// A write that waits for the disk, until this is dropped.
+#[derive(Debug)]
+pub struct WaitingWrite(DirHealth, bool);
+
+impl Drop for WaitingWrite {
+    fn drop(&mut self) {
+        self.0.waiting(self.1).fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl DirHealth {
@@ -49,9 +63,63 @@ impl DirHealth {
         self.is_full() && !self.0.cared_for.swap(true, Ordering::AcqRel)
     }
 
+    /// Counts a write or flush that producers wait for and that did not complete at once.
+    pub fn begin_wait(&self) -> WaitingWrite {
+        let group = self.0.current_group.load(Ordering::Relaxed);
+        self.waiting(group).fetch_add(1, Ordering::Relaxed);
+        WaitingWrite(self.clone(), group)
+    }
+
+    fn waiting(&self, group: bool) -> &AtomicUsize {
+        &self.0.waiting[usize::from(group)]
+    }
+
+    /// For one periodic caller. False while a write waits that began before the last call that returned true.
+    pub fn check_progress(&self) -> bool {
+        let older = !self.0.current_group.load(Ordering::Relaxed);
+        let has_drained = self.waiting(older).load(Ordering::Relaxed) == 0;
+        if has_drained {
+            self.0.current_group.store(older, Ordering::Relaxed);
+        }
+        has_drained
+    }
+
+    /// Returns the previous value.
+    pub fn set_stalled(&self, is_stalled: bool) -> bool {
+        self.0.stalled.swap(is_stalled, Ordering::Relaxed)
+    }
+
+    /// True on a member while a write has waited for longer than `corelog.log.dir.stall.timeout.ms`.
+    pub fn is_stalled(&self) -> bool {
+        self.0.stalled.load(Ordering::Relaxed)
+    }
+
     /// There is space again.
     pub fn set_space(&self) {
         self.0.full.store(false, Ordering::Release);
         self.0.cared_for.store(false, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_write_that_hangs_is_noticed_among_others_that_complete() {
+        let health = DirHealth::default();
+        let mut passing = health.begin_wait();
+        for _ in 0..3 {
+            assert!(health.check_progress());
+            drop(std::mem::replace(&mut passing, health.begin_wait()));
+        }
+        let hanging = health.begin_wait();
+        assert!(health.check_progress());
+        for _ in 0..3 {
+            drop(std::mem::replace(&mut passing, health.begin_wait()));
+            assert!(!health.check_progress());
+        }
+        drop(hanging);
+        assert!(health.check_progress());
     }
 }

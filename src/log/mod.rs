@@ -38,6 +38,7 @@ pub mod future;
 pub mod health;
 mod hints;
 pub mod index;
+pub mod loss;
 pub mod mend;
 pub mod names;
 mod open;

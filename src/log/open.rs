@@ -7,6 +7,7 @@ use super::files::{
     PARTITION_METADATA, is_partition_metadata_lost, restore_partition_metadata, write_partition_metadata,
 };
 use super::health::DirHealth;
+use super::loss::Expected;
 use super::names;
 use super::progress::Progress;
 use super::recover::{Recovery, UnrecoveredLog};
@@ -28,6 +29,7 @@ struct Prepared {
     log: UnrecoveredLog,
     recovery: Recovery,
     bytes_to_check: u64,
+    expected: Expected,
     /// Of its directory.
     health: DirHealth,
 }
@@ -42,9 +44,21 @@ impl LogDirs {
     /// one, else in that with the fewest partitions. A directory of the same name with another topic id, or none,
     /// is renamed to a stray and kept.
     pub fn open_or_create(&self, wanted: &Wanted, now: Now) -> io::Result<Log> {
-        let prepared = self.prepare(wanted, false)?;
+        self.open_prepared(self.prepare(wanted, false)?, now)
+    }
+
+    /// The same for a log that this process may have written without closing it.
+    pub fn reopen(&self, wanted: &Wanted, now: Now) -> io::Result<Log> {
+        let mut prepared = self.prepare(wanted, false)?;
+        prepared.recovery.clean = false;
+        self.open_prepared(prepared, now)
+    }
+
+    fn open_prepared(&self, prepared: Prepared, now: Now) -> io::Result<Log> {
         let mut log = prepared.log.recover(prepared.recovery, now)?;
         log.belongs_to(&prepared.health);
+        self.compare_with_expected(prepared.id, &log, prepared.expected);
+        self.opened_or_deleted.fetch_add(1, Ordering::Relaxed);
         Ok(log)
     }
 
@@ -128,6 +142,7 @@ impl LogDirs {
         };
         if let Ok(mut log) = one.log.recover_telling(one.recovery, now, &checked) {
             log.belongs_to(&one.health);
+            self.compare_with_expected(one.id, &log, one.expected);
             if !one.recovery.clean {
                 self.found_after_crash(log.partition(), one.id.topic_id, log.end_offset());
             }
@@ -218,7 +233,8 @@ impl LogDirs {
         let recovery =
             Recovery { clean: dir.was_clean(), recovery_point: known.recovery_point, log_start: known.log_start };
         let bytes_to_check = log.bytes_to_check(recovery);
-        Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, health: dir.health().clone() })
+        let expected = Expected::of(&path, log.found(), &known, dir.was_clean(), wanted.config.compact);
+        Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })
     }
 }
 

@@ -322,6 +322,10 @@ impl ReadLookup {
     }
 
     async fn plan(self, mut view: SegmentView, first: BatchPlace, expected: bool) -> Result<ReadPlan, ReadError> {
+        if first.position.saturating_add(first.size) > view.size {
+            let why = format!("segment {} ends inside the batch at position {}", view.base, first.position);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why).into());
+        }
         let max = if self.at_least_one { self.max_bytes.max(first.size) } else { self.max_bytes };
         let whole = (view.size, None);
         let (limit, next) = match self.limit.filter(|_| expected) {

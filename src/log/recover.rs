@@ -62,6 +62,10 @@ impl UnrecoveredLog {
         self.found.segments.is_empty()
     }
 
+    pub(super) fn found(&self) -> &Found {
+        &self.found
+    }
+
     /// The partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition

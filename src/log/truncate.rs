@@ -69,13 +69,13 @@ impl Log {
     }
 
     /// Takes the job's result. After a failure the log is offline.
-    pub fn complete_truncation(&mut self, job: TruncationJob, succeeded: bool) {
-        if succeeded {
+    pub fn complete_truncation(&mut self, job: TruncationJob, result: &io::Result<()>) {
+        if let Err(error) = result {
+            (self.writing, self.flushing, self.replacing) = (false, false, false);
+            self.fail(error);
+        } else {
             *self =
                 Self { config: self.config.clone(), offline: self.offline, backup_hold: self.backup_hold, ..job.log };
-        } else {
-            (self.writing, self.flushing, self.replacing) = (false, false, false);
-            self.fail();
         }
         self.generation += 1;
     }

@@ -173,7 +173,9 @@ impl Log {
             None => {
                 job.position = u64::from(active.written.size);
                 job.file.clone_from(&active.file);
-                job.file.is_none().then(|| (active.path(&dir), OpenMode::Create))
+                // Creating a segment that was deleted by hand would leave a hole in place of its records.
+                let mode = if job.position == 0 { OpenMode::Create } else { OpenMode::ReadWrite };
+                job.file.is_none().then(|| (active.path(&dir), mode))
             }
         };
         let snapshot =
@@ -199,7 +201,7 @@ impl Log {
             Err(error) => {
                 self.roll_back(job);
                 match &error {
-                    WriteError::Failed(_) => self.fail(),
+                    WriteError::Failed(e) => self.fail(e),
                     WriteError::DiskFull(e) if errno::is_disk_full(e) => self.health.set_full(),
                     WriteError::DiskFull(_) => {}
                 }

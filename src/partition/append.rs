@@ -178,7 +178,7 @@ impl Partition {
             }
             let job = self.state.borrow_mut().log.take_write();
             let Some(mut job) = job else { return Ok(()) };
-            let outcome = job.run().await;
+            let outcome = self.count_wait(std::pin::pin!(job.run())).await;
             let written = self.state.borrow_mut().log.complete_write(job, outcome);
             self.flush_due.set(self.flush_due.get() || written.rolled);
             match written.failed {
@@ -200,6 +200,18 @@ impl Partition {
                 }
             }
         }
+    }
+
+    /// Counts a write in its log dir while it waits, so that a stall is noticed. Most writes complete in the first poll.
+    fn count_wait<F: Future + Unpin>(&self, mut write: F) -> impl Future<Output = F::Output> {
+        let mut waiting = None;
+        std::future::poll_fn(move |cx| {
+            let poll = std::pin::Pin::new(&mut write).poll(cx);
+            if poll.is_pending() {
+                waiting.get_or_insert_with(|| self.with_log(|log| log.health().begin_wait()));
+            }
+            poll
+        })
     }
 
     /// Records were written or flushed: followers may fetch them.

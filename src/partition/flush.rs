@@ -35,6 +35,8 @@ impl Partition {
         let mut closed = false;
         loop {
             self.flush_wanted.set(false);
+            // A flush in the background may take long on a healthy disk.
+            let _waiting = self.with_log(|log| log.must_flush().then(|| log.health().begin_wait()));
             let job = self.state.borrow_mut().log.begin_flush();
             let Some(job) = job else { return Ok(closed) };
             let result = job.run().await;

@@ -123,7 +123,7 @@ impl Partition {
         };
         let (result, job) = runtime::blocking(move || (job.run(), job)).await;
         let mut state = self.state.borrow_mut();
-        state.log.complete_truncation(job, result.is_ok());
+        state.log.complete_truncation(job, &result);
         state.high_watermark = state.high_watermark.clamp(state.log.start_offset(), state.log.written_offset());
         drop(state);
         self.replaced.notify();

@@ -20,6 +20,7 @@ mod error;
 mod facts;
 mod flush;
 mod follower;
+mod integrity;
 mod leader;
 mod lookup;
 mod read;
@@ -40,6 +41,7 @@ pub use counts::Counts;
 pub use error::append_code;
 pub use facts::{FollowerFacts, PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
+pub use integrity::{SuspectLogs, Verdict};
 pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
 pub use watch::{Watch, Watches};
 
@@ -80,6 +82,7 @@ pub struct Partition {
     /// For when a flush by `flush.ms` is planned.
     flush_at: Cell<Option<Instant>>,
     unreadable: unreadable::Unreadable,
+    integrity: integrity::Integrity,
     /// As of the last check of retention: see [`Log::held_up_until`].
     held_up_until: Cell<Option<TimestampMs>>,
     /// A compacted segment took the place of others, or failed to.
@@ -114,6 +117,7 @@ impl Partition {
             flush_wanted: Cell::new(false),
             flush_at: Cell::new(None),
             unreadable: unreadable::Unreadable::default(),
+            integrity: integrity::Integrity::default(),
             held_up_until: Cell::new(None),
             replaced: Event::default(),
             write_watches: Watches::default(),

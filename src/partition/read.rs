@@ -61,6 +61,10 @@ impl Partition {
             if self.with_log(|log| log.generation()) != generation {
                 continue;
             }
+            if self.is_refused_gap(ask.offset, &plan) {
+                self.suspect(ask.offset..ask.offset.plus(1));
+                return Fetched::failed(ErrorCode::KafkaStorageError);
+            }
             self.note_read(Place::Offset(ask.offset));
             self.with_log(|log| log.remember(&plan));
             let upto = Offset(fetched.last_stable_offset);
@@ -86,6 +90,7 @@ impl Partition {
             return Fetched::failed(ErrorCode::OffsetOutOfRange);
         }
         self.note_failed(Place::Offset(offset), error);
+        self.suspect(offset..offset.plus(1));
         Fetched::failed(read_code(error))
     }
 

@@ -199,6 +199,13 @@ impl Isr {
         self.followers.iter().any(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
     }
 
+    /// The lowest offset that a follower has fetched from `within` this time.
+    pub fn slowest_fetch_offset(&self, within: Duration, now: Instant) -> Option<Offset> {
+        let recent =
+            self.followers.iter().filter(|it| it.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within));
+        recent.map(|follower| follower.log_end).min()
+    }
+
     /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.
     pub fn update_eligibility(&mut self, eligible: impl Fn(BrokerId, i64) -> bool) {
         self.followers.iter_mut().for_each(|it| it.joining = it.joining && eligible(it.id, it.broker_epoch));

@@ -4,6 +4,7 @@
 mod fetch_session;
 mod isr;
 mod refused_batches;
+mod replica_faults;
 #[cfg(test)]
 mod tests;
 mod throttled_replicas;
@@ -11,4 +12,5 @@ mod throttled_replicas;
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
 pub use refused_batches::{FirstBatch, RefusedBatches};
+pub use replica_faults::{Repair, ReplicaFault, ReplicaStanding};
 pub use throttled_replicas::ThrottledReplicas;

@@ -54,3 +54,13 @@ pub(crate) fn of_sync(result: io::Result<()>) -> io::Result<()> {
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM))
 }
+
+/// Space, descriptors or memory are used up: the same call may succeed later.
+pub fn is_lack_of_resources(error: &io::Error) -> bool {
+    is_disk_full(error) || is_out_of_descriptors(error)
+}
+
+/// A file is missing or malformed, which says nothing about its disk.
+pub fn is_of_one_file(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}

@@ -119,6 +119,11 @@ impl Shard {
         }
     }
 
+    /// On the first core: whoever opens or closes logs holds this, so that no core takes an image meanwhile.
+    pub fn publishing_lock(&self) -> &Lock {
+        &self.writer.publishing
+    }
+
     /// Hands `image` to every core and waits until each has taken it: partitions it gained are
     /// open, those it lost are closed.
     pub async fn publish(self: &Rc<Self>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {

@@ -51,7 +51,10 @@ impl Shard {
 
     /// A write or fsync failed: the log dir goes offline for good, on all cores. fsync may report
     /// success the second time over lost pages, so nothing is tried again.
-    pub fn disk_failed(&self, partition: &Rc<Partition>, error: &io::Error) {
+    pub fn disk_failed(self: &Rc<Self>, partition: &Rc<Partition>, error: &io::Error) {
+        if super::repair::close_broken(self, partition, error) {
+            return;
+        }
         let Some(dir) = dir_of(partition) else { return };
         self.dir_failed(&dir, &partition.name.to_string(), error);
     }

@@ -18,6 +18,7 @@ mod partitions;
 pub mod placement;
 mod producer_ids;
 mod removal;
+pub mod repair;
 pub mod replication;
 mod requester;
 pub mod security;

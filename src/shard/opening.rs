@@ -1,15 +1,17 @@
 //! Opening the logs of the partitions this core gained.
 
-use super::Shard;
+use super::{Shard, repair};
 use crate::base::{TopicIdPartition, TopicPartition};
 use crate::config::TopicConfig;
 use crate::log::Log;
 use crate::log::dir::LogDir;
-use crate::log::dirs::Wanted;
+use crate::log::dirs::{LogDirs, Wanted};
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
 use crate::partition::{Askers, Counts, Partition};
+use crate::replication::ReplicaFault;
 use crate::ring::{errno, runtime};
 use crate::shard::placement::affinity::PARTITION_MOVE_THRESHOLD;
+use crate::storage::member::{TIERED_CAUSE, is_tiered};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,7 +25,8 @@ impl Shard {
         // Logs are opened before this core takes the image.
         self.settle(image);
         let all = MetadataDelta::all_of(image);
-        let here = all.changed_partitions(image).filter(|(_, _, r)| r.replicas.contains(&node)).collect();
+        let is_wanted = |(_, name, r): &Gained| r.replicas.contains(&node) && !is_tiered(image, &name.topic);
+        let here = all.changed_partitions(image).filter(is_wanted).collect();
         self.with_settings(image, here).into_iter().map(|(gained, settings)| self.wanted(&gained, &settings)).collect()
     }
 
@@ -36,37 +39,29 @@ impl Shard {
                 self.offline.borrow_mut().insert(gained.0);
                 continue;
             }
+            if is_tiered(image, &gained.1.topic) {
+                // The log was not recovered, so this process cannot vouch for it.
+                let unrecovered = self.shared.log_dirs.of_partition(&gained.1).filter(|dir| !dir.was_clean());
+                unrecovered.into_iter().for_each(LogDir::leave_unclean);
+                repair::set_fault(self, gained.0, &gained.1, ReplicaFault::Tiered, TIERED_CAUSE);
+                self.offline.borrow_mut().insert(gained.0);
+                continue;
+            }
             if let Some(log) = self.shared.log_dirs.take_opened(&gained.0) {
                 self.insert(gained, &settings, log);
                 continue;
             }
             let wanted = self.wanted(&gained, &settings);
             let (dirs, now) = (self.shared.log_dirs.clone(), self.now());
-            let open = runtime::blocking(move || dirs.open_or_create(&wanted, now));
+            let had_fault = self.shared.replica_faults.get(&gained.0).is_some();
+            let open = if had_fault { LogDirs::reopen } else { LogDirs::open_or_create };
+            let open = runtime::blocking(move || open(&dirs, &wanted, now));
             opening.push((gained, settings, open));
         }
         for (gained, settings, open) in opening {
             match open.await {
                 Ok(log) => self.insert(gained, &settings, log),
-                Err(e) => {
-                    let (id, name, _) = gained;
-                    let dir = self.shared.log_dirs.of_partition(&name);
-                    if let Some(dir) = dir.filter(|_| errno::is_disk_full(&e)) {
-                        tracing::warn!(
-                            topic = %name.topic, partition = %name, error = %e,
-                            "cannot open the log until the disk has free space"
-                        );
-                        self.waits_for_space(id, dir);
-                    } else {
-                        tracing::error!(
-                            topic = %name.topic, partition = %name, error = %e,
-                            "the log cannot be opened; the partition is offline on this broker"
-                        );
-                        // Nobody checked its files: a clean stop of the others must not vouch for them.
-                        dir.into_iter().for_each(LogDir::leave_unclean);
-                    }
-                    self.offline.borrow_mut().insert(id);
-                }
+                Err(e) => open_failed(self, gained.0, &gained.1, &e),
             }
         }
     }
@@ -112,7 +107,9 @@ impl Shard {
 
     fn insert(&self, gained: Gained, settings: &TopicConfig, log: Log) {
         let counts = Counts::new(log.end_offset());
-        self.insert_counted(gained, settings, log, (counts, Askers::new(0, PARTITION_MOVE_THRESHOLD)));
+        let partition = self.insert_counted(gained, settings, log, (counts, Askers::new(0, PARTITION_MOVE_THRESHOLD)));
+        self.maintenance.without_space.borrow_mut().remove(&partition.id);
+        repair::note_opened(self, &partition);
     }
 
     fn insert_counted(
@@ -149,4 +146,25 @@ impl Shard {
         let name = TopicPartition::new(topic.name.clone(), id.partition);
         Some(self.insert_counted((id, name, registration), &settings, log, counts))
     }
+}
+
+fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, error: &std::io::Error) {
+    let dir = shard.shared.log_dirs.of_partition(name);
+    let full_dir = dir.filter(|_| errno::is_disk_full(error));
+    if shard.is_member() {
+        repair::note_unopened(shard, id, name, error);
+    } else if full_dir.is_some() {
+        tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log until the disk has free space");
+    } else {
+        tracing::error!(
+            topic = %name.topic, partition = %name, %error,
+            "the log cannot be opened; the partition is offline on this broker"
+        );
+        // Nobody checked its files: a clean stop of the others must not vouch for them.
+        dir.into_iter().for_each(LogDir::leave_unclean);
+    }
+    if let Some(dir) = full_dir {
+        shard.waits_for_space(id, dir);
+    }
+    shard.offline.borrow_mut().insert(id);
 }

@@ -13,7 +13,7 @@ use crate::ring::runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The partitions of deleted topics whose name belongs to a new topic in `image`.
 pub(super) fn replaced<'a>(
@@ -40,6 +40,7 @@ pub(super) async fn remove(
             partition.close(error);
         }
         if was_offline || partition.is_some() {
+            shard.shared.replica_faults.remove(&id);
             removed.push((id, name, partition));
         }
     }
@@ -63,7 +64,7 @@ pub(super) async fn remove(
 
 /// A task that holds the partition is waited for a few seconds. A disk operation is always waited for: if it ran later,
 /// it could change the files of the next log of this name.
-async fn until_unused(partition: Rc<Partition>) {
+pub(super) async fn until_unused(partition: Rc<Partition>) {
     for _ in 0..RELEASE_TRIES {
         if Rc::strong_count(&partition) == 1 && partition.with_log(|log| log.is_idle()) {
             return;

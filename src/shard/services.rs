@@ -55,6 +55,8 @@ pub struct SharedServices {
     pub endpoints: Vec<Endpoint>,
     /// The log dirs.
     pub log_dirs: Arc<crate::log::dirs::LogDirs>,
+    /// The replicas that cannot do their job; empty on a standalone node.
+    pub replica_faults: super::repair::ReplicaFaults,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
     pub metadata_dir: Option<Arc<crate::log::dir::LogDir>>,
     /// The mailbox of this node's controller, if it has one.

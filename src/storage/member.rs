@@ -2,12 +2,12 @@
 
 use super::absent::replicas_of;
 use super::takeover;
-use super::tiered::{self, KEY};
 use crate::base::{BrokerId, Offset, TopicIdPartition, TopicPartition, Uuid};
 use crate::config::Config;
 use crate::log::dir::LogDir;
 use crate::log::dirs::LogDirs;
 use crate::log::files::read_partition_metadata;
+use crate::log::loss::Loss;
 use crate::log::names;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
@@ -15,6 +15,8 @@ use crate::metadata::store::{METADATA_PARTITION_DIR, StoreError};
 use crate::ring::fs;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
+
+pub use super::tiered::{TIERED_CAUSE, is_tiered};
 
 /// The broker epoch of the last shutdown if it was clean and nothing has gone missing since; else -1, by which the controller
 /// stops trusting this broker's replicas (KIP-966). `image` is the local copy of the metadata.
@@ -41,8 +43,8 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     takeover::check_acls(config, image)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     check_several_dirs(config.log_dirs.len(), image)?;
     let node = BrokerId(config.node.node_id);
-    check_no_remote_tier(node, image)?;
     let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
+    note_lost_logs(image, node, dirs);
     let mut on_disk = dirs.on_disk();
     on_disk.sort();
     for name in &on_disk {
@@ -73,6 +75,24 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     }
     dirs.set_missing(offline);
     Ok(())
+}
+
+/// Notes the replicas that had records and start empty, where the controller might still elect them.
+fn note_lost_logs(image: &MetadataImage, node: BrokerId, dirs: &LogDirs) {
+    let online = dirs.online_ids();
+    let is_electable = |id: &TopicIdPartition| image.partition(id).is_some_and(|it| it.is_electable(node));
+    for (id, name, directory) in replicas_of(image, node).filter(|(id, ..)| is_electable(id)) {
+        let is_lost = match dirs.of_partition(&name) {
+            Some(dir) => {
+                had_records(dirs, &name)
+                    && matches!(read_partition_metadata(&dir.path().join(name.to_string())), Ok(None))
+            }
+            None => had_records(dirs, &name) || (!directory.is_reserved() && !online.contains(&directory)),
+        };
+        if is_lost {
+            dirs.note_loss(id, Loss::All);
+        }
+    }
 }
 
 /// Renames the log of a topic that was deleted, or of a replica that was reassigned, while the broker was away.
@@ -107,18 +127,6 @@ pub(super) fn check_several_dirs(count: usize, image: &MetadataImage) -> Result<
     }
 }
 
-/// As leader of a tiered partition corelog would announce its local log start, below which Java brokers delete remote segments.
-pub fn check_no_remote_tier(node: BrokerId, image: &MetadataImage) -> Result<(), String> {
-    let mut tiered = tiered::topics(image);
-    match tiered.find(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&node))) {
-        Some(topic) => Err(format!(
-            "topic {} has {KEY}=true and a replica on this broker, but corelog has no tiered storage: reassign it to Java brokers",
-            topic.name
-        )),
-        None => Ok(()),
-    }
-}
-
 /// What to do about a local metadata log that cannot be opened.
 pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
     if config.role.has_controller() || matches!(error, StoreError::MetadataVersion(_) | StoreError::Io(..)) {
@@ -138,7 +146,7 @@ mod tests {
     use crate::protocol::messages::{ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord};
 
     #[test]
-    fn tiered_replicas_and_unrecorded_directories_are_refused_by_key() {
+    fn tiered_topics_are_recognized_and_unrecorded_directories_are_refused_by_key() {
         let (topic_id, key) = (Uuid([7; 16]), "remote.storage.enable");
         let records = [
             FeatureLevelRecord { name: "metadata.version".into(), feature_level: METADATA_VERSION_DIRECTORIES - 1 }
@@ -151,8 +159,8 @@ mod tests {
         let mut loader = Loader::default();
         loader.apply(&records, Default::default()).unwrap();
         let image = loader.image();
-        assert!(check_no_remote_tier(BrokerId(1), image).unwrap_err().contains(key));
+        assert!(is_tiered(image, "t") && !is_tiered(image, "other"));
         assert!(check_several_dirs(2, image).unwrap_err().contains("log.dirs"));
-        assert_eq!((check_no_remote_tier(BrokerId(2), image), check_several_dirs(1, image)), (Ok(()), Ok(())));
+        assert_eq!(check_several_dirs(1, image), Ok(()));
     }
 }

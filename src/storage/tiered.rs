@@ -6,10 +6,20 @@ use crate::metadata::{MetadataImage, ResourceType, TopicImage};
 
 pub(super) const KEY: &str = "remote.storage.enable";
 
+/// Why a member keeps a replica of such a topic offline.
+pub const TIERED_CAUSE: &str = "the topic has remote.storage.enable=true, but corelog has no tiered storage";
+
+/// Whether `topic` has tiered storage switched on.
+pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
+    image.config_value(ResourceType::Topic, topic, KEY).is_some_and(is_true)
+}
+
 /// The topics that have tiered storage switched on.
 pub(super) fn topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
-    let is_tiered = |name: &&str| image.config_value(ResourceType::Topic, name, KEY).is_some_and(is_true);
-    image.configured(ResourceType::Topic).filter(is_tiered).filter_map(|name| Some(&**image.topic_by_name(name)?))
+    image
+        .configured(ResourceType::Topic)
+        .filter(|name| is_tiered(image, name))
+        .filter_map(|name| Some(&**image.topic_by_name(name)?))
 }
 
 /// For a standalone node, which opens every partition.

@@ -29,6 +29,15 @@ groups:
         expr: corelog_log_dir_full == 1
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.logDirectory }} of {{ $labels.instance }} is full: produce requests to it are refused"}
+      - alert: LogDirStalled
+        expr: corelog_log_dir_stalled == 1
+        labels: {severity: critical}
+        annotations: {summary: "writes to {{ $labels.logDirectory }} of {{ $labels.instance }} hang"}
+      - alert: UnhealthyReplicas
+        expr: corelog_unhealthy_replicas > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} replicas of {{ $labels.instance }} are {{ $labels.fault }}; /health names them"}
       - alert: LogDirFillsUp
         expr: corelog_log_dir_free_bytes / corelog_log_dir_total_bytes < 0.15
         for: 10m

@@ -62,11 +62,12 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
 fn dirs(dirs: &[DirFacts], out: &mut Text) {
     let failed = dirs.iter().filter(|dir| dir.failed).count();
     out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.", failed);
-    let of_dir: [(&str, &str, fn(&DirFacts) -> u64); 4] = [
+    let of_dir: [(&str, &str, fn(&DirFacts) -> u64); 5] = [
         ("kafka_log_logmanager_logdirectoryoffline", "1 if the log directory is offline, else 0.", |d| {
             u64::from(d.failed)
         }),
         ("corelog_log_dir_full", "1 if the log directory's disk is full, else 0.", |d| u64::from(d.full)),
+        ("corelog_log_dir_stalled", "1 if a write to the log directory hangs, else 0.", |d| u64::from(d.stalled)),
         ("corelog_log_dir_free_bytes", "Free space on the log directory's file system, in bytes.", |d| d.free_bytes),
         ("corelog_log_dir_total_bytes", "Size of the log directory's file system, in bytes.", |d| d.total_bytes),
     ];

@@ -10,6 +10,7 @@ mod machine;
 mod membership;
 mod quorum;
 mod quotas;
+mod replica_faults;
 mod replication;
 mod requests;
 mod share;
@@ -48,6 +49,7 @@ pub(super) struct DirFacts {
     path: String,
     failed: bool,
     full: bool,
+    stalled: bool,
     free_bytes: u64,
     total_bytes: u64,
 }
@@ -67,6 +69,7 @@ pub(super) struct Snapshot {
     cores: Vec<CoreFacts>,
     image: Arc<MetadataImage>,
     dirs: Vec<DirFacts>,
+    replica_faults: replica_faults::FaultCounts,
     /// Logs and bytes.
     left_to_recover: (usize, u64),
     certificates: certificates::CertificateFacts,
@@ -90,6 +93,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
+    let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -104,6 +108,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             cores,
             image,
             dirs: dirs(&shared.log_dirs),
+            replica_faults,
             left_to_recover: shared.log_dirs.left_to_recover(),
             certificates: certificates::CertificateFacts::of(&shared.tls),
             machine: super::machine::ask(),
@@ -136,12 +141,20 @@ fn dirs(log_dirs: &LogDirs) -> Vec<DirFacts> {
         let space = if failed { None } else { fs::free_and_total_bytes(dir.path()).ok() };
         let (free_bytes, total_bytes) = space.unwrap_or_default();
         let path = dir.path().display().to_string();
-        DirFacts { path, failed, full: dir.health().is_full(), free_bytes, total_bytes }
+        DirFacts {
+            path,
+            failed,
+            full: dir.health().is_full(),
+            stalled: dir.health().is_stalled(),
+            free_bytes,
+            total_bytes,
+        }
     });
     let unusable = log_dirs.offline().iter().map(|path| DirFacts {
         path: path.display().to_string(),
         failed: true,
         full: false,
+        stalled: false,
         free_bytes: 0,
         total_bytes: 0,
     });
@@ -156,6 +169,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     requests::write(&snapshot.cores, &mut out);
     requests::write_budget(snapshot.request_budget, &mut out);
     topics::write(snapshot, &mut out);
+    snapshot.replica_faults.write(&mut out);
     membership::write(snapshot, &mut out);
     quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);
     groups::write(&snapshot.cores, &mut out);

@@ -103,9 +103,11 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
 }
 
 fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
-    let dir = DirFacts { path: "/data".into(), failed: true, full: false, free_bytes: 1, total_bytes: 2 };
+    let dir =
+        DirFacts { path: "/data".into(), failed: true, full: false, stalled: false, free_bytes: 1, total_bytes: 2 };
     Snapshot {
         node: BrokerId(1),
+        replica_faults: Default::default(),
         cluster_id: "c".into(),
         started: TimestampMs(1_700_000_000_000),
         uptime_ms: 10_000,

@@ -1,4 +1,5 @@
 //! Tells the controller in which log directory each replica is (KIP-858), so that a failed disk moves the right leaders.
+//! A replica that cannot do its job is reported in the directory `LOST`.
 //!
 //! The metadata is compared with the disk whenever either changes. A report that was overtaken therefore corrects itself.
 
@@ -9,8 +10,9 @@ use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
 use crate::peer::Backoff;
 use crate::protocol::messages::AssignReplicasToDirsRequest;
 use crate::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use crate::replication::ReplicaStanding;
 use crate::ring::runtime;
-use crate::shard::{ControllerChannel, Shard};
+use crate::shard::ControllerChannel;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,19 +29,20 @@ type Assignment = (Uuid, TopicIdPartition);
 pub async fn run(member: Rc<Member>) {
     loop {
         let changed = member.shard.membership.directories_changed.listen();
-        report(&member.shard).await;
+        report(&member).await;
         changed.await;
     }
 }
 
 /// Returns when the controller has accepted every difference.
-pub async fn report(shard: &Rc<Shard>) {
+pub async fn report(member: &Member) {
+    let shard = &member.shard;
     let unchecked = &shard.membership.unchecked_directories;
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let image = shard.image();
         let replicas = std::iter::from_fn(|| unchecked.borrow_mut().pop_first());
-        let assignments = next_batch(replicas.filter_map(|id| Some((unreported_directory(shard, &image, id)?, id))));
+        let assignments = next_batch(replicas.filter_map(|id| Some((unreported_directory(member, &image, id)?, id))));
         if assignments.is_empty() {
             return;
         }
@@ -65,15 +68,22 @@ pub async fn report(shard: &Rc<Shard>) {
     }
 }
 
-/// The directory of a replica, if `image` has another one.
-fn unreported_directory(shard: &Shard, image: &MetadataImage, id: TopicIdPartition) -> Option<Uuid> {
-    let (node, dirs) = (shard.shared.identity.node_id, &shard.shared.log_dirs);
+/// The directory to report for a replica, if the controller has to hear it.
+fn unreported_directory(member: &Member, image: &MetadataImage, id: TopicIdPartition) -> Option<Uuid> {
+    let shared = &member.shard.shared;
+    let (node, dirs) = (shared.identity.node_id, &shared.log_dirs);
     let topic = image.topic_by_id(&id.topic_id).filter(|_| image.metadata_version() >= METADATA_VERSION_DIRECTORIES)?;
-    let recorded = topic.partition(id.partition).filter(|p| p.replicas.contains(&node))?.directory_of(node);
+    let partition = topic.partition(id.partition).filter(|p| p.replicas.contains(&node))?;
+    let (recorded, standing) = (partition.directory_of(node), ReplicaStanding::of(image, partition, node));
     let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
+    let fault = shared.replica_faults.get(&id);
+    if standing.must_be_offline(fault, actual.is_none_or(|dir| !member.unwritable_dirs.borrow().contains(&dir))) {
+        return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(Uuid::LOST);
+    }
     // The controller takes an unassigned replica for online.
     let lost = (recorded.is_reserved() && dirs.is_missing(&id)).then_some(Uuid::LOST);
-    actual.or(lost).filter(|actual| *actual != recorded)
+    let can_lead = |dir| image.broker(node).is_some_and(|broker| broker.is_active() && broker.is_online(dir));
+    actual.or(lost).filter(|actual| *actual != recorded || (standing.awaits_election() && can_lead(*actual)))
 }
 
 fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> {

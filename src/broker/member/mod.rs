@@ -4,15 +4,18 @@
 //! their directories, replicate and listen, and only then ask to be unfenced. Stop: leaderships are handed over first.
 
 mod directories;
+mod disks;
 mod heartbeat;
 mod lifecycle;
 mod publisher;
 mod reachability;
 mod registration;
+mod repairs;
 mod shutdown;
 
 use super::Failure;
 use super::startup::{self, Startup, unless_ending};
+use crate::base::Uuid;
 use crate::base::local::Event;
 use crate::config::MemberConfig;
 use crate::metadata::MetadataImage;
@@ -21,10 +24,11 @@ use crate::raft::{Driver, ObserverConfig};
 use crate::ring::clock;
 use crate::ring::runtime::{self, Task};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
-use crate::shard::{Ending, Shard, ShardIndex};
+use crate::shard::{Ending, Shard, ShardIndex, repair};
 use crate::storage;
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -41,6 +45,10 @@ struct Member {
     closing: Cell<bool>,
     /// Any of the above, or the facts, changed.
     changed: Event,
+    /// The log directories that are full or stalled, or were a moment ago.
+    unwritable_dirs: RefCell<BTreeSet<Uuid>>,
+    /// A disk blocks a core or the publisher, so the broker asks to be fenced.
+    is_blocked: Cell<bool>,
 }
 
 /// The tasks that the start has begun.
@@ -70,6 +78,8 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         no_leader: RefCell::default(),
         closing: Cell::new(false),
         changed: Event::default(),
+        unwritable_dirs: RefCell::default(),
+        is_blocked: Cell::new(false),
     });
     let mut tasks = Tasks::default();
     let ending = match member.start(startup, &mut tasks).await {
@@ -117,10 +127,17 @@ impl Member {
         shard.cordon_at_start();
         self.publish(image).await;
         tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
+        let mut repairs = repairs::Repairs::default();
+        repairs.perform_due(shard).await;
         // Unfencing elects leaders, but only among replicas that the controller knows to be in an online directory.
-        let Some(()) = unless_ending(shard, directories::report(shard)).await else { return Ok(()) };
+        let Some(()) = unless_ending(shard, directories::report(self)).await else { return Ok(()) };
         tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
-        (0..shard.shard_count()).for_each(|core| shard.post(ShardIndex(core), Shard::start_replication));
+        tasks.reporters.push(runtime::spawn(repairs.run(shard.clone())));
+        tasks.reporters.push(runtime::spawn(disks::run(self.clone())));
+        for core in (0..shard.shard_count()).map(ShardIndex) {
+            shard.post(core, Shard::start_replication);
+            shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
+        }
         startup.listen(shard).await?;
         self.lifecycle.borrow_mut().serve();
         shard.membership.heartbeat_wanted.notify();

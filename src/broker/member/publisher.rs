@@ -1,6 +1,6 @@
 //! Hands committed metadata to the cores. A task of its own, so that slow opening of logs never hides a controller fail-over.
 
-use super::{Member, registration};
+use super::{Member, registration, repairs};
 use crate::broker::controller::QuorumEvent;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::peer::{Connection, Node};
@@ -8,7 +8,7 @@ use crate::raft::QuorumHost;
 use crate::ring::mailbox::Receiver;
 use crate::shard::Ending;
 use crate::shard::cluster::membership::BrokerState;
-use crate::storage::{self, takeover};
+use crate::storage::takeover;
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -51,11 +51,6 @@ pub async fn run(member: Rc<Member>) {
     while let Some(image) = member.until(next).await {
         if let Some(why) = member.replaced_in(&image) {
             // The leaderships in this image are the other process's.
-            return member.shard.end(Ending::Failed(why));
-        }
-        if !image.shares_content_with(&member.shard.image())
-            && let Err(why) = storage::member::check_no_remote_tier(member.shard.shared.identity.node_id, &image)
-        {
             return member.shard.end(Ending::Failed(why));
         }
         if member.shard.image().acls().is_empty()
@@ -109,6 +104,7 @@ impl Member {
         let all = delta.features_changed.then(|| MetadataDelta::all_of(image));
         let changed = all.as_ref().unwrap_or(delta).changed_partitions(image);
         membership.check_directories(changed.filter(|(_, _, p)| p.replicas.contains(&node)).map(|(id, ..)| id));
+        repairs::follow_tiered_topics(&self.shard, image, delta);
         if delta.features_changed && registration::is_outdated(&self.shard.shared, image) {
             self.lifecycle.borrow_mut().amend();
         }

@@ -1,6 +1,6 @@
 //! A member's stop: the controlled shutdown, or keeping the session for a restart in place.
 
-use super::{Member, Tasks};
+use super::{Member, Tasks, repairs};
 use crate::base::local::join_all;
 use crate::broker::stop;
 use crate::ring::{clock, runtime};
@@ -47,7 +47,8 @@ impl Member {
             None => shard.shared.log_dirs.leave_unrecovered(),
         }
         stop::stop_serving(shard).await;
-        let keeps_session = *ending == Ending::Restart && !self.has_unrecorded_isr_changes().await;
+        let may_lack_records = repairs::leave_unclean(shard);
+        let keeps_session = *ending == Ending::Restart && !may_lack_records && !self.has_unrecorded_isr_changes().await;
         let closed = stop::close_logs(shard).await;
         // The local metadata log is only a copy, so the logs are clean even if closing it fails.
         self.closing.set(true);

@@ -148,6 +148,11 @@ impl PartitionRegistration {
         self.replicas.first() == Some(&self.leader)
     }
 
+    /// True where the controller may elect `broker` without an unclean election being asked for.
+    pub fn is_electable(&self, broker: BrokerId) -> bool {
+        [&self.isr, &self.elr, &self.last_known_elr].iter().any(|brokers| brokers.contains(&broker))
+    }
+
     /// True while a reassignment is under way.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

@@ -62,6 +62,10 @@ pub struct Membership {
     pub unchecked_directories: RefCell<BTreeSet<TopicIdPartition>>,
     /// `unchecked_directories` has grown.
     pub directories_changed: Event,
+    /// A replica got a fault, or another one.
+    pub faults_changed: Event,
+    /// A write found a log directory full.
+    pub log_dir_full: Event,
 }
 
 impl Membership {

@@ -45,6 +45,11 @@ impl Cleaner {
     pub(in crate::shard) fn is_busy(&self, id: &TopicIdPartition) -> bool {
         self.busy.borrow().contains(id)
     }
+
+    /// A log was replaced, so it may be cleanable again.
+    pub(in crate::shard) fn forget(&self, id: &TopicIdPartition) {
+        self.uncleanable.borrow_mut().remove(id);
+    }
 }
 
 /// A core's most urgent log, and when it has to be asked again.
@@ -328,6 +333,7 @@ impl Shard {
             CleanError::Write(e) => self.disk_failed(&partition, e),
             CleanError::Read(_) | CleanError::Uncleanable { .. } => {
                 self.maintenance.cleaner.uncleanable.borrow_mut().insert(id);
+                partition.suspect(partition.start_offset()..partition.written_offset());
                 tracing::error!(
                     topic = %partition.name.topic, partition = %partition.name, %error,
                     "the partition is uncleanable and will not be compacted until the next start"

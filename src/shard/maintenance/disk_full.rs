@@ -62,6 +62,7 @@ impl Shard {
             "log dir is full: writes are refused until there is space; lower retention, delete topics or enlarge \
              the disk"
         );
+        self.post(CONTROLLER, |first| first.membership.log_dir_full.notify());
         let (shard, dir) = (self.clone(), dir.to_path_buf());
         runtime::spawn_background(async move {
             let path = dir.clone();

@@ -3,13 +3,13 @@
 use super::by_topic;
 use super::throttles::Side;
 use crate::base::local::Event;
-use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition, Uuid};
 use crate::peer::Connection;
 use crate::protocol::ApiKey;
 use crate::protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
 };
-use crate::replication::{FetchPosition, FetchSession, NextFetch};
+use crate::replication::{FetchPosition, FetchSession, NextFetch, ReplicaFault};
 use crate::ring::runtime;
 use crate::shard::Shard;
 use futures_lite::future::or;
@@ -77,7 +77,13 @@ impl Shard {
     fn fetcher_for(&self, id: &TopicIdPartition) -> Option<(FetcherId, LeaderEpoch)> {
         let (leader, epoch) = self.partition(id).filter(|_| self.replication.started.get())?.follows()?;
         let node = self.shared.identity.node_id;
-        self.with_image(|image| image.partition(id).filter(|it| it.replicas.contains(&node)).map(drop))?;
+        let directory = self.with_image(|image| {
+            Some(image.partition(id).filter(|it| it.replicas.contains(&node))?.directory_of(node))
+        })?;
+        // Fetching would take an offline replica back into the ISR. An incomplete one has no other way out of the ELR.
+        if directory == Uuid::LOST && self.shared.replica_faults.get(id) != Some(ReplicaFault::Incomplete) {
+            return None;
+        }
         if self.with_image(|image| image.broker(node).is_some_and(|it| it.in_controlled_shutdown))
             && !self.is_in_isr(id)
         {

@@ -18,7 +18,7 @@ use super::{CONTROLLER, Shard};
 use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::config::ReplicaSelector;
 use crate::metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, PartitionRegistration};
-use crate::partition::Partition;
+use crate::partition::{Partition, SuspectLogs};
 use crate::replication::RefusedBatches;
 use crate::ring::runtime;
 use std::cell::{Cell, RefCell};
@@ -34,6 +34,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub struct Replication {
     /// For the metrics.
     pub stats: ReplicationStats,
+    /// The logs that reads found suspect.
+    pub(super) suspect_logs: Rc<SuspectLogs>,
     started: Cell<bool>,
     fetchers: fetcher::Fetchers,
     sessions: follower_reads::Sessions,
@@ -140,6 +142,7 @@ impl Shard {
                 continue;
             }
             for partition in self.open_partitions() {
+                partition.suspect_stuck_follower(interval, now);
                 if partition.remove_lagging_followers(lag_max, now) {
                     self.replication.isr_changes.submit(partition.id);
                 }

@@ -1,0 +1,116 @@
+//! Evidence that a log has lost records which were on the device, as after a mistaken `rm` or a file system repair.
+
+use super::core::Log;
+use super::dir::{CheckpointEntry, LogDir, random_id};
+use super::dirs::{LogDirs, locked};
+use super::epochs::Epochs;
+use super::files::{LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
+use super::found::Found;
+use super::names;
+use crate::base::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::ring::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// What a log lacks when it is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The whole log.
+    All,
+    /// The records before this offset, which it had reached.
+    End(Offset),
+    /// The segment that held this offset.
+    Segment(Offset),
+}
+
+impl std::fmt::Display for Loss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::All => f.write_str("the log starts empty"),
+            Self::End(offset) => write!(f, "the log ends before offset {offset}, which it had reached"),
+            Self::Segment(offset) => write!(f, "the segment with offset {offset} is missing"),
+        }
+    }
+}
+
+/// What the files and checkpoints promise before a log is recovered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expected {
+    end: Offset,
+    missing_segment: Option<Offset>,
+}
+
+impl Expected {
+    /// After an unclean shutdown a shorter log is normal, and so are the remains of a deletion or compaction. Blocking.
+    pub(super) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, is_compacted: bool) -> Self {
+        let first = found.segments.keys().next().copied().unwrap_or_default();
+        let is_flushed_middle = |base: Offset| !is_compacted && first < base && base < known.recovery_point;
+        let mut orphans = found.orphaned_indexes.iter().copied();
+        let orphan = orphans.find(|base| *base >= known.log_start && (was_clean || is_flushed_middle(*base)));
+        // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
+        let lacks_start =
+            was_clean && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
+        Self {
+            end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
+            missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
+        }
+    }
+
+    fn loss(self, log: &Log) -> Option<Loss> {
+        let end = (log.end_offset() < self.end).then_some(Loss::End(self.end));
+        end.or(self.missing_segment.filter(|base| *base < log.end_offset()).map(Loss::Segment))
+    }
+}
+
+fn has_epoch_at_zero(path: &Path) -> bool {
+    let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
+    Epochs::decode(&String::from_utf8_lossy(&text))
+        .is_some_and(|it| it.entries().first().is_some_and(|it| it.start == Offset::ZERO))
+}
+
+impl LogDirs {
+    /// Notes a loss for whoever opens the log next. A loss that is already noted stays.
+    pub fn note_loss(&self, id: TopicIdPartition, loss: Loss) {
+        locked(&self.losses).entry(id).or_insert(loss);
+    }
+
+    /// What the log that was just opened lacks.
+    pub fn take_loss(&self, id: &TopicIdPartition) -> Option<Loss> {
+        locked(&self.losses).remove(id)
+    }
+
+    pub(super) fn compare_with_expected(&self, id: TopicIdPartition, log: &Log, expected: Expected) {
+        if let Some(loss) = expected.loss(log) {
+            self.note_loss(id, loss);
+        }
+    }
+
+    /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.
+    pub fn discard(&self, id: TopicIdPartition, name: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        let Some(dir) = self.of_partition(name) else { return Ok(None) };
+        let (path, stray) = (log_path(dir, name), dir.path().join(names::suffixed(name, random_id(), names::STRAY)));
+        let exists = fs::exists(&path);
+        if exists {
+            fs::rename(&path, &stray)?;
+        }
+        locked(&self.losses).insert(id, Loss::All);
+        dir.forget(name);
+        dir.write_checkpoints()?;
+        Ok(exists.then_some(stray))
+    }
+
+    /// Rewrites `partition.metadata` if it is malformed. True if it was. Blocking.
+    pub fn restore_topic_id(&self, name: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
+        let Some(path) = self.of_partition(name).map(|dir| log_path(dir, name)) else { return Ok(false) };
+        match read_partition_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                restore_partition_metadata(&path, topic_id).map(|()| true)
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+fn log_path(dir: &LogDir, name: &TopicPartition) -> PathBuf {
+    dir.path().join(name.to_string())
+}

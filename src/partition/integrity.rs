@@ -1,0 +1,151 @@
+//! Finding damage in an open log. Reads only raise a suspicion, which a task of the core then verifies.
+
+use super::Partition;
+use crate::base::local::Event;
+use crate::base::{Instant, Offset, TopicIdPartition};
+use crate::log::{Read, ReadError, ReadPlan};
+use crate::record::legacy::is_legacy;
+use crate::record::{BatchError, BatchView};
+use crate::ring::errno;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// One step of a verification reads so much, or one larger batch.
+const VERIFY_BYTES: u32 = 1 << 20;
+
+/// The logs of one core that may be damaged, each with one range of offsets.
+#[derive(Default)]
+pub struct SuspectLogs {
+    ranges: RefCell<BTreeMap<TopicIdPartition, Range<Offset>>>,
+    added: Event,
+}
+
+impl SuspectLogs {
+    /// Waits for a suspicion.
+    pub async fn next(&self) -> (TopicIdPartition, Range<Offset>) {
+        loop {
+            let added = self.added.listen();
+            let first = self.ranges.borrow_mut().pop_first();
+            match first {
+                Some(first) => return first,
+                None => added.await,
+            }
+        }
+    }
+}
+
+/// The result of one step of a verification.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The batches before this offset are intact.
+    Intact(Offset),
+    /// Records are missing between two segments that do not look compacted. The next segment begins at this offset.
+    Gap(Offset),
+    /// The same, but the next segment has gaps too.
+    Compacted,
+    /// With the reason.
+    Damaged(String),
+    /// There is nothing to read, the log changed meanwhile, or the process lacks resources.
+    Unknown,
+}
+
+#[derive(Default)]
+pub(super) struct Integrity {
+    /// Unset on a standalone node, which has no other copy.
+    suspects: OnceCell<Rc<SuspectLogs>>,
+    refuses_gaps: Cell<bool>,
+    /// The lowest offset of a follower that was behind at the last check, and in how many checks in a row.
+    slowest_follower: Cell<Option<(Offset, u32)>>,
+}
+
+impl Partition {
+    /// From now on reads report what looks like damage, and do not skip a missing segment.
+    pub fn report_damage_to(&self, suspects: &Rc<SuspectLogs>) {
+        self.integrity.suspects.get_or_init(|| suspects.clone());
+        self.integrity.refuses_gaps.set(true);
+    }
+
+    /// Lets reads skip missing offsets, as in Kafka.
+    pub fn accept_gaps(&self) {
+        self.integrity.refuses_gaps.set(false);
+    }
+
+    /// Asks for a verification of these offsets.
+    pub fn suspect(&self, offsets: Range<Offset>) {
+        if let Some(suspects) = self.integrity.suspects.get() {
+            suspects.ranges.borrow_mut().entry(self.id).or_insert(offsets);
+            suspects.added.notify();
+        }
+    }
+
+    /// The leader sends batches without reading them, so a wrong checksum shows only as a follower that fetches the same
+    /// offset again and again. To be called once per `interval`.
+    pub fn suspect_stuck_follower(&self, interval: Duration, now: Instant) {
+        let end = self.written_offset();
+        let slowest = self.with_isr(|isr| isr.slowest_fetch_offset(interval, now)).flatten().filter(|at| *at < end);
+        let before = self.integrity.slowest_follower.get();
+        let checks = before.filter(|(at, _)| Some(*at) == slowest).map_or(1, |(_, checks)| checks.saturating_add(1));
+        self.integrity.slowest_follower.set(slowest.map(|at| (at, checks)));
+        if let Some(at) = slowest.filter(|_| checks == 2) {
+            self.suspect(at..at.plus(1));
+        }
+    }
+
+    /// True where a read from `offset` would skip the end of a segment in a log that is not compacted.
+    pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
+        plan.segment > offset && self.integrity.refuses_gaps.get() && !self.with_log(|log| log.config().compact)
+    }
+
+    /// Reads the batches from `offset` on and checks them.
+    pub async fn verify(&self, offset: Offset) -> Verdict {
+        let generation = self.settled_generation().await;
+        let verdict = match self.read_and_check(offset).await {
+            Ok(verdict) => verdict,
+            Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Damaged(error.to_string()),
+            Err(ReadError::Io(_) | ReadError::Offline | ReadError::OutOfRange { .. }) => Verdict::Unknown,
+        };
+        let has_changed = self.settled_generation().await != generation || offset < self.start_offset();
+        if has_changed { Verdict::Unknown } else { verdict }
+    }
+
+    async fn read_and_check(&self, offset: Offset) -> Result<Verdict, ReadError> {
+        let end = self.written_offset();
+        let plan = match self.with_log(|log| log.read(offset, VERIFY_BYTES, end, true))? {
+            Read::Ready(plan) => plan,
+            Read::Lookup(lookup) => lookup.run().await?,
+        };
+        let Some(range) = &plan.range else { return Ok(Verdict::Unknown) };
+        let bytes = range.file.read(range.position, range.len as usize).await?;
+        if bytes.len() < range.len as usize {
+            return Ok(Verdict::Damaged("the segment file is shorter than what was written to it".into()));
+        }
+        if let Some(aborted) = self.with_log(|log| log.aborted(&plan, offset, end)) {
+            aborted.run().await?;
+        }
+        Ok(match check_batches(&bytes, plan.segment) {
+            Err(error) => Verdict::Damaged(error.to_string()),
+            Ok((_, true)) if self.is_refused_gap(offset, &plan) => Verdict::Gap(plan.segment),
+            Ok((_, false)) if self.is_refused_gap(offset, &plan) => Verdict::Compacted,
+            Ok((next, _)) if next > offset => Verdict::Intact(next),
+            Ok(_) => Verdict::Unknown,
+        })
+    }
+}
+
+/// The offset after the last whole batch, and whether the batches follow `next` and each other without a gap.
+fn check_batches(mut bytes: &[u8], mut next: Offset) -> Result<(Offset, bool), BatchError> {
+    let mut is_contiguous = true;
+    while !bytes.is_empty() && !is_legacy(bytes) {
+        let batch = match BatchView::parse_checked(bytes) {
+            Err(BatchError::Truncated { .. }) => break,
+            parsed => parsed?,
+        };
+        is_contiguous &= batch.header().base_offset() == next;
+        next = Offset(batch.header().last_offset().0.saturating_add(1));
+        bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
+    }
+    Ok((next, is_contiguous))
+}

@@ -1,0 +1,11 @@
+//! A member's replicas that cannot do their job: finding them, and repairing them on their core.
+//! `broker::member::repairs` says when. See docs/UNHEALTHY_REPLICAS.md.
+
+mod detection;
+mod faults;
+mod steps;
+
+pub use detection::verify_suspects;
+pub(super) use detection::{close_broken, note_opened, note_unopened};
+pub use faults::{FaultRecord, ReplicaFaults, set_fault};
+pub use steps::repair;

@@ -1,0 +1,272 @@
+"""A replica with a full, stalled or damaged disk gives way, says why, and returns by itself."""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+
+import pytest
+from kafka.record.memory_records import MemoryRecords
+
+from harness.cluster import CORELOG, JAVA, wait_for
+from harness.loopfs import FaultyFs, LoopFs
+from harness.observe import get, metric
+from harness.paths import SCRATCH
+from harness.process import run
+
+pytestmark = pytest.mark.corelog
+KAFKA_STORAGE_ERROR = 56
+#: only the mechanism under test may take a replica out of the ISR within a scenario's deadline
+NEVER_LAGS = {"replica_lag_time_max_ms": 600_000}
+RECORDS = [b"%d " % n + bytes(400_000) for n in range(7)]
+
+
+@pytest.fixture(scope="module")
+def nodes(module_clusters):
+    return module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], replica_lag_time_max_ms=4000)
+
+
+@pytest.fixture
+def cluster(nodes):
+    return nodes.start()
+
+
+@pytest.fixture
+def disk():
+    disk = LoopFs(SCRATCH / f"replica-{os.getpid()}", "ext4", 32)
+    yield disk
+    disk.remove()
+
+
+@pytest.fixture
+def slow_disk():
+    disk = FaultyFs(SCRATCH / f"stalled-{os.getpid()}", "ext4", 32, "sync")
+    yield disk
+    disk.remove()
+
+
+def start_with_disk(cluster, disk):
+    """Broker 1 has its logs on `disk`, and its metadata elsewhere."""
+    cluster[1].log_dirs = [disk.path / "data"]
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+    return cluster.start()
+
+
+def health(broker):
+    return json.loads(get(broker, "/health")[1])
+
+
+def write(cluster, topic, value, partition=0, via=None):
+    """Asks `via` for the leader, and retries as a producer does."""
+
+    def accepted():
+        leader = cluster.wait_for_leader(topic, partition=partition, via=via)
+        return cluster.produce(topic, [value], partition, timeout_ms=2000, via=leader) == 0
+
+    wait_for(accepted, f"{topic} takes a record", 60)
+
+
+def read(cluster, topic):
+    """All values, as a consumer gets them: it retries after an error, and skips what the leader skips."""
+    end, found = cluster.high_watermark(topic), {}
+
+    def is_complete():
+        partitions = [{"Partition": 0, "FetchOffset": max(found, default=-1) + 1, "PartitionMaxBytes": 1 << 20, "CurrentLeaderEpoch": -1}]
+        response = cluster.ask(1, 11, cluster.wait_for_leader(topic), ReplicaId=-1, MaxBytes=1 << 20, SessionEpoch=-1, Topics=[{"Topic": topic, "Partitions": partitions}])
+        batches = MemoryRecords(response["Responses"][0]["Partitions"][0]["Records"] or b"")
+        while batches.has_next():
+            found.update({record.offset: record.value for record in batches.next_batch()})
+        return end - 1 in found
+
+    wait_for(is_complete, lambda: f"{topic} is read up to {end}: {list(found)}", 60)
+    return list(found.values())
+
+
+def with_segments(cluster, topic, replicas=(1, 2, 3), **configs):
+    """A topic of four segments. Returns those of broker 1."""
+    cluster.create_topic(topic, [replicas], segment_bytes=1 << 20, **configs)
+    for value in RECORDS:
+        assert cluster.produce(topic, [value]) == 0
+    cluster.wait_for_equal_replicas(topic)
+    return sorted(cluster[1].partition_dir(topic).glob("*.log"))
+
+
+def wait_for_repair(cluster, topic):
+    """Broker 1 is online, in sync and has every record, and no old log is left."""
+    cluster.wait_for_state(topic, lambda state: state.isr == set(state.replicas) and not state.offline, "all replicas are back")
+    assert len(cluster.wait_for_equal_replicas(topic)) >= len(RECORDS)
+    wait_for(lambda: not list(cluster[1].data.glob(f"{topic}-0.*")), "the old log is deleted", 30)
+
+
+@pytest.mark.loop_mount
+@pytest.mark.parametrize("controller", [CORELOG, JAVA])
+def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, controller):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, CORELOG, controllers=[controller], **NEVER_LAGS), disk)
+    for topic, replicas in {"led": [1, 2, 3], "followed": [2, 3, 1], "idle": [1, 2, 3], "single": [1]}.items():
+        cluster.create_topic(topic, [replicas], min_insync_replicas=2)
+        write(cluster, topic, b"before")
+    with open(disk.path / "filler", "wb", buffering=0) as file:
+        while not health(cluster[1])["full_log_dirs"]:
+            with contextlib.suppress(OSError):
+                while True:
+                    file.write(bytes(1 << 16))
+            cluster.produce("single", [bytes(900_000)])
+        for topic in ("led", "followed", "idle"):
+            cluster.wait_for_state(topic, lambda state: (state.isr, state.offline) == ({2, 3}, {1}), "broker 1 gives way")
+        write(cluster, "led", b"meanwhile")
+        write(cluster, "followed", b"meanwhile")
+        assert read(cluster, "single")[0] == b"before" and cluster.produce("single", [b"refused"]) == KAFKA_STORAGE_ERROR
+        cluster.create_topic("new", [[1, 2, 3]])
+        write(cluster, "new", b"meanwhile")
+    (disk.path / "filler").unlink()
+    for topic in ("led", "followed", "idle", "new"):
+        cluster.wait_for_state(topic, lambda state: (state.isr, state.offline) == ({1, 2, 3}, set()), "broker 1 is back")
+        cluster.wait_for_equal_replicas(topic)
+    cluster.move_leader("led", 1)
+    assert read(cluster, "led") == [b"before", b"meanwhile"]
+
+
+@pytest.mark.loop_mount
+def test_replicas_on_a_disk_that_does_not_flush_give_way_and_return(slow_disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, **NEVER_LAGS)
+    start_with_disk(cluster, slow_disk).create_topic("flushed", [[1, 2]], flush_messages=1)
+    write(cluster, "flushed", b"before")
+    slow_disk.device.process.send_signal(signal.SIGSTOP)
+    try:
+        cluster.produce("flushed", [b"stuck"], timeout_ms=100)
+        cluster.wait_for_leader("flushed", 2, via=cluster[2])
+        write(cluster, "flushed", b"meanwhile", via=cluster[2])
+        wait_for(lambda: "log dir is stalled" in cluster[1].log.read_text(), "the log names the cause", 30)
+    finally:
+        slow_disk.device.process.send_signal(signal.SIGCONT)
+    cluster.wait_for_isr("flushed")
+    assert b"meanwhile" in cluster.wait_for_equal_replicas("flushed")[-1]
+    assert metric(cluster[1], "corelog_log_dir_stalled") == 0
+
+
+@pytest.mark.loop_mount
+def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, **NEVER_LAGS)
+    cluster[1].configure(corelog_shards=4)
+    start_with_disk(cluster, disk).create_topic("frozen", [[1, 2]] * 4)
+    for partition in range(4):
+        write(cluster, "frozen", b"before", partition)
+    # Partitions go round the cores from a place that the topic id gives. The first core sends the heartbeats.
+    on_second_core = (1 - (cluster.metadata("frozen")["Topics"][0]["TopicId"].int >> 96)) % 4
+    run(["fsfreeze", "--freeze", disk.path])
+    try:
+        data = [{"Name": "frozen", "PartitionData": [{"Index": on_second_core, "Records": cluster[1].batches("frozen")[0]}]}]
+        with pytest.raises(TimeoutError):
+            cluster.ask(0, 9, cluster[1], timeout=1, Acks=1, TimeoutMs=30000, TopicData=data)
+        wait_for(lambda: cluster.unfenced(cluster[2]) == {2}, "broker 1 is fenced", 60)
+        for partition in range(4):
+            write(cluster, "frozen", b"meanwhile", partition, via=cluster[2])
+    finally:
+        run(["fsfreeze", "--unfreeze", disk.path])
+    for partition in range(4):
+        cluster.wait_for_isr("frozen", partition=partition)
+        cluster.wait_for_equal_replicas("frozen", partition)
+
+
+def remove(segment, suffixes="*"):
+    for file in segment.parent.glob(f"{segment.stem}.{suffixes}"):
+        file.unlink()
+
+
+def overwrite(file, position, data):
+    with open(file, "r+b") as opened:
+        opened.seek(position)
+        opened.write(data)
+
+
+DAMAGE = {
+    "first-segment": lambda segments: remove(segments[0]),
+    "middle-segment": lambda segments: remove(segments[1]),
+    "middle-log-file": lambda segments: segments[1].unlink(),
+    "last-segment": lambda segments: remove(segments[-1]),
+    "short-segment": lambda segments: os.truncate(segments[1], 500_000),
+    "short-last-segment": lambda segments: os.truncate(segments[-1], 1000),
+    "batch-header": lambda segments: overwrite(segments[1], 0, bytes(100)),
+    "malformed-id": lambda segments: (segments[0].parent / "partition.metadata").write_text("garbage\n"),
+    "missing-id": lambda segments: (segments[0].parent / "partition.metadata").unlink(),
+}
+
+
+def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(cluster):
+    segments = {topic: with_segments(cluster, topic, min_insync_replicas=2) for topic in DAMAGE}
+    for id in (3, 2, 1):
+        cluster[id].stop()
+    for topic, damage in DAMAGE.items():
+        damage(segments[topic])
+    cluster[1].start()
+    report = health(cluster[1])
+    assert report["status"] == "degraded" and {it["partition"]: it["fault"] for it in report["replica_faults"]} == {
+        "first-segment-0": "damaged", "middle-log-file-0": "damaged", "last-segment-0": "incomplete",
+        "short-last-segment-0": "incomplete", "malformed-id-0": "unopened", "missing-id-0": "incomplete",
+    }
+    assert metric(cluster[1], "corelog_unhealthy_replicas", fault="incomplete") == 3
+    cluster.start()
+    for topic in DAMAGE:
+        cluster.wait_for_state(topic, lambda state: state.isr >= {2, 3}, "the intact replicas are in sync")
+        assert read(cluster, topic) == RECORDS, topic
+    for topic in DAMAGE.keys() - {"missing-id"}:
+        wait_for_repair(cluster, topic)
+    assert len(cluster.wait_for_equal_replicas("missing-id")) == len(RECORDS)
+    wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
+    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 6
+
+
+def test_a_leader_whose_partition_directory_is_deleted_stays_up_and_is_rebuilt(cluster):
+    shutil.rmtree(with_segments(cluster, "deleted")[0].parent)
+    # The second record needs a new segment.
+    for value in RECORDS[:2]:
+        write(cluster, "deleted", value)
+    assert cluster[1].running() and read(cluster, "deleted")[: len(RECORDS)] == RECORDS
+    wait_for_repair(cluster, "deleted")
+
+
+def test_a_wrong_checksum_that_stops_a_new_follower_moves_the_leadership(cluster):
+    overwrite(with_segments(cluster, "flipped", replicas=[1, 2])[1], 200_000, b"flipped")
+    cluster.reassign("flipped", [1, 2, 3])
+    wait_for_repair(cluster, "flipped")
+    assert not any(b"flipped" in batch for batch in cluster[1].batches("flipped"))
+
+
+@pytest.mark.parametrize("controller", [CORELOG, JAVA])
+def test_a_last_replica_serves_what_it_has(make_cluster, controller):
+    cluster = make_cluster(CORELOG, controllers=[controller]).start()
+    segments = {topic: with_segments(cluster, topic, replicas=[1]) for topic in ("middle-segment", "last-segment", "malformed-id")}
+    cluster[1].stop()
+    for topic in segments:
+        DAMAGE[topic](segments[topic])
+    cluster[1].start()
+    assert read(cluster, "middle-segment") == RECORDS[:2] + RECORDS[4:]
+    assert read(cluster, "last-segment") == RECORDS[:6]
+    assert read(cluster, "malformed-id") == RECORDS
+    assert [it["partition"] for it in health(cluster[1])["replica_faults"]] == ["middle-segment-0"]
+
+
+def test_only_the_replicas_of_a_tiered_topic_are_offline(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[JAVA])
+    cluster[100].configure(remote_log_storage_system_enable="true", remote_log_storage_manager_class_name="org.example.Store")
+    cluster.start()
+    for topic in ("plain", "switched"):
+        cluster.create_topic(topic, [[1, 2]])
+        write(cluster, topic, b"before")
+
+    def configure(**configs):
+        changes = [{"Name": key.replace("_", "."), "Value": value} for key, value in configs.items()]
+        assert cluster.ask(44, 1, Resources=[{"ResourceType": 2, "ResourceName": "switched", "Configs": changes}])["Responses"][0]["ErrorCode"] == 0
+
+    request = {"Name": "tiered", "NumPartitions": 1, "ReplicationFactor": 2, "Configs": [{"Name": "remote.storage.enable", "Value": "true"}]}
+    assert cluster.ask(19, 7, Topics=[request], timeoutMs=30000)["Topics"][0]["ErrorCode"] == 0
+    configure(remote_storage_enable="true")
+    for topic in ("tiered", "switched"):
+        cluster.wait_for_state(topic, lambda state: (state.leader, state.offline) == (-1, {1, 2}), "the replicas are offline")
+    cluster[1].restart()
+    assert metric(cluster[1], "corelog_unhealthy_replicas", fault="tiered") == 2 and not cluster[1].partition_dir("tiered")
+    write(cluster, "plain", b"after")
+    configure(remote_storage_enable="false", remote_log_delete_on_disable="true")
+    assert read(cluster, "switched") == [b"before"]
+    cluster.wait_for_isr("switched")
