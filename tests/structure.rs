@@ -46,7 +46,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "audit",
         ],
     ),
-    ("controller", &["security", "configs", "topics", "partitions", "brokers"]),
+    ("controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
     ("coordinator", &["share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),

@@ -73,7 +73,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
     let dirs = failed.len() + full.len() + writable;
     let member = Member::of(shard);
-    let quorum = controller_facts(shard).await.map(|controller| controller.quorum);
+    let (quorum, awaited) = controller_facts(shard).await.map(|it| (it.quorum, it.awaited_brokers)).unzip();
     let is_in_quorum = quorum.as_ref().is_some_and(|it| it.leader.is_some() && !it.recovering && !it.disk_full);
     // The broker of a combined node serves during an election.
     let is_active = member.map_or(is_in_quorum || !shard.is_controller(), |it| it.standing() == Standing::Active);
@@ -93,6 +93,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     if let (Some(quorum), Some(report)) = (quorum, report.as_object_mut()) {
         report.insert("quorum_state".into(), quorum.role.into());
         report.insert("active_controller".into(), quorum.leader.map(|id| id.0).into());
+        report.insert("awaited_brokers".into(), awaited.iter().flatten().map(|(id, _)| id.0).collect());
     }
     if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
         report.insert("membership".into(), member.standing().name().into());

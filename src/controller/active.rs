@@ -1,8 +1,10 @@
-//! The state of the quorum's leader that is not in the log: broker sessions and the times of periodic tasks.
+//! The state of the quorum's leader that is not in the log: broker sessions, unclean recovery and the times of
+//! periodic tasks.
 
 use super::brokers::{registration, sessions::Sessions};
 use super::draft::Draft;
 use super::partitions::elections;
+use super::recovery::{Recovery, Timeouts};
 use super::{ControllerConfig, Decision, LocalNode, QuorumView, Refusal, delegation_tokens, features};
 use crate::base::{BrokerId, ErrorCode, Instant, Now};
 use crate::metadata::features::{ELR_VERSION, METADATA_VERSION_LATEST, METADATA_VERSION_TRANSACTIONS};
@@ -20,6 +22,7 @@ const TICK_GAP_MAX: Duration = Duration::from_secs(1);
 pub struct ActiveController {
     config: ControllerConfig,
     sessions: Sessions,
+    recovery: Recovery,
     last_tick: Instant,
     preferred_election: Periodic,
     unclean_election: Periodic,
@@ -47,6 +50,7 @@ impl ActiveController {
         let periodic = |interval| Periodic { interval, last_run: now.mono };
         let response = Self {
             sessions: Sessions::new(image, config.session_timeout, now.mono),
+            recovery: Recovery::default(),
             last_tick: now.mono,
             preferred_election: periodic(config.preferred_election_interval),
             unclean_election: periodic(config.unclean_election_interval),
@@ -63,6 +67,8 @@ impl ActiveController {
         self.sessions.extend(gap.saturating_sub(TICK_GAP_MAX), now.mono);
         let mut draft = Draft::new(image, self.config.node);
         self.sessions.expire(&mut draft, now.mono);
+        self.recovery.check_periodically(now.mono);
+        self.recover(&mut draft, now.mono);
         self.unclean_election.run(now, || elections::elect_unclean_leaders(&mut draft));
         self.preferred_election.run(now, || elections::elect_preferred_leaders(&mut draft));
         self.token_expiry.run(now, || {
@@ -96,6 +102,7 @@ impl ActiveController {
             let text = "Another broker is registered with that broker id, and its session has not expired yet.";
             Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, text))
         } else {
+            other.into_iter().for_each(|broker| self.sessions.note_expiry(broker));
             registration::register_broker(&mut draft, request, quorum)
         };
         draft.finish(response)
@@ -109,8 +116,45 @@ impl ActiveController {
         now: Now,
     ) -> Decision<Result<BrokerHeartbeatResponse, ErrorCode>> {
         let mut draft = Draft::new(image, self.config.node);
-        let response = self.sessions.heartbeat(&mut draft, request, now.mono);
+        let mut response = self.sessions.heartbeat(&mut draft, request, now.mono);
+        if let Ok(response) = &mut response {
+            let broker = BrokerId(request.broker_id);
+            self.recovery.follow(draft.image(), now.mono);
+            self.recovery.take_answers(broker, request.broker_epoch, &request.log_ends);
+            self.recover(&mut draft, now.mono);
+            response.wanted_log_ends = self.recovery.questions_for(broker);
+        }
         draft.finish(response)
+    }
+
+    fn recover(&mut self, draft: &mut Draft, now: Instant) {
+        let timeouts =
+            Timeouts { recovery: self.config.unclean_recovery_timeout, unreadable: self.config.session_timeout };
+        self.recovery.follow(draft.image(), now);
+        self.recovery.elect(draft, &self.sessions, timeouts, now);
+    }
+
+    /// ElectLeaders. An unclean election takes the best log of those that live brokers have reported.
+    pub fn elect_leaders(
+        &mut self,
+        image: &MetadataImage,
+        request: &ElectLeadersRequest,
+        now: Now,
+    ) -> Decision<ElectLeadersResponse> {
+        self.recovery.follow(image, now.mono);
+        let best_log = |id| self.recovery.best_live(id, &self.sessions, now.mono);
+        elections::elect_leaders_by_logs(image, request, self.config.node, &best_log)
+    }
+
+    /// True while a live broker has not reported all its logs of partitions without a leader.
+    pub fn expects_log_ends(&mut self, image: &MetadataImage, now: Now) -> bool {
+        self.recovery.follow(image, now.mono);
+        self.recovery.expects_answers()
+    }
+
+    /// The brokers that partitions without a leader wait for, each with the number of these.
+    pub fn awaited_brokers(&self) -> Vec<(BrokerId, usize)> {
+        self.recovery.awaited().collect()
     }
 
     /// When each registered broker last sent a heartbeat, or when this controller took over.

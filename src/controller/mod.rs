@@ -10,6 +10,7 @@ mod draft;
 mod features;
 mod partitions;
 mod producer_ids;
+mod recovery;
 mod security;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use super::Partition;
 use super::state::{Role, State};
-use crate::base::{LeaderEpoch, Now, Offset};
+use crate::base::{LeaderEpoch, Now, Offset, PartitionEpoch};
 use crate::log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use crate::metadata::PartitionRegistration;
 use crate::replication::FetchPosition;
@@ -54,6 +54,16 @@ impl Partition {
     /// False where the leader or the log changed since `requested`: the response must be dropped.
     pub fn is_at(&self, requested: FetchPosition) -> bool {
         self.fetch_position().is_some_and(|now| FetchPosition { log_start: requested.log_start, ..now } == requested)
+    }
+
+    /// The epoch of the last record and the log end offset, if the partition has no leader in this partition epoch.
+    /// Nothing is appended or truncated then.
+    pub fn end_without_leader(&self, epoch: PartitionEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.state.borrow();
+        let is_current = state.registration().is_some_and(|registration| registration.partition_epoch == epoch);
+        let end = state.log.end_offset();
+        (is_current && matches!(state.role, Role::None))
+            .then(|| (state.log.epoch_at(end.plus(-1)).unwrap_or(LeaderEpoch::UNKNOWN), end))
     }
 
     /// Records that are committed on the leader and missing here; `None` before the first response.

@@ -4,7 +4,7 @@
 //! waits until everything that it saw is committed.
 
 use super::{Circumstances, Shard};
-use crate::base::{ErrorCode, Offset};
+use crate::base::{BrokerId, ErrorCode, Offset};
 use crate::controller::{ActiveController, ControllerConfig, Decision};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::raft::{Quorum, QuorumStatus};
@@ -34,6 +34,8 @@ pub struct ControllerFacts {
     pub quorum: QuorumStatus,
     /// The committed metadata.
     pub image: Arc<MetadataImage>,
+    /// On the active controller: the brokers that partitions without a leader wait for, and how many do.
+    pub awaited_brokers: Vec<(BrokerId, usize)>,
 }
 
 impl Shard {
@@ -125,8 +127,15 @@ impl Shard {
         let (answer, mut answered) = mailbox::channel();
         let ask = move |controller: &Rc<Self>| {
             let (is_active, image) = (controller.is_active_controller(), controller.image());
-            let _ =
-                answer.send(controller.quorum().map(|it| ControllerFacts { is_active, quorum: it.status(), image }));
+            let active = controller.control.active.borrow();
+            let awaited_brokers = active.iter().flat_map(|(_, active)| active.awaited_brokers()).collect();
+            let facts = controller.quorum().map(|it| ControllerFacts {
+                is_active,
+                quorum: it.status(),
+                image,
+                awaited_brokers,
+            });
+            let _ = answer.send(facts);
         };
         self.shared.controller.as_ref()?.send(Box::new(ask)).ok()?;
         answered.recv().await?

@@ -56,6 +56,11 @@ pub fn write(controller: Option<&ControllerFacts>, now: TimestampMs, out: &mut T
         let mut family = out.family(name, if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge }, help);
         quorum.iter().for_each(|quorum| family.sample(&[], value(quorum)));
     }
+    let help = "On the active controller: partitions without a leader that wait for the log of this broker.";
+    let mut family = out.family("corelog_controller_partitions_awaiting_broker", Kind::Gauge, help);
+    for (broker, count) in controller.iter().flat_map(|controller| &controller.awaited_brokers) {
+        family.sample(&[("broker", &broker.to_string())], *count);
+    }
     let help = "State of this node in the metadata quorum, as a label; always 1.";
     let mut family = out.family("kafka_server_raft_metrics_current_state", Kind::Gauge, help);
     quorum.iter().for_each(|quorum| family.sample(&[("state", &quorum.role)], 1));

@@ -71,6 +71,7 @@ impl Sender {
                     want_shut_down,
                     offline_log_dirs,
                     cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
+                    log_ends: self.member.log_ends.take_answers(),
                 };
                 self.heartbeat(&request).await
             }
@@ -111,6 +112,7 @@ impl Sender {
             member.shard.renew_session(sent);
         }
         member.facts().last_heartbeat = Some(now);
+        member.log_ends.ask(response.wanted_log_ends);
         (self.reported_dirs, self.unreported_since) = (request.offline_log_dirs.len(), None);
         Ok(())
     }

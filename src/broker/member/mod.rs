@@ -6,6 +6,7 @@
 mod directories;
 mod heartbeat;
 mod lifecycle;
+mod log_ends;
 mod publisher;
 mod reachability;
 mod registration;
@@ -33,6 +34,7 @@ struct Member {
     shard: Rc<Shard>,
     config: MemberConfig,
     lifecycle: RefCell<Lifecycle>,
+    log_ends: log_ends::LogEnds,
     /// The newest committed metadata, which the cores may not have yet.
     committed: RefCell<Option<Arc<MetadataImage>>>,
     /// Why no active controller is known.
@@ -66,6 +68,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         shard: shard.clone(),
         config,
         lifecycle: RefCell::new(lifecycle),
+        log_ends: log_ends::LogEnds::default(),
         committed: RefCell::default(),
         no_leader: RefCell::default(),
         closing: Cell::new(false),
@@ -122,6 +125,7 @@ impl Member {
         tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
         (0..shard.shard_count()).for_each(|core| shard.post(ShardIndex(core), Shard::start_replication));
         startup.listen(shard).await?;
+        tasks.reporters.push(runtime::spawn(log_ends::run(self.clone())));
         self.lifecycle.borrow_mut().serve();
         shard.membership.heartbeat_wanted.notify();
         let unfenced = || (!self.facts().fenced && self.is_unfenced_in_all_cores()).then_some(());

@@ -2,7 +2,7 @@
 
 use crate::base::ErrorCode;
 use crate::broker::standalone::broker_start;
-use crate::metadata::features::{METADATA_VERSION_DIRECTORIES, REGISTERED};
+use crate::metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED};
 use crate::metadata::{BrokerEndpoint, MetadataImage};
 use crate::protocol::messages::BrokerRegistrationRequest;
 use crate::protocol::messages::broker_registration_request::{Feature, Listener};
@@ -21,12 +21,13 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64) -> BrokerReg
         min_supported_version: feature.min,
         max_supported_version: feature.max,
     });
+    let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
     BrokerRegistrationRequest {
         broker_id: start.id.0,
         cluster_id: (&*shared.identity.cluster_id).into(),
         incarnation_id: start.incarnation_id,
         listeners: start.endpoints.iter().map(listener).collect(),
-        features: features.collect(),
+        features: features.chain([reports]).collect(),
         rack: start.rack.map(Into::into),
         is_migrating_zk_broker: false,
         // Failed ones too: heartbeats report them, and only that moves their leaders.
@@ -44,6 +45,7 @@ pub fn is_outdated(shared: &SharedServices, image: &MetadataImage) -> bool {
         known.features.iter().any(|feature| (&*feature.name, feature.min, feature.max) == (own.name, own.min, own.max))
     });
     !has_features
+        || !known.reports_log_ends()
         || known.rack.as_deref() != start.rack.as_deref()
         || known.endpoints.len() != start.endpoints.len()
         || start.endpoints.iter().any(|endpoint| !known.endpoints.contains(endpoint))

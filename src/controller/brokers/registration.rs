@@ -4,7 +4,7 @@ use crate::base::{BrokerId, ErrorCode, Uuid};
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, Mode, QuorumView, Refusal};
 use crate::metadata::features::{
-    ELR_VERSION, KRAFT_VERSION, METADATA_VERSION_CONTROLLER_REGISTRATION, METADATA_VERSION_DIRECTORIES,
+    KRAFT_VERSION, METADATA_VERSION_CONTROLLER_REGISTRATION, METADATA_VERSION_DIRECTORIES,
 };
 use crate::metadata::image::METADATA_VERSION;
 use crate::metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage};
@@ -44,7 +44,7 @@ pub fn register_broker(
         }
         previous => {
             let is_clean = previous.as_ref().is_some_and(|previous| previous.epoch == request.previous_broker_epoch);
-            match is_clean || image.feature(ELR_VERSION) == 0 {
+            match is_clean {
                 true => draft.remove_from_isrs(id),
                 false => draft.remove_from_isrs_and_elrs(id),
             }

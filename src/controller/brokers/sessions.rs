@@ -13,6 +13,8 @@ use std::time::Duration;
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
+    /// When each broker's session last ran out while it was unfenced.
+    expired_at: BTreeMap<BrokerId, Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +46,8 @@ impl Sessions {
             metadata_offset: Offset(-1),
             shutdown_offset: None,
         };
-        Self { timeout, by_broker: image.brokers().map(|broker| (broker.id, session(broker))).collect() }
+        let by_broker = image.brokers().map(|broker| (broker.id, session(broker))).collect();
+        Self { timeout, by_broker, expired_at: BTreeMap::new() }
     }
 
     fn of(&self, broker: &BrokerRegistration) -> Option<&Session> {
@@ -59,6 +62,19 @@ impl Sessions {
         self.by_broker.iter().map(|(id, session)| (*id, session.last_contact))
     }
 
+    /// Remembers that the session of an unfenced broker has run out.
+    pub fn note_expiry(&mut self, broker: &BrokerRegistration) {
+        let expires = self.of(broker).filter(|_| !broker.fenced).map(|session| session.expires);
+        self.expired_at.extend(expires.map(|at| (broker.id, at)));
+    }
+
+    /// Whether `id` fell silent at about the same time as the last of `brokers`, before a leader among them could
+    /// commit without it. `None` if this controller saw none of them fail.
+    pub fn expired_with_last_of(&self, id: BrokerId, brokers: &[BrokerId]) -> Option<bool> {
+        let last = brokers.iter().filter_map(|id| self.expired_at.get(id)).max()?;
+        Some(self.expired_at.get(&id).is_some_and(|at| last.since(*at) < self.timeout * 2 / 3))
+    }
+
     /// Does not count `pause` against any broker.
     pub fn extend(&mut self, pause: Duration, now: Instant) {
         for session in self.by_broker.values_mut() {
@@ -69,11 +85,13 @@ impl Sessions {
     /// Fences the brokers whose sessions ended. The one that was seen last leaves its ISRs last.
     pub fn expire(&mut self, draft: &mut Draft, now: Instant) {
         self.by_broker.retain(|id, _| draft.image().broker(*id).is_some());
+        self.expired_at.retain(|id, _| self.by_broker.contains_key(id));
         let expired = draft.image().live_brokers().filter(|broker| !self.is_alive(broker, now));
         let mut expired: Vec<_> = expired.cloned().collect();
         expired.sort_by_key(|broker| self.of(broker).map(|session| session.expires));
         for broker in expired {
             tracing::warn!("fencing broker {}: no heartbeat for {} ms", broker.id, self.timeout.as_millis());
+            self.note_expiry(&broker);
             draft.fence(&broker);
         }
     }

@@ -7,7 +7,7 @@ use crate::config::value::is_true;
 use crate::controller::draft::Draft;
 use crate::controller::{MIN_ISR, Mode};
 use crate::metadata::features::{ELR_VERSION, METADATA_VERSION_DIRECTORIES};
-use crate::metadata::{LeaderRecoveryState, PartitionRegistration, ResourceType};
+use crate::metadata::{LeaderRecoveryState, MetadataImage, PartitionRegistration, ResourceType};
 use crate::protocol::messages::PartitionChangeRecord;
 
 /// Before this `metadata.version` (3.6-IV0) brokers need a new leader epoch when the ISR shrinks.
@@ -36,8 +36,19 @@ pub struct PartitionChange<'a> {
     pub election: Election,
     /// A replica that is in another directory now.
     pub moved: Option<(BrokerId, Uuid)>,
+    /// Whom unclean recovery has chosen. It leads unless a complete replica can.
+    pub best_log: Option<BrokerId>,
     excluded: Option<BrokerId>,
     lost_records: Option<BrokerId>,
+}
+
+pub fn reports_log_ends(image: &MetadataImage, id: BrokerId) -> bool {
+    image.broker(id).is_some_and(|broker| broker.reports_log_ends())
+}
+
+/// True where unclean recovery takes the place of Kafka's unclean elections.
+pub fn compares_logs(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
+    partition.replicas.len() > 1 && partition.replicas.iter().any(|id| reports_log_ends(image, *id))
 }
 
 impl Draft {
@@ -52,6 +63,7 @@ impl Draft {
             target: (**current).clone(),
             election: Election::AsConfigured,
             moved: None,
+            best_log: None,
             excluded: None,
             lost_records: None,
         };
@@ -59,6 +71,7 @@ impl Draft {
         change.complete_reassignment();
         change.update_elr();
         change.update_directories();
+        change.note_lost_records();
         change.elect(id.partition);
         let record = change.record();
         let is_changed = record != PartitionChangeRecord::default();
@@ -80,7 +93,7 @@ impl Draft {
         }
     }
 
-    pub(super) fn allows_unclean_election(&self, topic: &str) -> bool {
+    pub fn allows_unclean_election(&self, topic: &str) -> bool {
         let set = self.dynamic_config(topic, "unclean.leader.election.enable");
         set.map_or(self.node.unclean_election, is_true)
     }
@@ -110,6 +123,19 @@ impl PartitionChange<'_> {
     pub fn exclude_after_unclean_shutdown(&mut self, broker: BrokerId) {
         self.exclude(broker);
         self.lost_records = Some(broker);
+    }
+
+    /// `broker` is back from an offline directory. Its log may be a new one, also after a clean shutdown.
+    pub fn distrust_after_lost_directory(&mut self, broker: BrokerId) {
+        self.lost_records = Some(broker).filter(|id| self.compares_logs() && *id != self.current.leader);
+    }
+
+    fn compares_logs(&self) -> bool {
+        self.draft.node.mode == Mode::Quorum && compares_logs(self.draft.image(), &self.target)
+    }
+
+    fn reports_log_end(&self, id: BrokerId) -> bool {
+        self.compares_logs() && reports_log_ends(self.draft.image(), id)
     }
 
     fn has_elr(&self) -> bool {
@@ -162,6 +188,25 @@ impl PartitionChange<'_> {
         self.target.directories = self.target.replicas.iter().map(directory).collect();
     }
 
+    /// Stores what unclean recovery needs to know about a replica that may have lost records. One that leaves the ELR
+    /// joins the last known ELR, behind the last leader. The last member of an ISR stays, and the partition is marked
+    /// as recovering.
+    fn note_lost_records(&mut self) {
+        let Some(broker) = self.lost_records.filter(|_| self.compares_logs()) else { return };
+        let is_offline = self.current.leader == BrokerId::NONE && self.uses_elr();
+        let is_blind_guess = self.moved.is_some() && !self.reports_log_end(broker);
+        let (has_elr, current, target) = (self.has_elr(), self.current, &mut self.target);
+        let was_complete = current.isr.contains(&broker) || current.elr.contains(&broker);
+        if current.isr == [broker] && (!has_elr || target.isr == [broker]) {
+            target.recovery = LeaderRecoveryState::Recovering;
+        } else if is_blind_guess {
+            // As the last leader it would be elected with an empty log.
+            target.last_known_elr.retain(|id| *id != broker);
+        } else if was_complete && is_offline && !target.last_known_elr.contains(&broker) {
+            target.last_known_elr.push(broker);
+        }
+    }
+
     fn can_lead(&self, id: BrokerId) -> bool {
         let broker = self.draft.image().broker(id).filter(|broker| broker.is_active());
         Some(id) != self.excluded
@@ -174,20 +219,23 @@ impl PartitionChange<'_> {
         let complete = if target.isr.is_empty() { &target.elr } else { &target.isr };
         let preferred = target.replicas.first().filter(|_| self.election == Election::Preferred);
         let candidates = preferred.into_iter().chain([&self.current.leader]).chain(&target.replicas);
-        candidates.copied().find(|id| complete.contains(id) && self.can_lead(*id))
+        let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;
+        let is_in_doubt = |id: &BrokerId| is_marked && target.isr.contains(id) && self.reports_log_end(*id);
+        candidates.copied().find(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id))
     }
 
-    /// When no replica is known to be complete, the last leader has most likely lost least.
+    /// When no replica is known to be complete and its log cannot be compared, the last leader has most likely lost least.
     fn unclean_leader(&self) -> Option<BrokerId> {
         let target = &self.target;
         let none_complete = self.uses_elr() && target.isr.is_empty() && target.elr.is_empty();
-        let last_leader = target.last_known_elr.iter().filter(|_| none_complete && target.last_known_elr.len() == 1);
+        let last_leader = target.last_known_elr.first().filter(|id| none_complete && !self.reports_log_end(**id));
         let is_allowed = match self.election {
             Election::Clean | Election::Preferred => false,
             Election::Unclean => true,
-            Election::AsConfigured => self.draft.allows_unclean_election(self.topic),
+            Election::AsConfigured => self.draft.allows_unclean_election(self.topic) && !self.compares_logs(),
         };
-        last_leader.chain(target.replicas.iter().filter(|_| is_allowed)).copied().find(|id| self.can_lead(*id))
+        let any = target.replicas.iter().filter(|_| is_allowed);
+        last_leader.into_iter().chain(&self.best_log).chain(any).copied().find(|id| self.can_lead(*id))
     }
 
     fn elect(&mut self, index: i32) {
@@ -210,7 +258,10 @@ impl PartitionChange<'_> {
             target.isr = vec![leader];
             target.elr.retain(|id| has_elr && clean.is_some() && *id != leader);
         }
-        if clean.is_none() && target.replicas.len() > 1 {
+        if clean.is_none()
+            && target.replicas.len() > 1
+            && (self.best_log.is_none() || self.election == Election::Unclean)
+        {
             tracing::warn!("unclean election of broker {leader} for {}-{index}: records may be lost", self.topic);
         }
         // Recovery ends with the leader's AlterPartition, which a standalone node does not send.

@@ -40,11 +40,16 @@ pub fn assign_replicas_to_dirs(
 }
 
 fn assign(draft: &mut Draft, broker: &BrokerRegistration, id: TopicIdPartition, dir: Uuid) -> Result<(), ErrorCode> {
-    if !find_partition(draft.image(), id)?.replicas.contains(&broker.id) {
+    let partition = find_partition(draft.image(), id)?;
+    if !partition.replicas.contains(&broker.id) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
+    let was_offline = !broker.is_online(partition.directory_of(broker.id));
     draft.change_partition(id, |change| {
         change.moved = Some((broker.id, dir));
+        if was_offline && broker.is_online(dir) {
+            change.distrust_after_lost_directory(broker.id);
+        }
         match broker.is_online(dir) {
             true => change.election = Election::Clean,
             false => change.exclude(broker.id),

@@ -17,6 +17,19 @@ pub fn elect_leaders(
     request: &ElectLeadersRequest,
     node: LocalNode,
 ) -> Decision<ElectLeadersResponse> {
+    elect_leaders_by_logs(image, request, node, &|_| None)
+}
+
+/// Which live replica of a partition has the best log, if that is known.
+type BestLog<'a> = &'a dyn Fn(TopicIdPartition) -> Option<BrokerId>;
+
+/// As [`elect_leaders`]. An unclean election prefers `best_log`.
+pub fn elect_leaders_by_logs(
+    image: &MetadataImage,
+    request: &ElectLeadersRequest,
+    node: LocalNode,
+    best_log: BestLog<'_>,
+) -> Decision<ElectLeadersResponse> {
     // Nothing asked for is nothing wrong, whatever the type.
     if request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
         return Decision::unchanged(ElectLeadersResponse::default());
@@ -30,7 +43,8 @@ pub fn elect_leaders(
         }
     };
     let mut draft = Draft::new(image, node);
-    let mut elect = |topic: &str, index: i32| result(index, elect_leader(&mut draft, topic, index, election).err());
+    let mut elect =
+        |topic: &str, index: i32| result(index, elect_leader(&mut draft, topic, index, election, best_log).err());
     let results = match &request.topic_partitions {
         Some(named) => named
             .iter()
@@ -74,7 +88,13 @@ fn result(partition_id: i32, refusal: Option<Refusal>) -> PartitionResult {
     }
 }
 
-fn elect_leader(draft: &mut Draft, name: &str, index: i32, election: Election) -> Result<(), Refusal> {
+fn elect_leader(
+    draft: &mut Draft,
+    name: &str,
+    index: i32,
+    election: Election,
+    best_log: BestLog<'_>,
+) -> Result<(), Refusal> {
     let unknown = |what: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, what);
     let topic = draft.image().topic_by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition = topic.partition(index).ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
@@ -82,7 +102,8 @@ fn elect_leader(draft: &mut Draft, name: &str, index: i32, election: Election) -
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
     }
     let id = TopicIdPartition { topic_id: topic.id, partition: index };
-    draft.change_partition(id, |change| change.election = election);
+    let best_log = if election == Election::Unclean { best_log(id) } else { None };
+    draft.change_partition(id, |change| (change.election, change.best_log) = (election, best_log));
     if draft.image().partition(&id).is_some_and(|partition| !is_needed(partition, election)) {
         Ok(())
     } else if election == Election::Preferred {

@@ -1,6 +1,7 @@
 //! Brokers as they registered themselves (`BrokerRegistration`).
 
 use crate::base::{BrokerId, Uuid};
+use crate::metadata::features::LOG_END_REPORTS;
 use crate::protocol::messages::{self, RegisterBrokerRecord};
 use std::sync::Arc;
 
@@ -111,6 +112,11 @@ impl BrokerRegistration {
     /// True if it may lead and join ISRs.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// True if it tells the controller where its logs end, when asked.
+    pub fn reports_log_ends(&self) -> bool {
+        self.features.iter().any(|feature| &*feature.name == LOG_END_REPORTS)
     }
 
     /// True unless `directory` is known to be offline. A replica whose directory is not known counts as online.
