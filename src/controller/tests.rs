@@ -3,6 +3,7 @@
 mod administration;
 mod partitions;
 mod quorum;
+mod recovery;
 
 use super::*;
 use crate::base::{BrokerId, Uuid};

@@ -147,6 +147,10 @@ impl PartitionChange<'_> {
         self.has_elr() || self.current.isr.is_empty()
     }
 
+    fn needs_elr(&self) -> bool {
+        self.uses_elr() && self.target.isr.len() < self.draft.min_isr(self.topic).min(self.target.replicas.len())
+    }
+
     /// A reassignment ends when the added replicas are in sync. One that lowers the replication factor waits for all
     /// that remain, so that it does not drop the good copies.
     fn complete_reassignment(&mut self) {
@@ -167,8 +171,7 @@ impl PartitionChange<'_> {
     /// The high watermark stands still while the ISR is below its minimum. So a replica that leaves it then has every
     /// committed record.
     fn update_elr(&mut self) {
-        let min_isr = || self.draft.min_isr(self.topic).min(self.target.replicas.len());
-        if !self.uses_elr() || self.target.isr.len() >= min_isr() {
+        if !self.needs_elr() {
             return self.target.elr.clear();
         }
         let (current, target) = (self.current, &mut self.target);
@@ -189,11 +192,11 @@ impl PartitionChange<'_> {
     }
 
     /// Stores what unclean recovery needs to know about a replica that may have lost records. One that leaves the ELR
-    /// joins the last known ELR, behind the last leader. The last member of an ISR stays, and the partition is marked
+    /// joins the last known ELR. The last member of an ISR stays, and the partition is marked
     /// as recovering.
     fn note_lost_records(&mut self) {
         let Some(broker) = self.lost_records.filter(|_| self.compares_logs()) else { return };
-        let is_offline = self.current.leader == BrokerId::NONE && self.uses_elr();
+        let needs_elr = self.needs_elr();
         let is_blind_guess = self.moved.is_some() && !self.reports_log_end(broker);
         let (has_elr, current, target) = (self.has_elr(), self.current, &mut self.target);
         let was_complete = current.isr.contains(&broker) || current.elr.contains(&broker);
@@ -202,7 +205,7 @@ impl PartitionChange<'_> {
         } else if is_blind_guess {
             // As the last leader it would be elected with an empty log.
             target.last_known_elr.retain(|id| *id != broker);
-        } else if was_complete && is_offline && !target.last_known_elr.contains(&broker) {
+        } else if was_complete && needs_elr && !target.last_known_elr.contains(&broker) {
             target.last_known_elr.push(broker);
         }
     }
@@ -249,11 +252,10 @@ impl PartitionChange<'_> {
                 target.isr = current.isr.clone();
             }
             if has_elr && current.leader != BrokerId::NONE {
-                target.last_known_elr = vec![current.leader];
+                self.put_first_in_last_known_elr(self.current.leader);
             }
             return;
         };
-        target.last_known_elr.clear();
         if !target.isr.contains(&leader) {
             target.isr = vec![leader];
             target.elr.retain(|id| has_elr && clean.is_some() && *id != leader);
@@ -268,6 +270,21 @@ impl PartitionChange<'_> {
         if clean.is_none() && self.draft.node.mode == Mode::Quorum {
             target.recovery = LeaderRecoveryState::Recovering;
         }
+        // Until the ISR is large enough again, these may hold the only other copies of committed records.
+        let is_forced = || self.election == Election::Unclean || self.draft.allows_unclean_election(self.topic);
+        let has_others = self.target.last_known_elr.iter().any(|id| *id != leader);
+        if has_others && has_elr && self.compares_logs() && self.needs_elr() && (clean.is_some() || !is_forced()) {
+            self.put_first_in_last_known_elr(leader);
+        } else {
+            self.target.last_known_elr.clear();
+        }
+    }
+
+    /// Kafka keeps only the last leader there.
+    fn put_first_in_last_known_elr(&mut self, leader: BrokerId) {
+        let (keeps_others, target) = (self.compares_logs(), &mut self.target);
+        target.last_known_elr.retain(|id| keeps_others && *id != leader && target.replicas.contains(id));
+        target.last_known_elr.insert(0, leader);
     }
 
     /// The fields that differ. Naming a leader, also the same one, raises the leader epoch.

@@ -9,11 +9,11 @@ use crate::protocol::messages::alter_partition_request::{
 use std::collections::BTreeSet;
 
 impl Cluster {
-    fn topic_id(&self) -> Uuid {
+    pub fn topic_id(&self) -> Uuid {
         self.node.image().topic_by_name("t").unwrap().id
     }
 
-    fn propose(&mut self, isr: &[i32], edit: impl FnOnce(&mut PartitionData)) -> ErrorCode {
+    pub fn propose(&mut self, isr: &[i32], edit: impl FnOnce(&mut PartitionData)) -> ErrorCode {
         let members = isr.iter().map(|id| BrokerState { broker_id: *id, broker_epoch: self.epoch(*id) });
         let mut proposal = PartitionData {
             leader_epoch: self.partition().leader_epoch.0,
@@ -38,7 +38,7 @@ impl Cluster {
         response.responses[0].partitions[0].error_code
     }
 
-    fn assign(&mut self, broker_id: i32, id: Uuid) {
+    pub fn assign(&mut self, broker_id: i32, id: Uuid) {
         use crate::protocol::messages::assign_replicas_to_dirs_request::*;
         let topics = vec![TopicData { topic_id: self.topic_id(), partitions: vec![Default::default()] }];
         let directories = vec![DirectoryData { id, topics }];

@@ -1,0 +1,187 @@
+"""Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/DURABILITY.md.
+
+A lost page cache is imitated by kill -9 and cutting the end off a segment."""
+
+import json
+import shutil
+
+import pytest
+from kafka import KafkaProducer
+
+from harness.cluster import CORELOG, wait_for
+from harness.observe import get, metric
+
+pytestmark = pytest.mark.corelog
+NOT_ENOUGH_REPLICAS, NO_LEADER = 19, -1
+RECORDS = 4
+QUICK = {"broker_session_timeout_ms": 2000, "broker_heartbeat_interval_ms": 200}
+
+
+@pytest.fixture(scope="module")
+def nodes(module_clusters):
+    return module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **QUICK)
+
+
+@pytest.fixture
+def cluster(nodes):
+    nodes[1].configure(corelog_shards=5)
+    return nodes.start()
+
+
+def write(cluster, topic, count):
+    for n in range(count):
+        wait_for(lambda: cluster.produce(topic, [b"record %d" % n]) == 0, f"{topic} takes a record", 30)
+
+
+def create(cluster, topic, **configs):
+    """Returns the acknowledged batches."""
+    cluster.create_topic(topic, [[1, 2, 3]], **configs)
+    cluster.wait_for_isr(topic)
+    write(cluster, topic, RECORDS)
+    return cluster.wait_for_equal_replicas(topic)
+
+
+def kill(*nodes):
+    """Freezes all first, so that none sees another one fail."""
+    for node in nodes:
+        node.freeze()
+    for node in nodes:
+        node.kill()
+
+
+def lose_page_cache(broker, topic, kept_batches):
+    with open(broker.partition_dir(topic) / f"{0:020}.log", "r+b") as segment:
+        segment.truncate(sum(map(len, broker.batches(topic)[:kept_batches])))
+
+
+def replace_disk(broker):
+    shutil.rmtree(broker.data)
+
+
+def awaited(cluster):
+    return json.loads(get(cluster.active_controller(), "/health")[1])["awaited_brokers"]
+
+
+def assert_waits(cluster, brokers, *topics):
+    wait_for(lambda: awaited(cluster) == brokers, lambda: f"the controller waits for {brokers}, not {awaited(cluster)}", 30)
+    for topic in topics:
+        cluster.wait_for_state(topic, lambda state: state.leader == NO_LEADER, "no leader")
+
+
+def assert_holds(cluster, topic, batches):
+    cluster.wait_for_isr(topic)
+    assert cluster.wait_for_equal_replicas(topic) == batches
+    wait_for(lambda: cluster.high_watermark(topic) == len(batches), f"all records of {topic} are committed", 30)
+
+
+@pytest.mark.parametrize("has_elr", [True, False])
+def test_an_outage_loses_only_what_every_replica_has_lost(make_cluster, has_elr):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, **QUICK)
+    for broker in cluster.brokers:
+        broker.combine()
+    cluster.start()
+    if not has_elr:
+        update = {"Feature": "eligible.leader.replicas.version", "MaxVersionLevel": 0, "UpgradeType": 2}
+        assert cluster.ask(57, 2, FeatureUpdates=[update])["ErrorCode"] == 0
+    kept = {"on-1": (4, 2, 0), "on-2": (1, 4, 3), "on-3": (0, 0, 4), "on-none": (1, 3, 2)}
+    written = {topic: create(cluster, topic, min_insync_replicas=2) for topic in kept}
+    kill(*cluster.brokers)
+    for topic, counts in kept.items():
+        for broker, count in zip(cluster.brokers, counts):
+            lose_page_cache(broker, topic, count)
+    cluster.start()
+    for topic, counts in kept.items():
+        assert_holds(cluster, topic, written[topic][: max(counts)])
+
+
+def test_flushed_records_survive_on_one_disk_when_two_are_replaced_and_return_first(cluster):
+    topics = {"flushed": {}, "flushed-unclean": {"unclean_leader_election_enable": "true"}}
+    written = {topic: create(cluster, topic, min_insync_replicas=2, flush_messages=1, **more) for topic, more in topics.items()}
+    kill(*cluster.nodes)
+    cluster[100].start()
+    for broker in cluster[2], cluster[3]:
+        replace_disk(broker)
+        broker.start()
+    assert_waits(cluster, [1], *topics)
+    assert metric(cluster[100], "corelog_controller_partitions_awaiting_broker") >= len(topics)
+    wait_for(lambda: "wait for the logs of brokers [1]" in cluster[100].tail(), "the log says who is awaited", 30)
+    cluster.start()
+    for topic in topics:
+        assert_holds(cluster, topic, written[topic])
+    assert awaited(cluster) == []
+
+
+def test_with_two_in_sync_replicas_one_lost_page_cache_loses_nothing(cluster):
+    create(cluster, "two", min_insync_replicas=2)
+    cluster[3].stop()
+    write(cluster, "two", 2)
+    written = cluster.wait_for_equal_replicas("two", replicas=[1, 2])
+    cluster[2].kill()
+    cluster.wait_for_isr("two", [1])
+    assert cluster.produce("two", [b"refused"]) == NOT_ENOUGH_REPLICAS
+    cluster[1].kill()
+    lose_page_cache(cluster[1], "two", RECORDS + 1)
+    for broker in cluster[1], cluster[3]:
+        broker.start()
+    assert_waits(cluster, [2], "two")
+    # The next controller has only the metadata.
+    cluster[100].restart()
+    assert_waits(cluster, [2], "two")
+    cluster.start()
+    assert_holds(cluster, "two", written)
+
+
+def shrink_isr_to_the_leader(cluster, *topics):
+    """Afterwards broker 2 lacks two records, and broker 3 one."""
+    for stopped in 2, 3:
+        cluster[stopped].stop()
+        for topic in topics:
+            write(cluster, topic, 1)
+    return {topic: cluster[1].batches(topic) for topic in topics}
+
+
+def test_a_single_in_sync_replica_loses_what_it_alone_had_and_no_more(cluster):
+    topics = ["one-cut", "one-emptied"]
+    for topic in topics:
+        create(cluster, topic, min_insync_replicas=1)
+    written = shrink_isr_to_the_leader(cluster, *topics)
+    cluster[1].kill()
+    lose_page_cache(cluster[1], "one-cut", RECORDS + 1)
+    shutil.rmtree(cluster[1].partition_dir("one-emptied"))
+    cluster[1].start()
+    cluster.wait_for_leader("one-cut", 1)
+    assert_waits(cluster, [2, 3], "one-emptied")
+    cluster.start()
+    for topic in topics:
+        assert_holds(cluster, topic, written[topic][:-1])
+
+
+def test_unclean_elections_take_the_longest_live_log(cluster):
+    topics = ["forced", "allowed"]
+    for topic in topics:
+        create(cluster, topic, min_insync_replicas=1)
+    written = shrink_isr_to_the_leader(cluster, *topics)
+    cluster[1].stop()
+    for broker in cluster[2], cluster[3]:
+        broker.start()
+    assert_waits(cluster, [1], *topics)
+    assert cluster.elect("forced", unclean=True) == 0
+    config = {"Name": "unclean.leader.election.enable", "Value": "true"}
+    assert cluster.ask(44, 1, Resources=[{"ResourceType": 2, "ResourceName": "allowed", "Configs": [config]}])["Responses"][0]["ErrorCode"] == 0
+    for topic in topics:
+        assert cluster.wait_for_leader(topic).id == 3
+    cluster.start()
+    for topic in topics:
+        assert_holds(cluster, topic, written[topic][:-1])
+
+
+def test_with_acks_0_a_lost_record_is_reported_as_delivered(cluster):
+    cluster.create_topic("unacknowledged", [[3]])
+    producer = KafkaProducer(bootstrap_servers=cluster[3].address, acks=0, enable_idempotence=False)
+    producer.send("unacknowledged", b"stored").get(30)
+    wait_for(lambda: cluster[3].batches("unacknowledged"), "the first record is stored", 30)
+    cluster[3].freeze()
+    producer.send("unacknowledged", b"lost").get(30)
+    producer.close(0)
+    cluster[3].kill()
+    assert cluster.start().high_watermark("unacknowledged") == 1
