@@ -7,6 +7,7 @@ mod directories;
 mod disks;
 mod heartbeat;
 mod lifecycle;
+mod log_ends;
 mod publisher;
 mod reachability;
 mod registration;
@@ -37,6 +38,7 @@ struct Member {
     shard: Rc<Shard>,
     config: MemberConfig,
     lifecycle: RefCell<Lifecycle>,
+    log_ends: log_ends::LogEnds,
     /// The newest committed metadata, which the cores may not have yet.
     committed: RefCell<Option<Arc<MetadataImage>>>,
     /// Why no active controller is known.
@@ -74,6 +76,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         shard: shard.clone(),
         config,
         lifecycle: RefCell::new(lifecycle),
+        log_ends: log_ends::LogEnds::default(),
         committed: RefCell::default(),
         no_leader: RefCell::default(),
         closing: Cell::new(false),
@@ -139,6 +142,7 @@ impl Member {
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         }
         startup.listen(shard).await?;
+        tasks.reporters.push(runtime::spawn(log_ends::run(self.clone())));
         self.lifecycle.borrow_mut().serve();
         shard.membership.heartbeat_wanted.notify();
         let unfenced = || (!self.facts().fenced && self.is_unfenced_in_all_cores()).then_some(());
