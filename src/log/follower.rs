@@ -18,6 +18,8 @@ pub struct FetchedBatches {
     pub len: usize,
     /// Compaction has removed offsets between them.
     pub has_gaps: bool,
+    /// Compaction has removed records from one of them.
+    pub lacks_records: bool,
 }
 
 impl FetchedBatches {
@@ -36,6 +38,7 @@ impl FetchedBatches {
                 break;
             }
             found.has_gaps |= header.is_some() && batch.base > next;
+            found.lacks_records |= header.is_some_and(|it| i64::from(it.count()) <= batch.last.since(batch.base));
             found.len += batch.size as usize;
             next = Offset(batch.last.0.saturating_add(1));
         }
@@ -118,6 +121,12 @@ impl Log {
         self.accepted.advance(&meta, self.config.index_interval_bytes);
         let batch = QueuedBatch { head: bytes, rest: Bytes::new(), meta, undo: None, aborted: None };
         self.queue.push_back(Queued::Batch(batch));
+    }
+
+    /// The largest timestamp in the last segment that has records.
+    pub fn newest_segment_timestamp(&self) -> TimestampMs {
+        let newest = self.segments.iter().rev().find(|segment| segment.written.size > 0);
+        newest.map_or(TimestampMs::NONE, |segment| segment.written.max_time.timestamp)
     }
 
     /// Closes the segment behind the batches just accepted. Recovery takes a gap in the active segment for damage, once the

@@ -1,7 +1,7 @@
 //! What only a follower does: it appends the leader's batches as they are, and truncates where the logs diverge.
 
-use super::Partition;
 use super::state::{Role, State};
+use super::{Partition, compacted};
 use crate::base::{LeaderEpoch, Now, Offset};
 use crate::log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use crate::metadata::PartitionRegistration;
@@ -32,6 +32,9 @@ pub enum FollowerError {
     /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
     /// at this offset and take the same records: the leader would refuse a fetch from it.
     StartsInsideBatch(Offset),
+    /// Compaction may have removed tombstones or transaction markers that this log needs. It has to start again at this
+    /// offset, the leader's log start offset.
+    MayLackTombstones(Offset),
     /// The records or the disk.
     Append(AppendError),
 }
@@ -76,8 +79,14 @@ impl Partition {
             return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
         }
         let batches = FetchedBatches::scan(records, end, state.leader_epoch());
+        if batches.has_gaps || batches.lacks_records {
+            compacted::check_gap(&state, records, leader, now)?;
+        }
         if batches.len > 0 {
+            let (epoch, was_empty) = (state.leader_epoch(), compacted::is_empty(&state));
             append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
+            let State { log, copy, .. } = &mut *state;
+            copy.appended(epoch, was_empty, log.end_offset() >= leader.high_watermark, log.config(), now.mono);
         }
         state.has_gaps |= batches.has_gaps;
         if state.has_gaps && batches.len > 0 && state.log.end_offset() >= leader.high_watermark {

@@ -15,6 +15,7 @@ mod ask;
 mod askers;
 mod checks;
 mod clean;
+mod compacted;
 mod counts;
 mod error;
 mod facts;

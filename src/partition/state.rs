@@ -5,7 +5,7 @@ use super::follower::LeaderOffsets;
 use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use crate::log::Log;
 use crate::metadata::PartitionRegistration;
-use crate::replication::Isr;
+use crate::replication::{Isr, LogCopy};
 use std::sync::Arc;
 
 /// What this replica is in the current leader epoch.
@@ -37,6 +37,8 @@ pub struct State {
     pub deferred: Option<Arc<PartitionRegistration>>,
     /// The active segment may hold batches that the leader had compacted.
     pub has_gaps: bool,
+    /// Decides whether this follower may append such batches.
+    pub copy: LogCopy,
     registration: Option<Arc<PartitionRegistration>>,
 }
 
@@ -55,6 +57,7 @@ impl State {
             truncations: 0,
             deferred: None,
             has_gaps: false,
+            copy: LogCopy::default(),
             registration: None,
         }
     }

@@ -41,12 +41,23 @@ pub struct FollowerProgress {
     previous_fetch: Option<(Instant, Offset)>,
     /// It keeps pace and may join the ISR. The high watermark waits for it, or it would never be reached under load.
     joining: bool,
+    /// While it lacks committed records: when its log end offset last changed.
+    progressed_at: Option<Instant>,
 }
 
 impl FollowerProgress {
     fn new(id: BrokerId, now: Instant) -> Self {
         let (log_end, log_start) = (UNKNOWN_OFFSET, UNKNOWN_OFFSET);
-        Self { id, log_end, log_start, broker_epoch: -1, caught_up_at: now, previous_fetch: None, joining: false }
+        Self {
+            id,
+            log_end,
+            log_start,
+            broker_epoch: -1,
+            caught_up_at: now,
+            previous_fetch: None,
+            joining: false,
+            progressed_at: None,
+        }
     }
 }
 
@@ -164,6 +175,8 @@ impl Isr {
         let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
         follower.joining = fetch.eligible && caught_up_at.is_some();
+        let progressed_at = follower.progressed_at.filter(|_| follower.log_end == fetch.offset).unwrap_or(now);
+        follower.progressed_at = (fetch.offset < high_watermark).then_some(progressed_at);
         (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
         let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
@@ -197,6 +210,12 @@ impl Isr {
     /// True where any follower has fetched `within` this time.
     pub fn any_fetched(&self, within: Duration, now: Instant) -> bool {
         self.followers.iter().any(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
+    }
+
+    /// The lowest log end offset among the followers that lack committed records and made progress `within` this time.
+    pub fn catching_up_from(&self, within: Duration, now: Instant) -> Option<Offset> {
+        let catching_up = self.followers.iter().filter(|it| it.progressed_at.is_some_and(|at| now.since(at) < within));
+        catching_up.map(|follower| follower.log_end).min()
     }
 
     /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.

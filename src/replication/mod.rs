@@ -1,6 +1,7 @@
 //! The decisions of replication, pure: who is in sync, how far the high watermark may go, what a follower fetches next.
 //! `shard::replication` sends the requests. See docs/REPLICATION.md.
 
+mod compaction;
 mod fetch_session;
 mod isr;
 mod refused_batches;
@@ -8,6 +9,7 @@ mod refused_batches;
 mod tests;
 mod throttled_replicas;
 
+pub use compaction::{LogCopy, is_within_delete_retention, tombstone_hold};
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
 pub use refused_batches::{FirstBatch, RefusedBatches};

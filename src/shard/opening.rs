@@ -123,8 +123,12 @@ impl Shard {
         counts: (Counts, Askers),
     ) -> Rc<Partition> {
         let partition = Rc::new(Partition::new(id, name, log, settings.min_insync_replicas, counts));
+        let dir = self.shared.log_dirs.of_partition(&partition.name);
+        if let Some(dir) = dir {
+            // The log may be shorter than at its last compaction, and what it appends next is not compacted.
+            dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
+        }
         if self.is_member() {
-            let dir = self.shared.log_dirs.of_partition(&partition.name);
             partition.restore_high_watermark(
                 dir.map(|dir| dir.checkpoint(&partition.name).high_watermark).unwrap_or_default(),
             );

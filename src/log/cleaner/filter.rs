@@ -42,6 +42,8 @@ pub struct Filter<'a> {
     pub now: TimestampMs,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// Tombstones and markers from this offset on do not expire.
+    pub tombstones_needed_from: Option<Offset>,
 }
 
 /// Buffers that batches share.
@@ -101,7 +103,7 @@ impl Filter<'_> {
             transactions.on_data(header)
         };
         // A marker outlives its data by delete.retention.ms, counted from the round that found it without data.
-        let discard = may_go && (!control || (header.has_delete_horizon() && header.base_timestamp() <= self.now));
+        let discard = may_go && (!control || self.has_expired(header));
         let stays_empty = self.is_last_of_producer(header) || header.next_offset() == self.round_end;
         let mut kept = Vec::new();
         if !discard {
@@ -139,8 +141,17 @@ impl Filter<'_> {
         }
         let Some(key) = record.key else { return false };
         let superseded = self.map.get(key).is_some_and(|last| offset < last);
-        let expired = record.value.is_none() && horizon_of(header).is_some_and(|horizon| self.now >= horizon);
+        let expired = record.value.is_none() && self.has_expired(header);
         !superseded && !expired
+    }
+
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        horizon_of(header).is_some_and(|horizon| self.now >= horizon) && !self.is_needed(header.last_offset())
+    }
+
+    /// Whether a follower may still have to fetch a tombstone or marker at `offset`.
+    pub(super) fn is_needed(&self, offset: Offset) -> bool {
+        self.tombstones_needed_from.is_some_and(|from| offset >= from)
     }
 
     /// The delete horizon of what stays: set once, when tombstones or a marker without data are first met. One that lies

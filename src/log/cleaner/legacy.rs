@@ -40,7 +40,7 @@ impl Filter<'_> {
         }
         let Some(key) = record.key else { return false };
         let superseded = self.map.get(key).is_some_and(|last| record.offset < last);
-        !superseded && (record.value.is_some() || keep_tombstones)
+        !superseded && (record.value.is_some() || keep_tombstones || self.is_needed(record.offset))
     }
 }
 

@@ -39,6 +39,8 @@ pub struct RoundPlan {
     pub range: Cleanable,
     /// The last records of its producers.
     pub producers: HashMap<i64, LastRecord>,
+    /// Tombstones and transaction markers from this offset on stay, whatever their age.
+    pub tombstones_needed_from: Option<Offset>,
     /// The wall clock.
     pub now: TimestampMs,
     /// Memory for the map (`log.cleaner.dedupe.buffer.size` of one cleaner).
@@ -267,6 +269,7 @@ impl Round {
             round_end: self.plan.range.end,
             now: self.plan.now,
             delete_retention_ms: self.plan.config.delete_retention_ms,
+            tombstones_needed_from: self.plan.tombstones_needed_from,
         };
         let (mut read, mut ended) = (0, false);
         self.kept.clear();

@@ -164,6 +164,16 @@ fn a_new_leader_waits_briefly_for_the_first_batch_of_an_unknown_producer() {
 }
 
 #[test]
+fn a_follower_does_not_keep_uncommitted_records_before_a_gap_that_hides_the_start_of_an_epoch() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 1), (1, 1)]), 1).await.unwrap();
+        elect(&follower, 2, 6);
+        let appended = replicate(&follower, batches(&[(5, 6)]), 9).await;
+        assert!(matches!(appended, Err(FollowerError::Truncate(Truncation::To(Offset(1))))), "{appended:?}");
+    });
+}
+
+#[test]
 fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
     with_follower(i64::MAX, async |follower| {
         replicate(&follower, batches(&[(0, 1), (1, 1)]), 0).await.unwrap();

@@ -18,7 +18,9 @@ use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::io;
+use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// What one step reads and writes at most: a few milliseconds of a background thread.
@@ -224,32 +226,40 @@ impl Shard {
         }
     }
 
-    async fn run_round(self: &Rc<Self>, id: TopicIdPartition) -> Result<bool, CleanError> {
-        let Some(partition) = self.partition(&id) else { return Ok(false) };
-        let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
-        let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
-        let Some(range) = self.cleanable(&partition).await.map_err(CleanError::Read)? else { return Ok(false) };
+    /// `None` where the log is not due.
+    async fn plan_round(&self, partition: &Partition) -> Result<Option<RoundPlan>, CleanError> {
+        let Some(range) = self.cleanable(partition).await.map_err(CleanError::Read)? else { return Ok(None) };
         let config = self.live().cleaner.clone();
         let state = partition.cleaner_state(None);
         let (log_config, dir) = partition.with_log(|log| (log.config().clone(), log.shared_dir()));
-        if !range.is_due(&log_config) {
-            return Ok(false);
-        }
-        let (name, delay, first) = (partition.name.clone(), log_config.file_delete_delay_ms, range.first_dirty);
-        let plan = RoundPlan {
-            dir: dir.clone(),
+        Ok(range.is_due(&log_config).then(|| RoundPlan {
+            dir,
             config: log_config,
             closed: state.closed,
             active_base: state.active_base,
             range,
             producers: partition.last_records(),
+            tombstones_needed_from: partition.tombstones_needed_from(self.now().mono),
             now: self.now().wall,
             // In a small memory the map is smaller, and a round takes fewer records.
             map_bytes: config.map_bytes().min(limits::part_of_memory(8) / config.threads.max(1)),
             load_factor: config.load_factor,
             window_bytes: config.window_bytes(),
             secret: [self.random_u64(), self.random_u64()],
-        };
+        }))
+    }
+
+    async fn run_round(self: &Rc<Self>, id: TopicIdPartition) -> Result<bool, CleanError> {
+        let Some(partition) = self.partition(&id) else { return Ok(false) };
+        let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
+        let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
+        let Some(plan) = self.plan_round(&partition).await? else { return Ok(false) };
+        let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), self.live().cleaner.clone());
+        let (delay, first) = (plan.config.file_delete_delay_ms, plan.range.first_dirty);
+        // A follower that begins to catch up during the round may need tombstones that the round removes.
+        let removes_below = plan.tombstones_needed_from.map_or(plan.range.end, |from| from.min(plan.range.end));
+        let is_outdated =
+            |now: &Partition| now.tombstones_needed_from(self.now().mono).is_some_and(|from| from < removes_below);
         drop(partition);
         let begun = self.now().mono;
         let mut round = Round::new(plan);
@@ -262,7 +272,10 @@ impl Shard {
             })
             .await;
             round = back;
-            let partition = self.partition(&id).filter(|now| is_same_log(now) && !self.is_stopping());
+            let mut partition = self.partition(&id).filter(|now| is_same_log(now) && !self.is_stopping());
+            if partition.take_if(|now| is_outdated(now)).is_some() {
+                self.wake_cleaner();
+            }
             match (step, partition) {
                 (Ok(RoundStep::Worked(bytes)), Some(_)) => {
                     self.stats.cleaned.bytes.set(self.stats.cleaned.bytes.get() + bytes);
@@ -274,10 +287,7 @@ impl Shard {
                 }
                 (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
                     let swapped = partition.replace_segments(*replacement).await.map_err(CleanError::Write)?;
-                    let Some(removable) = swapped else {
-                        abandon(round).await;
-                        return Ok(false);
-                    };
+                    let Some(removable) = swapped else { return abandon(round).await };
                     remove_after(removable, Duration::from_millis(delay.unsigned_abs()));
                 }
                 (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
@@ -286,26 +296,27 @@ impl Shard {
                     runtime::blocking(move || drop(replacement.discard())).await;
                     return Ok(false);
                 }
-                (_, None) => {
-                    abandon(round).await;
-                    return Ok(false);
-                }
-                (Err(error), _) => {
-                    abandon(round).await;
-                    return Err(error);
-                }
+                (_, None) => return abandon(round).await,
+                (Err(error), _) => return abandon(round).await.and(Err(error)),
             }
         };
-        let (dirs, partition) = (self.shared.log_dirs.clone(), name.clone());
-        runtime::blocking(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&partition, upto)))
-            .await
-            .map_err(CleanError::Write)?;
+        self.checkpoint_cleaned(&name, &dir, upto).await?;
+        if let Some(truncated) = self.partition(&id).filter(|now| !is_same_log(now)) {
+            // The truncation may have lowered the checkpoint first.
+            self.checkpoint_cleaned(&name, &dir, truncated.start_offset().min(first)).await?;
+        }
         let (cleaned, stats) = (&self.stats.cleaned, round.stats());
         cleaned.rounds.set(cleaned.rounds.get() + 1);
         let freed = stats.bytes_before.saturating_sub(stats.bytes_after);
         cleaned.bytes_freed.set(cleaned.bytes_freed.get() + freed);
         tell(&name, (first, upto), stats, self.now().mono.since(begun));
         Ok(true)
+    }
+
+    async fn checkpoint_cleaned(&self, name: &TopicPartition, dir: &Arc<Path>, upto: Offset) -> Result<(), CleanError> {
+        let (dirs, name, dir) = (self.shared.log_dirs.clone(), name.clone(), dir.clone());
+        let written = runtime::blocking(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&name, upto)));
+        written.await.map_err(CleanError::Write)
     }
 
     /// A round ended early: the log is left alone if it is the log's fault, its directory goes offline if that failed.
@@ -337,10 +348,12 @@ impl Shard {
     }
 }
 
-async fn abandon(round: Round) {
+/// The outcome of a round that got nowhere.
+async fn abandon(round: Round) -> Result<bool, CleanError> {
     if let Err(e) = runtime::blocking(move || round.abandon()).await {
         tracing::debug!(error = %e, "cannot remove the log cleaner's temporary files; the next start removes them");
     }
+    Ok(false)
 }
 
 fn earlier(one: Option<TimestampMs>, other: Option<TimestampMs>) -> Option<TimestampMs> {

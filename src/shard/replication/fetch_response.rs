@@ -101,7 +101,11 @@ impl Shard {
             }
             Err(FollowerError::Truncate(truncation)) => {
                 self.retry_partition(fetcher, id, "the logs diverge");
-                self.start_truncation(partition.clone(), truncation, None);
+                self.truncate_to_leader(partition.clone(), truncation);
+            }
+            Err(FollowerError::MayLackTombstones(start)) => {
+                self.retry_partition(fetcher, id, "the leader has compacted records that this replica lacks");
+                self.copy_log_again(partition, start);
             }
             Err(FollowerError::StartsInsideBatch(first)) => {
                 self.retry_partition(fetcher, id, "the leader's log starts inside a batch");
@@ -110,6 +114,32 @@ impl Shard {
             Err(FollowerError::Append(error)) => self.retry_partition(fetcher, id, error),
         }
         0
+    }
+
+    fn truncate_to_leader(self: &Rc<Self>, partition: Rc<Partition>, truncation: Truncation) {
+        let name = &partition.name;
+        let cleaned = self.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
+        let widened = partition.widen_truncation(truncation, cleaned, self.shared.identity.node_id);
+        if widened != truncation {
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "copying the leader's log again: it lacks committed records, as after an unclean election, and \
+                 compaction may have removed the earlier values of their keys here"
+            );
+        }
+        self.start_truncation(partition, widened, None);
+    }
+
+    fn copy_log_again(self: &Rc<Self>, partition: &Rc<Partition>, start: Offset) {
+        if partition.start_copy_again(self.shared.identity.node_id, self.now().mono) {
+            let (name, end) = (&partition.name, partition.end_offset());
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
+                 offset {end}, where this replica ends"
+            );
+            self.start_truncation(partition.clone(), Truncation::StartAt(start), None);
+        }
     }
 
     fn retry_partition(&self, fetcher: &Fetcher, id: TopicIdPartition, cause: impl Display) {
@@ -153,7 +183,7 @@ impl Shard {
                 _ => continue,
             };
             if let Some(partition) = self.follower_at((id, position)) {
-                self.start_truncation(partition, truncation, None);
+                self.truncate_to_leader(partition, truncation);
             }
         }
         Ok(())

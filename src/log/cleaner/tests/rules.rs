@@ -89,6 +89,22 @@ fn a_tombstone_outlives_its_first_round_by_delete_retention() {
 }
 
 #[test]
+fn expired_tombstones_and_markers_stay_from_the_offset_that_a_follower_needs() {
+    let (_dir, mut log) = empty_log();
+    put(&mut log, &[("fetched", None)]);
+    put(&mut log, &[("needed", None)]);
+    append_coordinated(&mut log, marker(7, true));
+    let mut cleaned = None;
+    for (now, needed_from, left) in [(NOW_MS, None, 3), (NOW_MS + DAY, Some(Offset(1)), 2), (NOW_MS + DAY, None, 0)] {
+        roll(&mut log);
+        let mut plan = plan(&log, cleaned, now);
+        plan.tombstones_needed_from = needed_from;
+        cleaned = Some(run(&mut log, plan).unwrap().0);
+        assert_eq!(seen(&mut log).iter().filter(|record| record.offset < 3).count(), left);
+    }
+}
+
+#[test]
 fn a_tombstone_met_by_a_clock_that_was_a_year_ahead_goes_in_its_time() {
     let (_dir, mut log) = empty_log();
     put(&mut log, &[("a", None)]);
