@@ -2,6 +2,7 @@
 
 use super::transactions::write_txn_markers;
 use crate::base::{ErrorCode, Uuid};
+use crate::protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use crate::protocol::messages::*;
 use crate::protocol::{Request, Str};
 use std::collections::BTreeSet;

@@ -10,6 +10,7 @@ use crate::base::{BrokerId, ErrorCode, Instant, Now};
 use crate::metadata::features::{ELR_VERSION, METADATA_VERSION_LATEST, METADATA_VERSION_TRANSACTIONS};
 use crate::metadata::image::METADATA_VERSION;
 use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use crate::protocol::messages::*;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! BrokerHeartbeat (key 63, v0-2): a broker's session, and its requests to be unfenced or to shut down (KIP-631).
 
 use crate::api::{Close, RequestContext};
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use crate::protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: BrokerHeartbeatRequest) -> Result<BrokerHeartbeatResponse, Close> {

@@ -6,7 +6,7 @@ use crate::base::{ErrorCode, Instant, Uuid};
 use crate::log::dir::LogDir;
 use crate::metadata::features::METADATA_VERSION_CORDONING;
 use crate::peer::PeerError;
-use crate::protocol::messages::BrokerHeartbeatRequest;
+use crate::protocol::messages::extended::BrokerHeartbeatRequest;
 use crate::ring::{clock, runtime};
 use crate::shard::{ControllerChannel, Ending};
 use futures_lite::future::or;

@@ -4,10 +4,10 @@
 use super::Member;
 use crate::base::local::{Event, join_all};
 use crate::base::{LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
-use crate::protocol::messages::broker_heartbeat_request::ReplicaLogEnd;
-use crate::protocol::messages::broker_heartbeat_response::WantedLogEnd;
+use crate::protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
+use crate::protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
 use crate::ring::runtime;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, repair};
 use futures_lite::future::{or, zip};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -103,7 +103,9 @@ async fn ask_cores(shard: &Rc<Shard>, questions: Vec<WantedLogEnd>) -> Vec<Repli
 fn answer(shard: &Shard, question: &WantedLogEnd) -> Option<ReplicaLogEnd> {
     let (id, epoch) = (id_of(question), PartitionEpoch(question.partition_epoch));
     let (last_epoch, end) = match shard.partition(&id) {
-        Some(partition) => partition.end_without_leader(epoch)?,
+        Some(partition) => {
+            partition.end_without_leader(epoch).inspect(|_| repair::offer_for_comparison(shard, &partition))?
+        }
         None => shard.with_image(|image| (image.partition(&id)?.partition_epoch == epoch).then_some(NO_LOG))?,
     };
     Some(ReplicaLogEnd {

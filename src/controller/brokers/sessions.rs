@@ -4,7 +4,7 @@ use crate::base::{BrokerId, ErrorCode, Instant, Offset};
 use crate::controller::check_broker_epoch;
 use crate::controller::draft::Draft;
 use crate::metadata::{BrokerRegistration, MetadataImage};
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use crate::protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::base::{Instant, Now};
 use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
 use crate::metadata::store::bootstrap_records;
+use crate::protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use crate::protocol::messages::*;
 
 pub struct Cluster {

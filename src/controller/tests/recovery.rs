@@ -5,8 +5,8 @@ use super::*;
 use crate::controller::recovery::PARTITIONS_PER_STEP_MAX;
 use crate::metadata::LeaderRecoveryState;
 use crate::metadata::features::LOG_END_REPORTS;
-use crate::protocol::messages::broker_heartbeat_request::ReplicaLogEnd;
-use crate::protocol::messages::broker_heartbeat_response::WantedLogEnd;
+use crate::protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
+use crate::protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
 use crate::protocol::messages::{BrokerRegistrationRequest, ElectLeadersRequest, broker_registration_request};
 use std::collections::BTreeMap;
 

@@ -12,20 +12,28 @@ use super::versions::Versions;
 const MODULE_IMPORTS: &str = "    use crate::protocol::generated::*;\n";
 
 /// The text of `messages.rs`.
-pub fn messages(messages: &[Message]) -> String {
+pub fn messages(messages: &[Message], extended: &[Message]) -> String {
     let mut out = String::new();
+    modules(messages, &mut out);
+    catalog(messages, &mut out);
+    requests(messages, &mut out);
+    request_codecs(messages, extended, &mut out);
+    out.push_str("/// Messages with corelog's own tagged fields, for use between its nodes. Not a stable interface.\n");
+    out.push_str("#[doc(hidden)]\npub mod extended {\n");
+    modules(extended, &mut out);
+    requests(extended, &mut out);
+    out + "}\n"
+}
+
+fn modules(messages: &[Message], out: &mut String) {
     for message in messages {
         let module = names::snake(&message.name);
         let _ = write!(out, "/// The {} `{}`, versions ", message.kind, message.name);
         let _ = writeln!(out, "{} to {}.", message.versions.low, message.versions.high);
         let _ = writeln!(out, "pub mod {module} {{\n{MODULE_IMPORTS}");
-        Emitter::new(message).emit(&mut out);
+        Emitter::new(message).emit(out);
         let _ = writeln!(out, "}}\npub use {module}::{};\n", message.name);
     }
-    catalog(messages, &mut out);
-    requests(messages, &mut out);
-    request_codecs(messages, &mut out);
-    out
 }
 
 fn requests(messages: &[Message], out: &mut String) {
@@ -44,7 +52,7 @@ fn requests(messages: &[Message], out: &mut String) {
     }
 }
 
-fn request_codecs(messages: &[Message], out: &mut String) {
+fn request_codecs(messages: &[Message], extended: &[Message], out: &mut String) {
     out.push_str("/// The codec of an API's requests.\n");
     out.push_str(
         "pub(crate) const fn request_codec(key: crate::protocol::ApiKey) -> crate::protocol::RequestCodec {\n",
@@ -62,9 +70,10 @@ fn request_codecs(messages: &[Message], out: &mut String) {
                 format!("|error_code, v| {encoded}.filter(|_| ({low}..={high}).contains(&v))")
             }
         };
+        let module = if extended.iter().any(|message| message.name == response.name) { "extended::" } else { "" };
         let _ = writeln!(
             out,
-            "        ApiKey::{api} => RequestCodec {{ measure: measure::<{api}Request>, error_response: {error_response} }},"
+            "        ApiKey::{api} => RequestCodec {{ measure: measure::<{module}{api}Request>, error_response: {error_response} }},"
         );
     }
     out.push_str("    }\n}\n");

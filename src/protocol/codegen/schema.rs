@@ -2,7 +2,11 @@
 
 use super::versions::Versions;
 
+/// Tags from here on are corelog's own.
+const FIRST_EXTENSION_TAG: u32 = 10_000;
+
 /// One message: a request, a response, a header or a record.
+#[derive(Clone)]
 pub struct Message {
     pub kind: String,
     pub name: String,
@@ -18,6 +22,7 @@ pub struct Message {
 }
 
 /// A field, or the declaration of a shared struct (then only name, versions and fields count).
+#[derive(Clone)]
 pub struct Field {
     pub name: String,
     pub ty: String,
@@ -30,6 +35,15 @@ pub struct Field {
     /// Never in the flexible form (the client id of a request header).
     pub classic: bool,
     pub fields: Vec<Field>,
+}
+
+impl Message {
+    /// Removes the fields that Kafka does not have. Returns the message as it was, if it had any.
+    pub fn split_off_extended(&mut self) -> Option<Self> {
+        let extended = self.clone();
+        self.fields.retain(|field| field.tag.is_none_or(|tag| tag < FIRST_EXTENSION_TAG));
+        (self.fields.len() < extended.fields.len()).then_some(extended)
+    }
 }
 
 impl Field {

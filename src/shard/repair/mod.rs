@@ -8,4 +8,4 @@ mod steps;
 pub use detection::verify_suspects;
 pub(super) use detection::{close_broken, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
-pub use steps::repair;
+pub use steps::{offer_for_comparison, repair};

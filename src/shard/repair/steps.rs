@@ -1,7 +1,7 @@
 //! Performs repairs on the core that owns the replicas.
 
 use super::faults::{announce, clear_fault};
-use crate::base::{ErrorCode, TopicIdPartition, TopicPartition};
+use crate::base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
 use crate::partition::Partition;
 use crate::replication::{Repair, ReplicaFault};
 use crate::ring::runtime;
@@ -32,8 +32,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
 
 /// True where the log has to be opened now.
 async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, repair: Repair) -> bool {
-    let (faults, partition) = (&shard.shared.replica_faults, shard.partition(&id));
-    match (repair, partition) {
+    match (repair, shard.partition(&id)) {
         (Repair::Reopen, None) => return true,
         (Repair::RestoreTopicId, None) => return restore_topic_id(shard, id, name).await,
         (Repair::Rebuild, partition) => {
@@ -42,16 +41,33 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
         }
         (Repair::Close, Some(partition)) => close(shard, partition).await,
         (Repair::ServeDamaged, Some(partition)) => partition.accept_gaps(),
-        (Repair::Release, Some(_)) if faults.has_old_log(&id) => {
-            faults.advance(&id, ReplicaFault::Rebuilding);
-            announce(shard, id);
-        }
+        (Repair::Release, Some(_)) => release(shard, id, name),
         (Repair::Finish, Some(partition)) if partition.leads().is_none() && partition.follower_lag() != Some(0) => {}
-        (Repair::Release | Repair::Finish | Repair::Reopen, Some(_)) => clear_fault(shard, id, name),
+        (Repair::Finish | Repair::Reopen, Some(_)) => clear_fault(shard, id, name),
         (Repair::RestoreTopicId, Some(_))
         | (Repair::Close | Repair::ServeDamaged | Repair::Release | Repair::Finish, None) => {}
     }
     false
+}
+
+fn release(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) {
+    if shard.shared.replica_faults.has_old_log(&id) {
+        shard.shared.replica_faults.advance(&id, ReplicaFault::Rebuilding);
+        announce(shard, id);
+    } else {
+        clear_fault(shard, id, name);
+    }
+}
+
+/// The controller has asked where this log ends, so it compares logs. It will not take a replica that returns from `LOST`
+/// for complete, and an incomplete one can go online.
+pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
+    let node = shard.shared.identity.node_id;
+    let is_offline =
+        shard.borrow_image().partition(&partition.id).is_some_and(|it| it.directory_of(node) == Uuid::LOST);
+    if is_offline && shard.shared.replica_faults.get(&partition.id) == Some(ReplicaFault::Incomplete) {
+        release(shard, partition.id, &partition.name);
+    }
 }
 
 /// Stops serving a replica. Its files stay as they are.
