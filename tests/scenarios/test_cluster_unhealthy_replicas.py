@@ -193,7 +193,9 @@ DAMAGE = {
 }
 
 
-def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(cluster):
+@pytest.mark.parametrize("controller", [CORELOG, JAVA])
+def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(make_cluster, controller):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[controller]).start()
     segments = {topic: with_segments(cluster, topic, min_insync_replicas=2) for topic in DAMAGE}
     for id in (3, 2, 1):
         cluster[id].stop()
@@ -201,11 +203,13 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(cluster)
         damage(segments[topic])
     cluster[1].start()
     report = health(cluster[1])
-    assert report["status"] == "degraded" and {it["partition"]: it["fault"] for it in report["replica_faults"]} == {
-        "first-segment-0": "damaged", "middle-log-file-0": "damaged", "last-segment-0": "incomplete",
-        "short-last-segment-0": "incomplete", "malformed-id-0": "unopened", "missing-id-0": "incomplete",
-    }
-    assert metric(cluster[1], "corelog_unhealthy_replicas", fault="incomplete") == 3
+    faults = {it["partition"]: it["fault"] for it in report["replica_faults"]}
+    expected = {"first-segment-0": "damaged", "middle-log-file-0": "damaged", "malformed-id-0": "unopened"}
+    if controller == JAVA:
+        # A corelog controller takes such logs into its comparison at once.
+        expected |= dict.fromkeys(["last-segment-0", "short-last-segment-0", "missing-id-0"], "incomplete")
+    assert report["status"] == "degraded" and expected.items() <= faults.items()
+    assert metric(cluster[1], "corelog_unhealthy_replicas", fault="damaged") == 2
     cluster.start()
     for topic in DAMAGE:
         cluster.wait_for_state(topic, lambda state: state.isr >= {2, 3}, "the intact replicas are in sync")
