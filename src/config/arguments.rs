@@ -96,6 +96,25 @@ pub enum StorageCommand {
     FeatureDependencies(FeatureDependenciesArguments),
     /// Print a random UUID
     RandomUuid,
+    /// Show how far this node's metadata log goes
+    MetadataInfo(ConfigFile),
+    /// Make this stopped controller the only voter, after a majority of voters is lost for good
+    RecoverQuorum(RecoverQuorumArguments),
+}
+
+/// What `recover-quorum` takes.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("mode").required(true))]
+pub struct RecoverQuorumArguments {
+    /// The configuration file to use
+    #[arg(long, short)]
+    pub config: PathBuf,
+    /// Only show what would be done
+    #[arg(long, group = "mode")]
+    pub dry_run: bool,
+    /// Change the metadata log. Read "A majority of voters is lost" in docs/CONTROLLERS.md first
+    #[arg(long, group = "mode")]
+    pub execute: bool,
 }
 
 /// What `version-mapping` takes.

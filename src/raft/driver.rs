@@ -1,15 +1,18 @@
 //! Runs the observer: one request in flight, the local log, its snapshots and retention.
 
 use super::observer::{Action, Observer, ObserverConfig};
+use super::quorum::convert;
+use super::replica::{LastBatch, is_recovered_since};
 use crate::base::Offset;
 use crate::config::meta_properties::META_PROPERTIES;
 use crate::log::deleted::remove_after;
 use crate::metadata::MetadataImage;
-use crate::metadata::store::{ObservedLog, SnapshotFile, StoreError};
-use crate::peer::{Backoff, Connection, Node, PeerError};
+use crate::metadata::store::{ObservedLog, SnapshotFile, SnapshotId, StoreError, decode_batches};
+use crate::peer::{Backoff, Connection, Node, PeerError, before};
 use crate::protocol::ApiKey;
 use crate::ring::{clock, runtime};
 use futures_lite::future::{or, poll_once};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -67,7 +70,8 @@ impl<H: QuorumHost> Driver<H> {
         };
         // Only the exchange is cancelled, never a write.
         while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
-            log = driver.perform(action.unwrap_or_else(|error| Action::Retry(error.to_string())), log).await?;
+            let action = action.unwrap_or_else(|error| Action::Retry(error.to_string()));
+            log = driver.perform_watched(action, log).await?;
         }
         driver.finish_snapshot(&mut log).await;
         let epoch = driver.observer.epoch();
@@ -87,25 +91,68 @@ impl<H: QuorumHost> Driver<H> {
             return Ok(self.observer.snapshot_fetched(&self.connection.send(&request, timeout).await?));
         }
         let version = self.connection.version(ApiKey::Fetch, timeout).await?;
+        if let Some(batch) = log.last_batch().filter(|_| self.observer.leader().is_none()).map(convert::last_batch) {
+            let request = self.observer.fetch_again(version, batch);
+            return Ok(self.observer.fetched_again(batch, &self.connection.send(&request, timeout).await?));
+        }
         let request = self.observer.fetch(version, log.end(), !self.caught_up || log.awaits_commit());
         Ok(self.observer.fetched(&self.connection.send(&request, timeout).await?))
     }
 
+    /// While the disk holds up the observer, the host has no leader. So it sends no heartbeats, and its leaderships move.
+    async fn perform_watched(&mut self, action: Action, log: ObservedLog) -> Result<ObservedLog, String> {
+        let (host, dir) = (self.host.clone(), log.dir().to_owned());
+        let deadline = clock::mono().plus(self.observer.config().member.quorum_request_timeout);
+        // A broker that is catching up leads nothing, and has to register meanwhile.
+        let is_watched = self.caught_up;
+        let outcome = {
+            let mut work = pin!(self.perform(action, log));
+            if !is_watched {
+                return work.await;
+            }
+            if let Some(outcome) = before(deadline, &mut work).await {
+                return outcome;
+            }
+            let why = format!("the disk of the metadata log {} has stalled", dir.display());
+            tracing::error!("{why}: this broker sends no heartbeats until it follows the metadata again");
+            host.leader_changed(Err(&why));
+            work.await
+        };
+        self.leader = None;
+        outcome
+    }
+
     async fn perform(&mut self, action: Action, mut log: ObservedLog) -> Result<ObservedLog, String> {
         let (now, dir) = (clock::now(), log.dir().to_owned());
+        // Until then the leader may turn out to have another log.
+        let is_following = matches!(action, Action::Append { .. }) || log.end().offset == Offset::ZERO;
         let done = match action {
             Action::Continue => Ok(log),
+            Action::Compare(ours, records) => {
+                let first = decode_batches(&records).next().and_then(Result::ok);
+                if first.is_some_and(|batch| ours.contradicts(convert::last_batch(batch.end))) {
+                    self.refuse_leader(&log, &other_records(&log, ours))?;
+                }
+                Ok(log)
+            }
             Action::Append { records, high_watermark } => {
                 self.backoff.reset();
                 self.append(&mut log, &records, high_watermark).await.map(|()| log)
             }
             Action::Truncate(diverging) => {
+                if let Err(error) = log.check_truncation(diverging) {
+                    return self.refuse_leader(&log, &error.to_string()).map(|()| log);
+                }
                 self.pause = Some(self.backoff.next(self.host.random()));
                 runtime::blocking(move || log.truncate(diverging, now)).await
             }
             Action::Install(id, bytes) => {
                 tracing::info!("loading the controller's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
                 self.finish_snapshot(&mut log).await;
+                let (log, bytes, checked) = check_snapshot(log, id, bytes).await;
+                if let Err(error @ (StoreError::Damaged(..) | StoreError::UnrelatedSnapshot)) = checked {
+                    return self.refuse_leader(&log, &error.to_string()).map(|()| log);
+                }
                 runtime::blocking(move || log.install(id, &bytes, now)).await
             }
             Action::Retry(why) => {
@@ -113,12 +160,23 @@ impl<H: QuorumHost> Driver<H> {
                 Ok(log)
             }
             // One reused address must not stop a broker that has already found its cluster.
-            Action::WrongCluster if self.caught_up => {
+            Action::WrongCluster if self.caught_up || !self.observer.is_target_configured() => {
                 self.retry(&log, &self.wrong_cluster(&log));
                 Ok(log)
             }
             Action::WrongCluster => return Err(self.wrong_cluster(&log)),
         };
+        if is_following {
+            self.announce_leader();
+        }
+        done.map_err(|error| match error {
+            StoreError::Content(_) => format!("{error}. The cluster's metadata.version may be newer than this corelog"),
+            StoreError::Io(..) | StoreError::Damaged(..) => error.to_string(),
+            _ => format!("{}: {error}", dir.display()),
+        })
+    }
+
+    fn announce_leader(&mut self) {
         if let Some(leader) = self.observer.leader().filter(|leader| self.leader.as_ref() != Some(*leader)) {
             tracing::info!(
                 "the active controller is node {} at {}:{}",
@@ -129,11 +187,27 @@ impl<H: QuorumHost> Driver<H> {
             self.host.leader_changed(Ok(leader));
             self.leader = Some(leader.clone());
         }
-        done.map_err(|error| match error {
-            StoreError::Content(_) => format!("{error}. The cluster's metadata.version may be newer than this corelog"),
-            StoreError::Io(..) | StoreError::Damaged(..) => error.to_string(),
-            _ => format!("{}: {error}", dir.display()),
-        })
+    }
+
+    /// The leader's log contradicts committed records of this one. The rest of the quorum may still have them, unless it
+    /// was recovered: then only the operator can decide, and the error ends the broker.
+    fn refuse_leader(&mut self, log: &ObservedLog, conflict: &str) -> Result<(), String> {
+        let dir = log.dir().display();
+        if is_recovered_since(log.end().epoch, self.observer.epoch()) {
+            return Err(format!(
+                "{conflict}. The quorum was recovered from a shorter metadata log than this broker's. To give up the \
+                 changes that only this broker has, remove {dir}; read \"A majority of voters is lost\" in \
+                 docs/CONTROLLERS.md first"
+            ));
+        }
+        let why = format!(
+            "{conflict}: {} has lost metadata or was formatted again. Restore the controllers, or remove {dir} to accept \
+             their metadata",
+            self.observer.target()
+        );
+        self.observer.forget_leader(log.end().epoch);
+        self.retry(log, &why);
+        Ok(())
     }
 
     async fn append(
@@ -154,6 +228,11 @@ impl<H: QuorumHost> Driver<H> {
                 tracing::warn!("{}: {error}; metadata is kept in memory until there is space", log.dir().display());
             }
             written => written?,
+        }
+        if let Some(job) = log.due_marker()
+            && let Err(error) = runtime::blocking(job).await
+        {
+            tracing::warn!("cannot note how far the metadata log is committed: {error}");
         }
         if let Some(task) = &mut self.snapshot
             && let Some(outcome) = poll_once(task).await
@@ -196,6 +275,22 @@ impl<H: QuorumHost> Driver<H> {
             config.member.controllers_property
         )
     }
+}
+
+fn other_records(log: &ObservedLog, ours: LastBatch) -> String {
+    format!("{}: the controller has other records at offset {}", log.dir().display(), ours.fetch_position().offset)
+}
+
+async fn check_snapshot(
+    log: ObservedLog,
+    id: SnapshotId,
+    bytes: Vec<u8>,
+) -> (ObservedLog, Vec<u8>, Result<(), StoreError>) {
+    runtime::blocking(move || {
+        let checked = log.check_snapshot(id, &bytes);
+        (log, bytes, checked)
+    })
+    .await
 }
 
 async fn snapshot_ended(log: &mut ObservedLog, outcome: Result<SnapshotFile, StoreError>) {

@@ -11,4 +11,4 @@ mod replica;
 pub use driver::{Driver, QuorumHost};
 pub use observer::ObserverConfig;
 pub use quorum::{Quorum, QuorumConfig, QuorumStatus};
-pub use replica::{Endpoint, ReplicaKey, Voter};
+pub use replica::{Endpoint, RECOVERY_EPOCH_STEP, ReplicaKey, Voter};

@@ -1,6 +1,6 @@
 //! The observer's decisions: finding the leader, and what its responses mean. Pure.
 
-use super::replica::{self, Fetch, LogPosition, ReplicaKey};
+use super::replica::{self, Fetch, LastBatch, LogPosition, ReplicaKey};
 use crate::base::topic::CLUSTER_METADATA_TOPIC;
 use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use crate::config::MemberConfig;
@@ -42,6 +42,8 @@ pub enum Action {
     Continue,
     /// Append these batches and commit up to the high watermark.
     Append { records: Bytes, high_watermark: Offset },
+    /// These batches begin with the leader's copy of this one.
+    Compare(LastBatch, Bytes),
     /// The logs diverge; the leader's ends here in the last common epoch.
     Truncate(LogEnd),
     /// A snapshot is complete.
@@ -132,6 +134,34 @@ impl Observer {
             max_wait: wait.min(member.quorum_request_timeout / 2),
         };
         fetch_request_for(&fetch, version, cluster_id, member.quorum_fetch_bytes_max)
+    }
+
+    /// The first fetch from a controller, which asks for the log's last batch again.
+    pub fn fetch_again(&self, version: i16, batch: LastBatch) -> FetchRequest {
+        let (replica, log_end) = (ReplicaKey::ANONYMOUS, batch.fetch_position());
+        let fetch = Fetch { epoch: self.epoch, replica, log_end, high_watermark: None, max_wait: Duration::ZERO };
+        fetch_request_for(&fetch, version, &self.config.cluster_id, self.config.member.quorum_fetch_bytes_max)
+    }
+
+    /// Handles the response to [`Self::fetch_again`]. A divergence or a snapshot is left to the next fetch.
+    pub fn fetched_again(&mut self, batch: LastBatch, response: &FetchResponse) -> Action {
+        let action = self.fetched(response);
+        (self.download, self.high_watermark) = (None, Offset(-1));
+        match action {
+            Action::Append { records, .. } => Action::Compare(batch, records),
+            Action::Truncate(_) => Action::Continue,
+            other => other,
+        }
+    }
+
+    /// Forgets what a refused leader has said. `epoch` is the last one of the local log.
+    pub fn forget_leader(&mut self, epoch: LeaderEpoch) {
+        (self.epoch, self.high_watermark) = (epoch, Offset(-1));
+    }
+
+    /// Whether the properties name the target. Other addresses may have been given to another cluster since.
+    pub fn is_target_configured(&self) -> bool {
+        self.configured().any(|node| (&node.host, node.port) == (&self.target.host, self.target.port))
     }
 
     fn key(&self) -> ReplicaKey {

@@ -2,11 +2,13 @@
 
 use super::features::Features;
 use super::format::{FormatRequest, Quorum, format};
-use super::{feature_levels, info, random_uuid, scram};
-use crate::base::{TimestampMs, Uuid};
+use super::recover_quorum::recover_quorum;
+use super::{MetadataInfo, feature_levels, info, random_uuid, scram};
+use crate::base::{Now, TimestampMs, Uuid};
 use crate::config::arguments::{FormatArguments, StorageCommand};
 use crate::config::{Config, ConfigError, Role};
 use crate::metadata::store::Voter;
+use crate::ring::clock;
 use std::path::Path;
 
 /// What a command prints and ends with.
@@ -31,6 +33,14 @@ pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, Conf
         }
         StorageCommand::RandomUuid => Ok((random_uuid().to_string(), true)),
         StorageCommand::Info(file) => load(&file.config).map(|config| info::info(&config)).map_err(|e| e.to_string()),
+        StorageCommand::MetadataInfo(file) => load(&file.config)
+            .map_err(|e| e.to_string())
+            .and_then(|config| MetadataInfo::read(&config))
+            .map(|info| (info.to_string(), true)),
+        StorageCommand::RecoverQuorum(arguments) => load(&arguments.config)
+            .map_err(|e| e.to_string())
+            .and_then(|config| recover_quorum(&config, arguments.execute, Now { wall: now, mono: clock::mono() }))
+            .map(|text| (text, true)),
         StorageCommand::Format(arguments) => load(&arguments.config)
             .map_err(|e| e.to_string())
             .and_then(|config| run_format(arguments, &config, now))

@@ -157,7 +157,7 @@ fn format_one(request: &FormatRequest, path: &Path, now: TimestampMs) -> Result<
 
 /// This node as a voter. Without a controller listener it gets Kafka's usual one, which Apache Kafka needs to start
 /// on these directories.
-fn this_voter(config: &Config, directory_id: Uuid) -> Voter {
+pub(super) fn this_voter(config: &Config, directory_id: Uuid) -> Voter {
     let told = &config.listeners.controller_advertised;
     let mut endpoints: Vec<_> = told.iter().map(|l| (l.name.clone(), l.host.clone(), l.port)).collect();
     if endpoints.is_empty() {

@@ -9,8 +9,10 @@ mod format;
 mod info;
 mod known_dirs;
 pub mod member;
+mod metadata_info;
 mod open;
 mod pasted;
+mod recover_quorum;
 mod role;
 mod scram;
 pub mod takeover;
@@ -21,6 +23,7 @@ pub use command::{Outcome, run};
 pub use format::{FormatError, FormatRequest, Quorum, format};
 pub use info::{Inspection, inspect};
 pub use known_dirs::{KNOWN_DIRS, KnownDirs};
+pub use metadata_info::MetadataInfo;
 pub use open::{Opened, open};
 pub use role::resolve_role;
 

@@ -1,12 +1,11 @@
 """Clusters of corelog alone, with 16, 5 and 1 shards, while operators and faults interfere with each other."""
 
 import os
-import shutil
 
 import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from harness.cluster import CORELOG, DEADLINE, wait_for
+from harness.cluster import CORELOG, wait_for
 from harness.loopfs import LoopFs
 from harness.paths import SCRATCH
 from harness.wire import Connection
@@ -165,32 +164,6 @@ def test_a_group_does_not_inherit_the_offsets_of_a_topic_that_was_deleted_while_
     create(cluster, ["replaced"])
     cluster.wait_for_leader(OFFSETS, other_than=3)
     wait_for(lambda: committed() == ["kept"], lambda: f"only the offset of the kept topic is left: {committed()}", 30)
-
-
-def test_voters_keep_their_metadata_when_one_is_formatted_as_a_new_quorum_and_starts_first(make_cluster):
-    cluster = make_cluster(controllers=[CORELOG] * 3, controller_quorum_auto_join_enable="true", controller_quorum_election_timeout_ms=300)
-    first, *others = cluster.controllers
-    servers = ",".join(node.controller_address for node in cluster.controllers)
-    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": servers}
-    for node in cluster.controllers:
-        node.format_flags = ("--standalone" if node is first else "--no-initial-controllers",)
-    cluster.start().wait_for_voters([100, 101, 102])
-    for node in cluster.controllers:
-        node.stop()
-    segment = lambda node: (node.data / "__cluster_metadata-0" / f"{0:020}.log").read_bytes()
-    before = [segment(node) for node in others]
-    shutil.rmtree(first.data)
-    first.start()
-    cluster.quorum()
-    for node, log in zip(others, before):
-        node.start(wait=False)
-        wait_for(lambda: not node.running() or not segment(node).startswith(log), f"node {node.id} meets the new leader")
-        assert segment(node) == log
-        assert node.process.wait(DEADLINE) == 1 and "formatted again" in node.tail()
-    first.stop()
-    for node in others:
-        node.start()
-    assert cluster.active_controller() in others
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ use super::{Member, registration};
 use crate::base::{ErrorCode, Instant, Uuid};
 use crate::log::dir::LogDir;
 use crate::metadata::features::METADATA_VERSION_CORDONING;
-use crate::peer::PeerError;
+use crate::peer::{PeerError, before};
 use crate::protocol::messages::BrokerHeartbeatRequest;
 use crate::ring::{clock, runtime};
 use crate::shard::{ControllerChannel, Ending};
@@ -16,6 +16,8 @@ use std::time::Duration;
 enum RequestError {
     Refused(ErrorCode),
     Unreachable(PeerError),
+    /// The controller of this combined node, from which the broker has its metadata, does not respond.
+    OwnControllerStalled,
 }
 
 fn check(code: i16) -> Result<(), RequestError> {
@@ -57,7 +59,10 @@ impl Sender {
         if offline_log_dirs.len() > self.reported_dirs {
             self.unreported_since.get_or_insert_with(clock::mono);
         }
-        let shard = &self.member.shard;
+        let (shard, deadline) = (&self.member.shard, clock::mono().plus(self.timeout()));
+        if shard.shared.controller.is_some() && before(deadline, shard.controller_facts()).await.is_none() {
+            return Err(RequestError::OwnControllerStalled);
+        }
         match request {
             Request::Register { previous_epoch } => self.register(previous_epoch).await,
             Request::Heartbeat { epoch, want_fence, want_shut_down } => {
@@ -122,6 +127,7 @@ impl Sender {
             RequestError::Refused(code) => {
                 (Some(code), registration::explain(code, &shard.shared, committed.borrow().as_deref()))
             }
+            RequestError::OwnControllerStalled => (None, "this node's controller or its disk has stalled".into()),
             RequestError::Unreachable(error) => {
                 let cause = no_leader.borrow().clone().unwrap_or_else(|| error.to_string());
                 (None, format!("no active controller responds ({}): {cause}", config.controllers_property))

@@ -6,7 +6,7 @@ use crate::config::{Config, ConfigError};
 use crate::metadata::image::METADATA_VERSION;
 use crate::protocol::json::Json;
 use crate::storage::features::Release;
-use crate::storage::{feature_levels, inspect, random_uuid};
+use crate::storage::{MetadataInfo, feature_levels, inspect, random_uuid};
 use std::path::Path;
 
 /// The JSON, and whether the exit code is 0.
@@ -22,8 +22,28 @@ pub fn storage_json(
         StorageCommand::VersionMapping(given) => Ok((version_mapping(given.release_version.as_deref())?, true)),
         StorageCommand::FeatureDependencies(given) => Ok((dependencies(&given.feature)?, true)),
         StorageCommand::RandomUuid => Ok((string(random_uuid()), true)),
+        StorageCommand::MetadataInfo(file) => {
+            let config = load(&file.config).map_err(|error| error.to_string())?;
+            Ok((metadata_info(&MetadataInfo::read(&config)?), true))
+        }
+        StorageCommand::RecoverQuorum(_) => Err("recover-quorum has no JSON output; metadata-info has.".into()),
         StorageCommand::Format(_) => Err("format has no JSON output; run info --output json after it.".into()),
     }
+}
+
+fn metadata_info(info: &MetadataInfo) -> Json {
+    let end = info.log.log_end();
+    Json::Object(vec![
+        ("metadataLog", string(info.dir.display())),
+        ("clusterId", string(&info.meta.cluster_id)),
+        ("nodeId", int(info.meta.node_id)),
+        ("state", string(info.state())),
+        ("lastEpoch", int(end.epoch.0)),
+        ("logEndOffset", int(end.offset.0)),
+        ("voters", array(&info.log.voters(), |id| int(*id))),
+        ("topics", int(info.log.image().topic_count() as i64)),
+        ("unreadable", text(info.log.torn.as_deref())),
+    ])
 }
 
 fn info(config: &Config) -> (Json, bool) {

@@ -66,9 +66,8 @@ pub struct Voter {
     pub endpoints: Vec<(String, String, u16)>,
 }
 
-/// Writes the first snapshot, which names the voters (`format --standalone`, `--initial-controllers`), below the
-/// metadata log directory `dir`. Blocking.
-pub fn write_voters_checkpoint(dir: &Path, voters: &[Voter], now: TimestampMs) -> Result<(), StoreError> {
+/// The records that make `voters` the voters, at `kraft.version` 1.
+pub(super) fn voters_control(voters: &[Voter]) -> Vec<ControlRecord> {
     let endpoint = |(name, host, port): &(String, String, u16)| voters_record::Endpoint {
         name: name.into(),
         host: host.into(),
@@ -83,11 +82,16 @@ pub fn write_voters_checkpoint(dir: &Path, voters: &[Voter], now: TimestampMs) -
             max_supported_version: 1,
         },
     };
-    let control = vec![
+    vec![
         ControlRecord::KRaftVersion(KRaftVersionRecord { version: 0, kraft_version: 1 }),
         ControlRecord::Voters(VotersRecord { version: 0, voters: voters.iter().map(voter).collect() }),
-    ];
-    let content = Content { last_timestamp: now, control, records: Vec::new() };
+    ]
+}
+
+/// Writes the first snapshot, which names the voters (`format --standalone`, `--initial-controllers`), below the
+/// metadata log directory `dir`. Blocking.
+pub fn write_voters_checkpoint(dir: &Path, voters: &[Voter], now: TimestampMs) -> Result<(), StoreError> {
+    let content = Content { last_timestamp: now, control: voters_control(voters), records: Vec::new() };
     let bytes = checkpoint::encode(&content, LeaderEpoch(0), now, METADATA_VERSION_LATEST)?;
     let dir = dir.join(METADATA_PARTITION_DIR);
     fs::create_dir_all(&dir).map_err(|error| StoreError::io(&dir, error))?;

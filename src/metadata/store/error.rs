@@ -27,6 +27,8 @@ pub enum StoreError {
     Write(WriteError),
     /// The log begins after offset 0 and no snapshot covers what is missing.
     NoSnapshot(i64),
+    /// The leader's snapshot does not continue this log.
+    UnrelatedSnapshot,
     /// Others vote too.
     ForeignVoters(Vec<i32>),
     /// Nobody votes.
@@ -58,6 +60,9 @@ impl std::fmt::Display for StoreError {
             Self::Write(error) => write!(f, "the metadata log cannot be written: {error}"),
             Self::NoSnapshot(start) => {
                 write!(f, "the metadata log starts at offset {start}, but no snapshot covers the earlier records")
+            }
+            Self::UnrelatedSnapshot => {
+                f.write_str("the leader's snapshot has no voter and no topic in common with this log")
             }
             Self::ForeignVoters(voters) => write!(
                 f,

@@ -10,6 +10,8 @@ mod bootstrap;
 mod checkpoint;
 pub mod disk_marker;
 mod error;
+mod forced_epoch;
+mod lineage;
 mod observed;
 mod peek;
 mod quorum_state;
@@ -29,6 +31,7 @@ pub use bootstrap::{
 };
 pub use checkpoint::SnapshotId;
 pub use error::StoreError;
+pub use forced_epoch::force_epoch;
 pub use observed::{LogEnd, ObservedLog};
 pub use peek::{Peeked, check_quorum_state, check_snapshot, peek, stored_voters};
 pub use quorum_state::{QUORUM_STATE, QuorumState};

@@ -7,10 +7,13 @@
 use super::batch::{self, Batch};
 use super::checkpoint::{self, SnapshotId};
 use super::quorum_state::{QUORUM_STATE, QuorumState};
-use super::{MetadataLog, Peeked, Shortening, SnapshotFile, SnapshotJob, StoreConfig, StoreError, peek};
+use super::{
+    MetadataLog, Peeked, Shortening, SnapshotFile, SnapshotJob, StoreConfig, StoreError, disk_marker, lineage, peek,
+};
 use crate::base::{BrokerId, LeaderEpoch, Now, Offset, Uuid};
 use crate::log::AppendError;
 use crate::metadata::features::METADATA_VERSION_LATEST;
+use crate::metadata::image::Provenance;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::record::{BatchError, batches};
 use crate::ring::fs;
@@ -42,6 +45,10 @@ pub struct ObservedLog {
     applied: LogEnd,
     /// Everything below is known to be committed.
     committed: Offset,
+    /// The same, as far as an earlier process knew. It only forbids truncations.
+    committed_at_start: Offset,
+    /// The image whose offset this process has last written into the disk marker.
+    marked: Option<MetadataImage>,
     uncommitted: VecDeque<(Batch, Bytes)>,
     /// Applied batches by base offset.
     unwritten: VecDeque<(Offset, Bytes)>,
@@ -64,6 +71,10 @@ impl ObservedLog {
         let log = Self {
             applied: LogEnd { offset, epoch: logged.unwrap_or(snapshot.epoch) },
             committed: snapshot.end_offset,
+            committed_at_start: disk_marker::committed(&store.dir)
+                .max(lineage::evidently_committed(store.image()))
+                .min(offset),
+            marked: None,
             store,
             uncommitted: VecDeque::new(),
             unwritten: VecDeque::new(),
@@ -92,6 +103,11 @@ impl ObservedLog {
     /// The newest metadata, unless some of it may be uncommitted.
     pub fn committed_image(&self) -> Option<&MetadataImage> {
         (self.committed >= self.applied.offset).then(|| self.store.image())
+    }
+
+    /// The last applied batch, unless only a snapshot has it or it is part of an open transaction.
+    pub fn last_batch(&self) -> Option<Provenance> {
+        lineage::last_batch(self.store.image(), self.applied.offset, &self.store.snapshots)
     }
 
     /// Whether a fetched record other than a NoOp waits for the high watermark.
@@ -174,16 +190,49 @@ impl ObservedLog {
         Ok(())
     }
 
+    /// A job that notes in the disk marker how far the metadata is committed, if more than NoOp records were. So the next
+    /// process does not give it up either. The job blocks.
+    pub fn due_marker(&mut self) -> Option<impl FnOnce() -> Result<(), StoreError> + use<>> {
+        let is_new = |image: &&MetadataImage| !self.marked.as_ref().is_some_and(|it| it.shares_content_with(image));
+        let image = self.committed_image().filter(is_new).filter(|_| self.unwritten.is_empty())?.clone();
+        let (dir, committed) = (self.store.dir.clone(), image.offset().plus(1));
+        let is_first = self.marked.replace(image).is_none();
+        Some(
+            move || {
+                if is_first { disk_marker::write(&dir, Some(committed)) } else { disk_marker::advance(&dir, committed) }
+            },
+        )
+    }
+
+    /// Where the applied records would end after [`Self::truncate`]; `None` if they all stay.
+    fn truncation_target(&self, diverging: LogEnd) -> Option<Offset> {
+        let later = self.store.log.epochs().entries().iter().find(|entry| entry.epoch > diverging.epoch);
+        let target = later.map_or(self.applied.offset.plus(-1), |entry| entry.start).min(diverging.offset);
+        (self.applied.epoch > diverging.epoch || self.applied.offset > diverging.offset).then_some(target)
+    }
+
+    /// Fails if [`Self::truncate`] would drop committed records.
+    pub fn check_truncation(&self, diverging: LogEnd) -> Result<(), StoreError> {
+        self.truncation_target(diverging).map_or(Ok(()), |target| self.check_keeps_committed(target))
+    }
+
+    /// Fails if [`Self::install`] would drop committed records. Blocking.
+    pub fn check_snapshot(&self, id: SnapshotId, bytes: &[u8]) -> Result<(), StoreError> {
+        self.check_keeps_committed(id.end_offset)?;
+        let (content, image) = (checkpoint::decode(bytes)?, self.store.image());
+        // Without topics a broker has nothing to lose, and all voters may have been replaced while it was away.
+        if image.topic_count() > 0 && lineage::is_unrelated(&content, image, &self.store.kraft) {
+            return Err(StoreError::UnrelatedSnapshot);
+        }
+        Ok(())
+    }
+
     /// Drops what the leader does not have; `diverging` is where its log ends in the last common epoch. Blocking.
     pub fn truncate(mut self, diverging: LogEnd, now: Now) -> Result<Self, StoreError> {
         let diverges = |end: LogEnd| end.epoch > diverging.epoch || end.offset > diverging.offset;
         let common = self.uncommitted.partition_point(|(batch, _)| !diverges(LogEnd::after(batch)));
         self.buffered_bytes -= self.uncommitted.drain(common..).map(|(_, bytes)| bytes.len()).sum::<usize>();
-        if !diverges(self.applied) {
-            return Ok(self);
-        }
-        let later = self.store.log.epochs().entries().iter().find(|entry| entry.epoch > diverging.epoch);
-        let target = later.map_or(self.applied.offset.plus(-1), |entry| entry.start).min(diverging.offset);
+        let Some(target) = self.truncation_target(diverging) else { return Ok(self) };
         self.check_keeps_committed(target)?;
         self.cut(target, now)
     }
@@ -196,8 +245,7 @@ impl ObservedLog {
 
     /// Replaces the copy by the leader's snapshot. Blocking.
     pub fn install(mut self, id: SnapshotId, bytes: &[u8], now: Now) -> Result<Self, StoreError> {
-        self.check_keeps_committed(id.end_offset)?;
-        checkpoint::decode(bytes)?;
+        self.check_snapshot(id, bytes)?;
         let MetadataLog { log, dir, .. } = &mut self.store;
         // Cut first: after a crash in between, no diverged record may follow the snapshot.
         log.truncate_to(self.committed)
@@ -214,14 +262,12 @@ impl ObservedLog {
     }
 
     fn check_keeps_committed(&self, end: Offset) -> Result<(), StoreError> {
-        if end >= self.committed {
+        let committed = self.committed.max(self.committed_at_start);
+        if end >= committed {
             return Ok(());
         }
         Err(self.error(format!(
-            "this copy is committed up to offset {}, but the controllers' log differs from offset {end} on: they \
-             have lost metadata or were formatted again. Restore them, or remove this directory to accept their \
-             metadata",
-            self.committed
+            "this copy is committed up to offset {committed}, but the controllers' log differs from offset {end} on"
         )))
     }
 

@@ -6,8 +6,8 @@ use super::quorum_state::{QUORUM_STATE, QuorumState};
 use super::replay::{newest_snapshot, segments_from};
 use super::snapshots;
 use super::voters::KRaftState;
-use super::{METADATA_PARTITION_DIR, StoreError};
-use crate::base::Offset;
+use super::{LogEnd, METADATA_PARTITION_DIR, StoreError};
+use crate::base::{LeaderEpoch, Offset};
 use crate::log::files::FileKind;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::loader::Loader;
@@ -23,6 +23,8 @@ pub struct Peeked {
     pub(super) snapshot: Option<SnapshotId>,
     /// The offset after the last batch.
     pub(super) end: Offset,
+    /// The epoch of the last batch before `gap` or `end`.
+    epoch: LeaderEpoch,
     /// Bytes of the log behind the snapshot.
     pub(super) bytes: u64,
     /// The first offset that is missing between two batches: a power cut took the end of an unflushed segment.
@@ -37,7 +39,8 @@ impl Peeked {
         let mut kraft = KRaftState::default();
         let (loader, snapshot) = newest_snapshot(dir, &mut kraft)?;
         let end = snapshot.map_or(Offset::ZERO, |id| id.end_offset);
-        Ok(Self { loader, kraft, snapshot, end, bytes: 0, gap: None, torn: None })
+        let epoch = snapshot.map(|id| id.epoch).unwrap_or_default();
+        Ok(Self { loader, kraft, snapshot, end, epoch, bytes: 0, gap: None, torn: None })
     }
 
     /// Whether the directory holds what was read, now that its log was checked and ends at `end`: nobody wrote, or
@@ -50,6 +53,11 @@ impl Peeked {
     /// The image, as far as the log can be read.
     pub fn image(&self) -> &MetadataImage {
         self.loader.image()
+    }
+
+    /// Where the log ends once it is opened.
+    pub fn log_end(&self) -> LogEnd {
+        LogEnd { offset: self.gap.unwrap_or(self.end), epoch: self.epoch }
     }
 
     /// The voters the log names; empty where the properties file names them.
@@ -94,6 +102,9 @@ fn read(dir: &Path, peeked: &mut Peeked) -> Result<(), StoreError> {
             };
             if batch.end.offset >= from {
                 peeked.gap = peeked.gap.or((batch.base > peeked.end).then_some(peeked.end));
+                if peeked.gap.is_none() {
+                    peeked.epoch = batch.end.epoch;
+                }
                 peeked.kraft.note(batch.control, batch.end.offset.plus(1));
                 peeked.loader.apply(&batch.records, batch.end)?;
                 (peeked.end, peeked.bytes) = (batch.end.offset.plus(1), peeked.bytes + batch.size);

@@ -4,6 +4,7 @@
 
 use super::batch::{self, ControlRecord, Stamp};
 use super::checkpoint::{self, SnapshotId};
+use super::lineage;
 use super::voters::KRaftState;
 use super::{LogEnd, MetadataLog, ObservedLog, Peeked, Shortening, SnapshotFile, SnapshotJob, StoreConfig, StoreError};
 use crate::base::{LeaderEpoch, Now, Offset, TimestampMs};
@@ -96,6 +97,11 @@ impl VoterLog {
         &self.store.dir
     }
 
+    /// The offset of the next record.
+    pub fn end_offset(&self) -> Offset {
+        self.end
+    }
+
     /// The first point from which all records and the epoch before them are known.
     pub fn start(&self) -> SnapshotId {
         // After a restart the log starts with its first segment again, but retention has dropped the epochs there.
@@ -128,6 +134,16 @@ impl VoterLog {
     /// The metadata at the log's end.
     pub fn latest_image(&self) -> &MetadataImage {
         self.latest.image()
+    }
+
+    /// The last batch, unless only a snapshot has it or it is part of an open transaction.
+    pub fn last_batch(&self) -> Option<Provenance> {
+        lineage::last_batch(self.latest_image(), self.end, self.snapshots())
+    }
+
+    /// An offset up to which the log's content shows it to be committed.
+    pub fn evidently_committed(&self) -> Offset {
+        lineage::evidently_committed(self.latest_image())
     }
 
     /// Whether the log ends inside a metadata transaction.
@@ -300,7 +316,11 @@ impl VoterLog {
 
     /// Replaces the log by the leader's snapshot. The log has to be opened again, also after an error. Blocking.
     pub fn install(self, id: SnapshotId, bytes: &[u8]) -> Result<(), StoreError> {
-        checkpoint::decode(bytes)?;
+        let content = checkpoint::decode(bytes)?;
+        let has_history = self.evidently_committed() > Offset::ZERO;
+        if has_history && lineage::is_unrelated(&content, self.latest_image(), &self.latest_kraft) {
+            return Err(StoreError::UnrelatedSnapshot);
+        }
         let MetadataLog { mut log, dir, .. } = self.store;
         // Earlier records may be acknowledged, so they stay until the snapshot is durable. Later ones have diverged.
         // A start after a crash then finds a log that ends before its snapshot, and drops it.

@@ -1,14 +1,15 @@
 //! Between the replica's types and what is stored or sent.
 
 use crate::base::{BrokerId, LeaderEpoch, Offset, Uuid};
+use crate::metadata::image::Provenance;
 use crate::metadata::store::{ControlRecord, QuorumState, SnapshotId, VoterLog, decode_batches};
 use crate::peer::Node;
 use crate::protocol::messages::{
     KRaftVersionRecord, LeaderChangeMessage, VotersRecord, leader_change_message, voters_record,
 };
 use crate::raft::replica::{
-    BatchSummary, ControlBatch, Election, Endpoint, Fetched, LeaderHint, LogIndex, LogPosition, LoggedVoters, Peer,
-    Replica, ReplicaKey, Voter, VoterSet,
+    BatchSummary, ControlBatch, Election, Endpoint, Fetched, LastBatch, LeaderHint, LogIndex, LogPosition,
+    LoggedVoters, Peer, Replica, ReplicaKey, Voter, VoterSet,
 };
 use crate::record::{BatchError, batches};
 use bytes::Bytes;
@@ -59,6 +60,10 @@ pub fn snapshot_id(end: LogPosition) -> SnapshotId {
 
 pub fn snapshot_end(id: SnapshotId) -> LogPosition {
     LogPosition { epoch: id.epoch, offset: id.end_offset }
+}
+
+pub fn last_batch(last: Provenance) -> LastBatch {
+    LastBatch { end: LogPosition { epoch: last.epoch, offset: last.offset.plus(1) }, timestamp: last.timestamp }
 }
 
 pub fn election(state: QuorumState) -> Election {
@@ -152,7 +157,7 @@ pub fn fetched_records(records: &Bytes) -> Result<Fetched, String> {
             }
         }
         let end = LogPosition { epoch: header.leader_epoch(), offset: header.next_offset() };
-        summaries.push(BatchSummary { base: header.base_offset(), end, voters });
+        summaries.push(BatchSummary { base: header.base_offset(), end, timestamp: header.max_timestamp(), voters });
         len += view.bytes().len();
     }
     Ok(Fetched::Records(summaries, records.slice(..len)))

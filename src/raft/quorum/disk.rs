@@ -1,7 +1,7 @@
 //! The quorum's disk task. It does one thing at a time, so all appends that arrive during a flush share the next one.
 
 use super::{Quorum, convert};
-use crate::base::{Instant, Offset};
+use crate::base::{Instant, LeaderEpoch, Offset};
 use crate::log::deleted::remove_after;
 use crate::metadata::store::disk_marker::Verdict;
 use crate::metadata::store::{Peeked, QuorumState, SnapshotFile, StoreConfig, StoreError, VoterLog, disk_marker};
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The pause after a write that found no space.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The disk marker is renewed this often while records are committed. After a crash, later commits are not known.
+/// The disk marker is replaced and flushed this often while records are committed. In between it is only overwritten.
 const MARKER_INTERVAL: Duration = Duration::from_secs(5);
 
 type SnapshotTask = runtime::Task<Result<SnapshotFile, StoreError>>;
@@ -23,9 +23,11 @@ type SnapshotTask = runtime::Task<Result<SnapshotFile, StoreError>>;
 #[derive(Default)]
 pub(super) struct Pending {
     pub election: Option<Election>,
-    pub rewrite: Option<Rewrite>,
-    /// What the disk marker says, and since when.
+    /// With the epoch of the leader that asked for it.
+    pub rewrite: Option<(Rewrite, LeaderEpoch)>,
+    /// What the disk marker says, and when it was replaced.
     marked: Option<(Offset, Instant)>,
+    is_marked_superseded: bool,
 }
 
 fn is_disk_full(error: &StoreError) -> bool {
@@ -54,13 +56,15 @@ pub(super) async fn open(store: &StoreConfig, peeked: Option<Peeked>) -> Result<
     let (stored, verdict) = runtime::blocking(inspect).await?;
     let (committed, needs_recovery) = match verdict {
         Verdict::Intact(committed) => (committed, false),
+        Verdict::Superseded => (Offset::ZERO, false),
         Verdict::Suspect(why) => {
             tracing::info!(dir = %log.dir().display(), "checking the metadata log with the other voters because {why}");
             (Offset::ZERO, true)
         }
     };
     let election = stored.map(convert::election).unwrap_or_default();
-    Ok((log, DiskState { election, log: index, committed, needs_recovery }))
+    let (committed, superseded) = (committed.max(log.evidently_committed()), verdict == Verdict::Superseded);
+    Ok((log, DiskState { election, log: index, committed, needs_recovery, superseded }))
 }
 
 impl Quorum {
@@ -117,11 +121,11 @@ impl Quorum {
     async fn write_pending(&self, snapshot: &mut Option<SnapshotTask>) -> Result<(), StoreError> {
         self.store_election().await?;
         let rewrite = self.state.borrow_mut().disk.rewrite.take();
-        if let Some(rewrite) = rewrite {
+        if let Some((rewrite, epoch)) = rewrite {
             if let Some(task) = snapshot.take() {
                 self.snapshot_ended(task.await).await;
             }
-            self.rewrite(rewrite).await?;
+            self.rewrite(rewrite, epoch).await?;
         }
         if self.state.borrow().log.is_none() {
             let log = open_log(&self.store, None).await?;
@@ -164,7 +168,7 @@ impl Quorum {
     }
 
     /// Leaves the log closed. What did not succeed is asked for again after the next fetch.
-    async fn rewrite(&self, rewrite: Rewrite) -> Result<(), StoreError> {
+    async fn rewrite(&self, rewrite: Rewrite, epoch: LeaderEpoch) -> Result<(), StoreError> {
         let Some(log) = self.state.borrow_mut().log.take() else { return Ok(()) };
         match rewrite {
             Rewrite::Truncate(end) => {
@@ -175,6 +179,10 @@ impl Quorum {
                 let id = convert::snapshot_id(end);
                 tracing::info!("loading the leader's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
                 let installed = runtime::blocking(move || log.install(id, &bytes)).await;
+                if matches!(installed, Err(StoreError::UnrelatedSnapshot)) {
+                    self.step(Event::UnrelatedSnapshot(epoch));
+                    return Ok(());
+                }
                 let Err(StoreError::Content(error)) = installed else { return installed };
                 tracing::error!(%error, "cannot read the leader's metadata snapshot {}", id.file_name());
                 runtime::sleep(RETRY_INTERVAL).await;
@@ -198,17 +206,34 @@ impl Quorum {
         }
     }
 
-    /// Writes the marker after the start or the recovery, and later if it is older than `interval` and out of date.
+    /// Writes the marker after the start or the recovery, and after commits. It is replaced if it is older than `interval`.
     async fn renew_marker(&self, interval: Duration) -> Result<(), StoreError> {
         let (committed, now) = (self.state.borrow_mut().log()?.durably_committed(), clock::mono());
         let committed = committed.max(self.state.borrow().replica.committed_at_start());
-        let is_stale = |(marked, at)| marked < committed && (marked == Offset::ZERO || now.since(at) >= interval);
-        if self.state.borrow().replica.is_recovering() || !self.state.borrow().disk.marked.is_none_or(is_stale) {
+        if self.state.borrow().replica.is_superseded() {
+            return self.mark_superseded().await;
+        }
+        let marked = self.state.borrow().disk.marked;
+        let is_current = marked.is_some_and(|(marked, _)| marked >= committed && !interval.is_zero());
+        if is_current || self.state.borrow().replica.is_recovering() {
             return Ok(());
         }
         let dir = self.dir.clone();
-        runtime::blocking(move || disk_marker::write(&dir, Some(committed))).await?;
-        self.state.borrow_mut().disk.marked = Some((committed, now));
+        let replaced_at = marked.filter(|(marked, at)| *marked > Offset::ZERO && now.since(*at) < interval);
+        match replaced_at {
+            Some(_) => runtime::blocking(move || disk_marker::advance(&dir, committed)).await?,
+            None => runtime::blocking(move || disk_marker::write(&dir, Some(committed))).await?,
+        }
+        self.state.borrow_mut().disk.marked = Some((committed, replaced_at.map_or(now, |(_, at)| at)));
+        Ok(())
+    }
+
+    async fn mark_superseded(&self) -> Result<(), StoreError> {
+        if !self.state.borrow().disk.is_marked_superseded {
+            let dir = self.dir.clone();
+            runtime::blocking(move || disk_marker::supersede(&dir)).await?;
+            self.state.borrow_mut().disk.is_marked_superseded = true;
+        }
         Ok(())
     }
 

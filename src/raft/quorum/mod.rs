@@ -5,7 +5,7 @@
 
 mod admin;
 mod config;
-mod convert;
+pub(super) mod convert;
 mod disk;
 mod inbound;
 mod outbound;
@@ -124,6 +124,7 @@ impl Quorum {
 
     fn try_step(&self, state: &mut State, event: Event) -> Result<(), StoreError> {
         let (now, mut was_elected) = (clock::now(), false);
+        state.replica.note_last_batch(state.log.as_ref().and_then(VoterLog::last_batch).map(convert::last_batch));
         for action in state.replica.step(now.mono, event) {
             match action {
                 Action::Send(id, peer, request) => state.unsent.push((id, peer, request)),
@@ -140,9 +141,12 @@ impl Quorum {
                     state.log()?.append_control(&records, epoch, now.wall)?;
                 }
                 Action::AppendFetched(bytes) => state.stats.fetched_records += state.log()?.append_batches(&bytes)?,
-                Action::Rewrite(rewrite) => state.disk.rewrite = Some(rewrite),
+                Action::Rewrite(rewrite) => state.disk.rewrite = Some((rewrite, state.replica.election().epoch)),
                 Action::Recovered => tracing::info!("the metadata log is up to date; this controller may vote"),
-                Action::Fail(why) => return Err(StoreError::Damaged(self.dir.clone(), why)),
+                Action::LeaderRefused(why) | Action::Superseded(why) => {
+                    tracing::error!(dir = %self.dir.display(), "{why}. Nothing was changed; see docs/RAFT.md");
+                    state.last_error = Some(why);
+                }
             }
         }
         if was_elected && state.replica.is_leader() && state.log()?.in_transaction() {

@@ -4,7 +4,7 @@ use super::{Quorum, convert, outbound};
 use crate::base::{ErrorCode, Instant, LeaderEpoch, Offset};
 use crate::peer::{Cause, Connection, Node, PeerError, before};
 use crate::raft::QuorumHost;
-use crate::raft::replica::{Body, Event, Request, RequestId, Response, VoterSet};
+use crate::raft::replica::{Body, Event, NOBODY, Request, RequestId, Response, VoterSet};
 use crate::ring::{clock, runtime};
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -12,8 +12,11 @@ use std::time::Duration;
 
 /// Beyond this, the connection that has been idle longest is closed.
 const IDLE_CONNECTIONS_MAX: usize = 16;
-/// A replica that is still recovering says so this often.
+/// A replica that is still recovering, or is superseded, says so this often.
 const RECOVERY_WARNING_INTERVAL: Duration = Duration::from_secs(15);
+
+const SUPERSEDED: &str = "another quorum has replaced the one in this controller's metadata log, so it takes no part. \
+                          Stop it, empty its metadata log and add it as a new voter (docs/CONTROLLERS.md)";
 
 /// What was last logged or told to the host.
 #[derive(Default)]
@@ -25,6 +28,7 @@ struct Reported {
     progress: (Option<i32>, Option<Offset>),
     standing_since: Option<Instant>,
     recovery_warned_at: Option<Instant>,
+    is_disk_stalled: bool,
 }
 
 impl Quorum {
@@ -57,6 +61,7 @@ impl Quorum {
                 runtime::spawn(self.clone().send(id, idle.unwrap_or_else(|| host.connection(node)), request)).detach();
             }
             self.log_changes(reported);
+            self.log_problems(reported);
             self.publish(host, reported);
             if is_done() {
                 return;
@@ -75,8 +80,10 @@ impl Quorum {
     }
 
     async fn send(self: Rc<Self>, id: RequestId, mut connection: Connection, request: Request) {
+        let is_probe = matches!(request, Request::Vote(vote) if vote.candidate == NOBODY);
         let outcome = outbound::exchange(&self.config, &mut connection, request).await;
         let problem = match &outcome {
+            Ok(response) if is_probe && response.error == ErrorCode::InvalidVoterKey => None,
             Ok(response) => explain(response).map(|why| format!("{} {why}", connection.node())),
             Err(error) => Some(error.to_string()),
         };
@@ -125,9 +132,23 @@ impl Quorum {
                 tracing::info!(%epoch, "the active controller is {}", convert::node(&leader));
             }
         }
-        let warned_at = reported.recovery_warned_at.get_or_insert(now);
-        if replica.is_recovering() && now.since(*warned_at) >= RECOVERY_WARNING_INTERVAL {
-            *warned_at = now;
+    }
+
+    /// Says why this controller takes no full part in the quorum.
+    fn log_problems(&self, reported: &mut Reported) {
+        let (replica, now) = (&self.state.borrow().replica, clock::mono());
+        let is_stalled = replica.is_disk_stalled() && !replica.is_disk_full();
+        if !std::mem::replace(&mut reported.is_disk_stalled, is_stalled) && is_stalled {
+            tracing::error!(dir = %self.dir.display(), "the disk of the metadata log has stalled");
+        }
+        if now.since(*reported.recovery_warned_at.get_or_insert(now)) < RECOVERY_WARNING_INTERVAL {
+            return;
+        }
+        if replica.is_superseded() {
+            reported.recovery_warned_at = Some(now);
+            tracing::error!(dir = %self.dir.display(), "{SUPERSEDED}");
+        } else if replica.is_recovering() {
+            reported.recovery_warned_at = Some(now);
             tracing::warn!(
                 dir = %self.dir.display(),
                 "this controller's metadata log is new or restored, and it is waiting for the other voters. Start them; \
@@ -154,7 +175,8 @@ impl Quorum {
         } else {
             state.timed_appends.clear();
         }
-        let why_none = || state.last_error.clone().unwrap_or_else(|| "no leader is elected yet".into());
+        let otherwise = if state.replica.is_superseded() { SUPERSEDED } else { "no leader is elected yet" };
+        let why_none = || state.last_error.clone().unwrap_or_else(|| otherwise.into());
         let leader = state.replica.live_leader().as_ref().map(convert::node).ok_or_else(why_none);
         drop(guard);
         let is_new_leader = reported.leader.as_ref() != Some(&leader);

@@ -106,7 +106,7 @@ impl Replica {
         }
     }
 
-    fn may_stand(&self) -> bool {
+    pub(super) fn may_stand(&self) -> bool {
         // Until its removal is committed, this replica may be the only one whose log can win.
         let is_being_removed = !self.voters_are_committed()
             && self.log.voters.as_ref().is_some_and(|voters| voters.previous.includes(self.key()));
@@ -182,9 +182,10 @@ impl Replica {
         if log_end.offset.0 < 0 || log_end.epoch.0 < 0 || log_end.epoch >= contested {
             return Err(ErrorCode::InvalidRequest.into());
         }
+        // First, unlike Kafka: a request for another node must not move this one's epoch, nor be told of its leader.
+        self.check_addressee(voter)?;
         self.check_sender(epoch, Some(candidate.id))?;
         self.observe(&LeaderHint { epoch, id: None, endpoints: Vec::new() });
-        self.check_addressee(voter)?;
         if self.voters().by_id(candidate.id).is_some()
             && let Some(recovery) = &mut self.recovery
         {
@@ -229,13 +230,17 @@ impl Replica {
 
     fn accept_leader(&mut self, leader: &LeaderHint) -> Result<(), ErrorCode> {
         self.check_sender(leader.epoch, leader.id)?;
+        if self.names_foreign_leader(leader) {
+            return Err(ErrorCode::InvalidRequest);
+        }
         self.observe(leader);
         if self.election.leader == leader.id { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
     }
 
     pub(super) fn on_begin_epoch(&mut self, leader: &LeaderHint, voter: ReplicaKey) -> Result<Body, Refusal> {
-        self.accept_leader(leader)?;
-        self.check_addressee(voter)?;
+        self.notice_former_quorum(leader, voter);
+        let accepted = if self.superseded { Ok(()) } else { self.accept_leader(leader) };
+        self.check_addressee(voter).and(accepted)?;
         Ok(Body::Empty)
     }
 

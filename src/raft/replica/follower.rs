@@ -2,10 +2,10 @@
 
 use super::outbox::Channel;
 use super::{
-    Action, BatchSummary, Body, Fetch, Fetched, LogIndex, LogPosition, Peer, Replica, ReplicaKey, Request, Response,
-    Rewrite, Role, SNAPSHOT_BYTES_MAX,
+    Action, BatchSummary, Body, Fetch, Fetched, LastBatch, LogIndex, LogPosition, Peer, Replica, ReplicaKey, Request,
+    Response, Rewrite, Role, SNAPSHOT_BYTES_MAX,
 };
-use crate::base::{Instant, Offset};
+use crate::base::{Instant, LeaderEpoch, Offset};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub(super) struct Follower {
     /// The last fetch failed at the leader, so the next one asks another node about it.
     asks_elsewhere: bool,
     download: Option<(LogPosition, Vec<u8>)>,
+    /// The leader has been asked for its copy of the last batch, and has not contradicted it.
+    compared: bool,
     /// The log has reached a high watermark of this leader.
     pub caught_up: bool,
     /// The leader has accepted this voter's directory id and endpoints.
@@ -59,15 +61,41 @@ impl Replica {
             Role::Follower(_) => (self.known_peer(self.failed_fetches / 2).or_else(|| self.leader_peer()), None),
             _ => (self.known_peer(self.failed_fetches), None),
         };
-        let request = match download {
-            Some((id, bytes)) => Request::FetchSnapshot { epoch, replica, snapshot: *id, position: bytes.len() as u64 },
-            None => {
+        let request = match (download, self.batch_to_compare()) {
+            (Some((id, bytes)), _) => {
+                Request::FetchSnapshot { epoch, replica, snapshot: *id, position: bytes.len() as u64 }
+            }
+            (None, Some(batch)) => {
+                let (replica, log_end) = (ReplicaKey::ANONYMOUS, batch.fetch_position());
+                Request::Fetch(Fetch { epoch, replica, log_end, high_watermark: None, max_wait: Duration::ZERO })
+            }
+            (None, None) => {
                 let (log_end, high_watermark) = (self.log.end(), self.high_watermark);
                 Request::Fetch(Fetch { epoch, replica, log_end, high_watermark, max_wait: self.fetch_wait() })
             }
         };
         if let Some(peer) = peer {
+            self.comparing = self.batch_to_compare().filter(|_| download.is_none());
             self.outbox.send(Channel::Fetch, peer, request, self.timer.now);
+        }
+    }
+
+    /// The first fetch from a leader asks for this batch again.
+    fn batch_to_compare(&self) -> Option<LastBatch> {
+        let is_new_leader = matches!(&self.role, Role::Follower(follower) if !follower.compared);
+        self.last_batch.filter(|batch| is_new_leader && batch.end == self.log.end())
+    }
+
+    /// The leader does not count as alive yet. Whatever else it says, it says again to the next fetch.
+    fn on_comparison(&mut self, ours: LastBatch, body: &Body) {
+        if let Body::Fetched { outcome: Fetched::Records(batches, _), .. } = body
+            && !self.compare_last_batch(ours, batches.first())
+        {
+            return;
+        }
+        self.role_deadline = self.timer.after(self.config.fetch_timeout);
+        if let Role::Follower(follower) = &mut self.role {
+            (follower.compared, follower.asks_elsewhere) = (true, false);
         }
     }
 
@@ -84,7 +112,7 @@ impl Replica {
 
     /// Goes round the bootstrap servers and the other voters.
     fn known_peer(&self, attempt: usize) -> Option<Peer> {
-        let voters = self.voters().except(self.key().id).filter_map(|voter| voter.peer(&self.config.listener));
+        let voters = self.voters().except(self.key().id).filter_map(|voter| self.address_of(voter));
         let peers: Vec<_> = self.config.bootstrap_servers.iter().cloned().chain(voters).collect();
         peers.get(attempt.checked_rem(peers.len())?).cloned()
     }
@@ -94,13 +122,16 @@ impl Replica {
         let is_from_leader = error.is_ok()
             && matches!(self.role, Role::Follower(_))
             && (leader.epoch, leader.id) == (self.election.epoch, self.election.leader);
+        if let Some(ours) = self.comparing.take().filter(|_| is_from_leader) {
+            return self.on_comparison(ours, &body);
+        }
         if !is_from_leader || !self.accept_fetched(body) {
             return self.on_fetch_failure(error == Response::UNREACHABLE);
         }
         self.failed_fetches = 0;
         self.role_deadline = self.timer.after(self.config.fetch_timeout);
         if let Role::Follower(follower) = &mut self.role {
-            (follower.contact_until, follower.asks_elsewhere) = (self.role_deadline, false);
+            (follower.contact_until, follower.asks_elsewhere, follower.compared) = (self.role_deadline, false, true);
         }
     }
 
@@ -133,7 +164,7 @@ impl Replica {
             }
             Body::Fetched { outcome: Fetched::Snapshot(id), .. } => {
                 follower.download = Some((id, Vec::new()));
-                id.epoch <= self.election.epoch
+                id.epoch <= self.election.epoch && self.check_keeps_committed(id.offset, Some(id.epoch))
             }
             Body::SnapshotChunk { size, position, bytes } => {
                 let Some((id, mut received)) = follower.download.take() else { return false };
@@ -177,14 +208,19 @@ impl Replica {
         true
     }
 
+    /// Refuses the leader unless a log that ends at `end`, in `epoch` if that is known, can hold all committed records.
+    fn check_keeps_committed(&mut self, end: Offset, epoch: Option<LeaderEpoch>) -> bool {
+        let committed = self.known_committed();
+        let keeps = end >= committed && epoch.is_none_or(|epoch| epoch >= self.log.epoch_before(committed));
+        if !keeps {
+            self.refuse_leader(&format!("differs from this one, which is committed up to offset {committed}"));
+        }
+        keeps
+    }
+
     /// Starts a change after which the log ends at `end`.
     fn rewrite(&mut self, end: Offset, rewrite: Rewrite) -> bool {
-        let committed = self.high_watermark.unwrap_or_default().max(self.committed_at_start);
-        if end < committed {
-            self.outbox.local(Action::Fail(format!(
-                "this metadata log is committed up to offset {committed}, but the leader's differs from offset {end} on: \
-                 other controllers have lost metadata or were formatted again. Nothing was changed; see docs/RAFT.md"
-            )));
+        if !self.check_keeps_committed(end, None) {
             return false;
         }
         self.rewriting = true;
@@ -195,5 +231,8 @@ impl Replica {
     pub(super) fn on_rewritten(&mut self, log: LogIndex) {
         self.high_watermark = self.high_watermark.max(log.snapshot.map(|snapshot| snapshot.offset));
         (self.rewriting, self.flushed, self.log) = (false, log.end().offset, log);
+        if let Role::Follower(follower) = &mut self.role {
+            follower.compared = false;
+        }
     }
 }

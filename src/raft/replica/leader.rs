@@ -216,7 +216,8 @@ impl Replica {
         self.poll_voter_change();
         self.complete_fetches();
         let is_removed = !self.is_voter() && self.voters_are_committed();
-        if self.stopping || is_removed || (!self.is_only_voter() && (self.disk_full || self.has_lost_quorum())) {
+        let is_disk_unfit = self.disk_full || self.stalls_at().is_some_and(|at| self.timer.is_due(at));
+        if self.stopping || is_removed || (!self.is_only_voter() && (is_disk_unfit || self.has_lost_quorum())) {
             return self.resign();
         }
         self.announce_epoch();

@@ -1,7 +1,7 @@
 //! What the replica knows about its log: epochs, voters and snapshots, but no records.
 
 use super::{Fetched, VoterSet};
-use crate::base::{LeaderEpoch, Offset};
+use crate::base::{LeaderEpoch, Offset, TimestampMs};
 
 /// The end of a log or snapshot. The greater position belongs to the more up-to-date log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +19,8 @@ pub struct BatchSummary {
     pub base: Offset,
     /// The log's end after it.
     pub end: LogPosition,
+    /// Its newest timestamp.
+    pub timestamp: TimestampMs,
     /// Its VotersRecord.
     pub voters: Option<VoterSet>,
 }
@@ -76,6 +78,12 @@ impl LogIndex {
     /// The end of the last epoch that is not after `epoch`; `None` where that lies before the log's start.
     pub(super) fn end_of(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
         self.epoch_ends.iter().rev().chain([&self.start]).find(|end| end.epoch <= epoch).copied()
+    }
+
+    /// The epoch of the record before `offset`, or 0 where that lies before the log's start.
+    pub(super) fn epoch_before(&self, offset: Offset) -> LeaderEpoch {
+        let end = [&self.start].into_iter().chain(&self.epoch_ends).find(|end| end.offset >= offset);
+        end.filter(|_| offset >= self.start.offset).map(|end| end.epoch).unwrap_or_default()
     }
 
     /// What a replica whose log ends at `theirs` has to do first; `None` where its log is a prefix of this one.

@@ -145,6 +145,8 @@ pub enum Event {
     ElectionStored,
     /// [`Action::Rewrite`] is over, and this is the log now, all of it durable.
     Rewritten(LogIndex),
+    /// The snapshot from the leader of this epoch was not installed, because it belongs to another history.
+    UnrelatedSnapshot(LeaderEpoch),
     /// A snapshot was written, and retention may have moved the log's start.
     Snapshotted { snapshot: LogPosition, start: LogPosition },
     /// Whether a write waits for disk space. The owner retries it.
@@ -180,6 +182,8 @@ pub enum Action {
     Rewrite(Rewrite),
     /// The disk can be trusted at the next start.
     Recovered,
-    /// The node must stop, for this reason.
-    Fail(String),
+    /// The leader's log contradicts committed records, so the replica ignores it. The text is for the operator.
+    LeaderRefused(String),
+    /// Another quorum has replaced the one in this log. The replica takes no part any more, also after a restart.
+    Superseded(String),
 }

@@ -2,6 +2,7 @@
 //!
 //! `tests/quorum` compiles this folder by itself, so it imports nothing but ids, time and error codes from `base`.
 
+mod conflict;
 mod election;
 mod follower;
 mod leader;
@@ -10,24 +11,29 @@ mod membership;
 mod message;
 mod outbox;
 mod recovery;
+mod search;
 #[cfg(test)]
 mod tests;
 mod voters;
 
+pub use conflict::{LastBatch, RECOVERY_EPOCH_STEP, is_recovered_since};
 pub use leader::Progress;
 pub use log_index::{BatchSummary, LogIndex, LogPosition, LoggedVoters};
 pub use message::{
     Action, Body, ControlBatch, Election, Event, Fetch, Fetched, LeaderHint, Request, RequestId, Response, Rewrite,
     Vote,
 };
+pub use search::NOBODY;
 pub use voters::{Endpoint, KRAFT_VERSIONS, Peer, ReplicaKey, Voter, VoterSet};
 
-use crate::base::{ErrorCode, Instant, LeaderEpoch, Offset};
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use election::{Ballot, Resignation};
 use follower::Follower;
 use leader::Leader;
 use outbox::{Channel, Outbox};
 use recovery::Recovery;
+use search::Search;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +49,7 @@ pub struct ReplicaConfig {
     pub listener: Arc<str>,
     /// The voters until the log names some.
     pub static_voters: VoterSet,
-    /// Asked for the leader, in addition to the voters.
+    /// Asked for the leader, in addition to the voters, and for voters that have moved.
     pub bootstrap_servers: Vec<Peer>,
     /// An election lasts between this and twice this.
     pub election_timeout: Duration,
@@ -70,6 +76,8 @@ pub struct DiskState {
     pub committed: Offset,
     /// The disk may have lost votes or acknowledged records: it is empty or was restored.
     pub needs_recovery: bool,
+    /// See [`Action::Superseded`].
+    pub superseded: bool,
 }
 
 #[derive(Debug)]
@@ -117,7 +125,13 @@ pub struct Replica {
     /// When any role but the leader's times out.
     role_deadline: Instant,
     log: LogIndex,
+    /// See [`Self::note_last_batch`].
+    last_batch: Option<LastBatch>,
+    /// The last fetch asks for this batch again.
+    comparing: Option<LastBatch>,
     flushed: Offset,
+    /// When a flush last completed, or none was needed.
+    flushed_at: Instant,
     /// Never goes back, and never passes the log's end.
     high_watermark: Option<Offset>,
     /// [`DiskState::committed`]. It only forbids truncations; the high watermark comes from a leader.
@@ -125,7 +139,15 @@ pub struct Replica {
     rewriting: bool,
     disk_full: bool,
     stopping: bool,
+    superseded: bool,
     recovery: Option<Recovery>,
+    search: Search,
+    /// The last step with a live leader, or the start.
+    leader_seen_at: Instant,
+    /// The leaders that were refused, each with its entry among the voters at that time.
+    foreign_leaders: BTreeMap<BrokerId, Option<ReplicaKey>>,
+    /// When the last of them was refused.
+    refused_at: Instant,
     /// Fetches without success since the last successful one.
     failed_fetches: usize,
     outbox: Outbox,
@@ -136,41 +158,63 @@ pub struct Replica {
 impl Replica {
     /// Does nothing until its first step. `seed` randomizes the election timeouts.
     pub fn new(config: ReplicaConfig, disk: DiskState, now: Instant, seed: u64) -> Self {
-        let DiskState { election, log, committed, needs_recovery } = disk;
+        let DiskState { election, log, committed, needs_recovery, superseded } = disk;
         let mut replica = Self {
             config,
             election,
             leader_endpoints: Vec::new(),
             role: Role::Unattached,
             role_deadline: now,
+            last_batch: None,
+            comparing: None,
             flushed: log.end().offset,
+            flushed_at: now,
             high_watermark: log.snapshot.map(|snapshot| snapshot.offset),
             log,
             committed_at_start: committed,
             rewriting: false,
             disk_full: false,
             stopping: false,
+            superseded: false,
             recovery: needs_recovery.then(|| Recovery::new(now)),
+            search: Search::default(),
+            leader_seen_at: now,
+            foreign_leaders: BTreeMap::new(),
+            refused_at: now,
             failed_fetches: 0,
             outbox: Outbox::new(election),
             timer: Timer { now, next: Some(now) },
             random: seed,
         };
         replica.resume();
+        if superseded {
+            replica.withdraw();
+        }
         replica
     }
 
     /// Handles one event.
     pub fn step(&mut self, now: Instant, event: Event) -> Vec<Action> {
         self.timer = Timer { now, next: None };
+        if self.is_log_durable() {
+            self.flushed_at = now;
+        }
+        if self.has_live_leader() {
+            self.leader_seen_at = now;
+        }
+        self.forget_foreign_leaders();
         match event {
             Event::Tick => {}
             Event::Request(id, request) => self.on_request(id, request),
             Event::Response(id, response) => self.on_response(id, response),
             Event::Appended(offset) => self.log.append(LogPosition { epoch: self.election.epoch, offset }, None),
-            Event::Flushed(offset) => self.flushed = offset,
+            Event::Flushed(offset) => (self.flushed, self.flushed_at) = (offset, now),
             Event::ElectionStored => self.outbox.election_stored(),
             Event::Rewritten(log) => self.on_rewritten(log),
+            Event::UnrelatedSnapshot(epoch) if epoch == self.election.epoch => {
+                self.refuse_leader("has no voter and no topic in common with this one");
+            }
+            Event::UnrelatedSnapshot(_) => {}
             Event::Snapshotted { snapshot, start } => self.log.note_snapshot(snapshot, start),
             Event::DiskFull(full) => self.disk_full = full,
             Event::UpgradeKRaftVersion => self.upgrade_kraft_version(),
@@ -181,6 +225,7 @@ impl Replica {
         self.poll_ballot();
         self.poll_leader();
         self.poll_resignation();
+        self.poll_search();
         self.poll_survey();
         self.poll_fetch();
         self.poll_own_membership();
@@ -191,6 +236,10 @@ impl Replica {
     fn on_request(&mut self, id: RequestId, request: Request) {
         if self.outbox.is_full() {
             return self.outbox.local(Action::Respond(id, Response::bare(ErrorCode::RequestTimedOut)));
+        }
+        if self.superseded {
+            // Without its epoch, which would disturb the quorum that has replaced it.
+            return self.outbox.local(Action::Respond(id, Response::bare(ErrorCode::NotLeaderOrFollower)));
         }
         // `Ok(None)`: the response comes later.
         let outcome = match request {
@@ -219,10 +268,12 @@ impl Replica {
         self.outbox.respond(id, Response { error, leader: self.leader_hint(), body });
     }
 
-    fn on_response(&mut self, id: RequestId, response: Response) {
+    fn on_response(&mut self, id: RequestId, mut response: Response) {
         let Some((channel, sent_at)) = self.outbox.complete(id) else { return };
-        if let Some(recovery) = &mut self.recovery {
-            recovery.note_response(channel, sent_at, &response.leader);
+        self.note_recovery_response(channel, sent_at, &response);
+        // Another node at a voter's address may belong to another quorum.
+        if response.error == ErrorCode::InvalidVoterKey || self.names_foreign_leader(&response.leader) {
+            response.leader = Response::bare(response.error).leader;
         }
         if self.observe(&response.leader) {
             return;
@@ -235,6 +286,7 @@ impl Replica {
             (Channel::Membership, Role::Leader(_)) => self.on_api_versions_response(&response),
             (Channel::Membership, _) => self.on_own_membership_response(&response),
             (Channel::Survey(_), _) => self.pause(channel, self.slow_backoff()),
+            (Channel::Search(server), _) => self.on_search_response(server, &response),
         }
     }
 
@@ -253,7 +305,7 @@ impl Replica {
 
     fn send_to_voter(&mut self, channel: Channel, voter: &Voter, request: impl FnOnce(&Self) -> Request) {
         if self.is_ready(channel)
-            && let Some(peer) = voter.peer(&self.config.listener)
+            && let Some(peer) = self.address_of(voter)
         {
             self.outbox.send(channel, peer, request(self), self.timer.now);
         }
@@ -350,6 +402,15 @@ impl Replica {
     /// See [`Event::DiskFull`].
     pub fn is_disk_full(&self) -> bool {
         self.disk_full
+    }
+
+    /// Whether records have waited for the disk for so long that a leader gives way.
+    pub fn is_disk_stalled(&self) -> bool {
+        self.stalls_at().is_some_and(|at| at <= self.timer.now)
+    }
+
+    fn stalls_at(&self) -> Option<Instant> {
+        (self.flushed < self.log.end().offset).then(|| self.flushed_at.plus(self.config.fetch_timeout * 3 / 2))
     }
 
     /// The value of Kafka's metric `current-state`.

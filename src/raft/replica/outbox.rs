@@ -18,6 +18,8 @@ pub(super) enum Channel {
     Membership,
     /// A recovering replica asks for a voter's epoch.
     Survey(BrokerId),
+    /// The bootstrap server at this index is asked which voter it is.
+    Search(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 //! votes nor acknowledges until the other voters have shown it what it could have promised (docs/RAFT.md).
 
 use super::outbox::Channel;
-use super::{Action, Fetch, LeaderHint, LogPosition, Replica, ReplicaKey, Request};
-use crate::base::{BrokerId, Instant, LeaderEpoch, Offset};
-use std::collections::BTreeMap;
+use super::{Action, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};
+use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Debug, Default)]
@@ -18,19 +18,13 @@ pub(super) struct Recovery {
     log_ends: BTreeMap<BrokerId, LogPosition>,
     /// Another node has had a leader, so the cluster is not new.
     has_seen_history: bool,
+    /// The voters that cannot be probed: Kafka 3.9.
+    without_pre_vote: BTreeSet<BrokerId>,
 }
 
 impl Recovery {
     pub fn new(started_at: Instant) -> Self {
         Self { started_at, ..Self::default() }
-    }
-
-    pub fn note_response(&mut self, channel: Channel, sent_at: Instant, hint: &LeaderHint) {
-        self.has_seen_history |= hint.id.is_some();
-        if let (Channel::Survey(voter), 0..) = (channel, hint.epoch.0) {
-            self.surveyed.insert(voter, sent_at);
-            self.surveyed_epoch = self.surveyed_epoch.max(hint.epoch);
-        }
     }
 
     pub fn note_log_end(&mut self, voter: BrokerId, end: LogPosition) {
@@ -40,6 +34,24 @@ impl Recovery {
 }
 
 impl Replica {
+    /// An address in the log may belong to another node by now, and only a probe shows who answers.
+    fn surveys_by_probe(&self, voter: BrokerId) -> bool {
+        self.log.voters.is_some() && self.recovery.as_ref().is_some_and(|it| !it.without_pre_vote.contains(&voter))
+    }
+
+    pub(super) fn note_recovery_response(&mut self, channel: Channel, sent_at: Instant, response: &Response) {
+        let was_probe = matches!(channel, Channel::Survey(voter) if self.surveys_by_probe(voter));
+        let Some(recovery) = &mut self.recovery else { return };
+        recovery.has_seen_history |= response.leader.id.is_some();
+        let Channel::Survey(voter) = channel else { return };
+        if response.error == ErrorCode::UnsupportedVersion {
+            recovery.without_pre_vote.insert(voter);
+        } else if response.leader.epoch.0 >= 0 && (response.error.is_ok() || !was_probe) {
+            recovery.surveyed.insert(voter, sent_at);
+            recovery.surveyed_epoch = recovery.surveyed_epoch.max(response.leader.epoch);
+        }
+    }
+
     /// From then on no candidacy can still count a forgotten vote.
     fn old_elections_end(&self, recovery: &Recovery) -> Instant {
         recovery.started_at.plus(self.config.election_timeout * 2)
@@ -84,7 +96,7 @@ impl Replica {
         self.timer.is_due(recovery.started_at.plus(wait)) && self.failed_fetches >= servers
     }
 
-    /// Asks the other voters for their epochs with a fetch of epoch 0, which changes nothing there.
+    /// Asks the other voters for their epochs with a probe or a fetch of epoch 0, which change nothing there.
     pub(super) fn poll_survey(&mut self) {
         if self.may_acknowledge() || self.stopping {
             return;
@@ -100,7 +112,9 @@ impl Replica {
             let Some(recovery) = &self.recovery else { return };
             let again_at = self.old_elections_end(recovery);
             if recovery.surveyed.get(&voter.key.id).is_none_or(|at| *at < again_at && self.timer.is_due(again_at)) {
-                self.send_to_voter(Channel::Survey(voter.key.id), voter, |_| Request::Fetch(fetch));
+                let by_probe = self.surveys_by_probe(voter.key.id);
+                let request = |replica: &Self| if by_probe { replica.probe(voter.key) } else { Request::Fetch(fetch) };
+                self.send_to_voter(Channel::Survey(voter.key.id), voter, request);
             }
         }
     }

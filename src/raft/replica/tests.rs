@@ -4,7 +4,7 @@ use super::leader::{FETCH_WAIT_MAX, OBSERVER_SESSION, REPLICAS_MAX, WAITING_FETC
 use super::membership::{ENDPOINTS_MAX, NAME_BYTES_MAX, VOTERS_MAX};
 use super::outbox::HELD_MESSAGES_MAX;
 use super::*;
-use crate::base::{BrokerId, Uuid};
+use crate::base::{BrokerId, TimestampMs, Uuid};
 use bytes::Bytes;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ impl Node {
                 Action::Send(id, peer, request) => self.sent.push((id, peer, request)),
                 Action::Respond(_, response) => self.responses.push(response),
                 Action::StoreElection(_) => self.step(Event::ElectionStored),
-                Action::Fail(why) => self.failure = Some(why),
+                Action::LeaderRefused(why) | Action::Superseded(why) => self.failure = Some(why),
                 _ => self.step(Event::Flushed(self.replica.log().end().offset)),
             }
         }
@@ -213,11 +213,15 @@ fn a_removal_must_leave_a_working_majority() {
 }
 
 #[test]
-fn a_follower_ignores_nonsense_and_stops_before_it_drops_a_committed_record() {
+fn a_follower_ignores_nonsense_and_refuses_a_leader_that_lacks_a_committed_record() {
     let mut node = Node::new(3, at(1, 5), false);
     let fetched = |outcome| Body::Fetched { high_watermark: Some(Offset(5)), outcome };
-    let batch =
-        |base, end| Fetched::Records(vec![BatchSummary { base: Offset(base), end, voters: None }], Bytes::new());
+    let batch = |base, end| {
+        Fetched::Records(
+            vec![BatchSummary { base: Offset(base), end, timestamp: TimestampMs(0), voters: None }],
+            Bytes::new(),
+        )
+    };
     let chunk = Body::SnapshotChunk { size: SNAPSHOT_BYTES_MAX + 1, position: 0, bytes: "x".into() };
     let outcomes = [batch(6, at(2, 7)), batch(5, at(3, 7)), batch(5, at(2, 6)), Fetched::Snapshot(at(2, 9))];
     for body in [Body::Empty].into_iter().chain(outcomes.map(fetched)).chain([chunk]) {

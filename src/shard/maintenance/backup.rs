@@ -155,10 +155,13 @@ impl Shard {
 fn stage(dir: &Path, id: Uuid, logs: &[Captured], has_metadata: bool) -> io::Result<()> {
     let mut staging = Staging::create(dir, id)?;
     if has_metadata {
-        // By the copy of its disk marker a controller notices that it was restored.
-        let is_kraft_file =
-            |name: &str| [QUORUM_STATE, DISK_MARKER].contains(&name) || SnapshotId::parse(name).is_some();
+        let is_kraft_file = |name: &str| name == QUORUM_STATE || SnapshotId::parse(name).is_some();
         staging.add_directory(METADATA_PARTITION_DIR, is_kraft_file)?;
+        // By the copy of its disk marker a controller notices that it was restored. No link: it changes in place.
+        let marker = format!("{METADATA_PARTITION_DIR}/{DISK_MARKER}");
+        if fs::exists(&dir.join(&marker)) {
+            staging.copy(&marker)?;
+        }
     }
     staging.copy(META_PROPERTIES)?;
     for name in [KNOWN_DIRS, "bootstrap.checkpoint"].into_iter().filter(|name| fs::exists(&dir.join(name))) {

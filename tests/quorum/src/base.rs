@@ -11,5 +11,5 @@ mod uuid;
 
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, LeaderEpoch, Offset};
-pub use time::Instant;
+pub use time::{Instant, TimestampMs};
 pub use uuid::Uuid;

@@ -13,6 +13,9 @@ pub struct Disk {
     pub initial_voters: Option<VoterSet>,
     pub election: Election,
     pub needs_recovery: bool,
+    /// What the disk marker says.
+    pub committed: Offset,
+    pub superseded: bool,
     /// All batches from offset 0 on, also those that only a snapshot holds. The other fields count them.
     pub batches: Vec<BatchId>,
     pub flushed: usize,

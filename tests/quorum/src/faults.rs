@@ -1,6 +1,6 @@
 //! What goes wrong, and what administrators do meanwhile. Each seed has its own mix.
 
-use crate::base::{Instant, Uuid};
+use crate::base::{Instant, Offset, Uuid};
 use crate::disk::Disk;
 use crate::random::Random;
 use crate::replica::{Event, Replica, ReplicaKey, Request, VoterSet};
@@ -16,6 +16,7 @@ const FAULTS: &[Fault] = &[
     World::cut_power,
     World::freeze,
     World::fill_disk,
+    World::stall_disk,
     World::isolate,
     World::split_network,
     World::cut_one_way,
@@ -23,6 +24,7 @@ const FAULTS: &[Fault] = &[
     World::snapshot,
     World::change_voters,
     World::move_host,
+    World::change_addresses,
     World::lose_disk,
 ];
 
@@ -105,7 +107,7 @@ impl World {
         self.start(node);
     }
 
-    fn cut_power(&mut self, _: usize) {
+    pub fn cut_power(&mut self, _: usize) {
         (0..self.nodes.len()).for_each(|node| self.crash(node));
     }
 
@@ -117,6 +119,11 @@ impl World {
     fn fill_disk(&mut self, node: usize) {
         self.note(node, "disk full");
         self.nodes[node].full_until = self.fault_end();
+    }
+
+    fn stall_disk(&mut self, node: usize) {
+        self.note(node, "disk stalled");
+        self.nodes[node].stalled_until = self.fault_end();
     }
 
     pub fn separate(&mut self, side: &[usize], until: Instant) {
@@ -153,7 +160,17 @@ impl World {
         self.restart(node);
     }
 
-    fn snapshot(&mut self, node: usize) {
+    /// The stopped cluster moves. An old address may be another node's now.
+    pub fn change_addresses(&mut self, node: usize) {
+        self.cut_power(node);
+        self.note(node, "addresses changed");
+        let mut ports: Vec<u16> = (0..self.random.pick(&[1, 2, 4]) * self.nodes.len() as u16).collect();
+        for node in &mut self.nodes {
+            node.port = ports.swap_remove(self.random.below(ports.len()));
+        }
+    }
+
+    pub fn snapshot(&mut self, node: usize) {
         let Some(committed) = self.nodes[node].replica().and_then(Replica::high_watermark) else { return };
         let disk = &mut self.nodes[node].disk;
         let count = disk.count_below(committed, &self.history).min(disk.flushed);
@@ -227,7 +244,7 @@ impl World {
         self.crash(node);
         self.note(node, what);
         self.history.forget_lost_elections(node);
-        self.nodes[node].disk = Disk { needs_recovery: true, ..disk };
+        self.nodes[node].disk = Disk { needs_recovery: true, committed: Offset::ZERO, ..disk };
         self.start(node);
     }
 }

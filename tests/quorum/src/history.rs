@@ -1,6 +1,6 @@
 //! Everything that was ever appended, voted and committed, and the invariants over it.
 
-use crate::base::{BrokerId, LeaderEpoch, Offset};
+use crate::base::{BrokerId, LeaderEpoch, Offset, TimestampMs};
 use crate::disk::Disk;
 use crate::replica::{BatchSummary, LogPosition, Replica, ReplicaKey, VoterSet};
 use crate::world::Node;
@@ -57,7 +57,8 @@ impl History {
     ) -> Offset {
         let base = self.end_of(&disk.batches).offset;
         let end = LogPosition { epoch, offset: base.plus(records) };
-        self.batches.push((BatchSummary { base, end, voters }, disk.batches.last().copied()));
+        let timestamp = TimestampMs(self.batches.len() as i64);
+        self.batches.push((BatchSummary { base, end, timestamp, voters }, disk.batches.last().copied()));
         disk.batches.push(self.batches.len() - 1);
         end.offset
     }
@@ -76,6 +77,11 @@ impl History {
     /// A node that has lost its disk may vote again in an epoch, but only if nobody won it.
     pub fn forget_lost_elections(&mut self, voter: usize) {
         self.votes.retain(|(node, epoch), _| *node != voter || self.leaders.contains_key(epoch));
+    }
+
+    /// The operator has given up what the surviving log lacks.
+    pub fn forget_commits(&mut self) {
+        self.committed.clear();
     }
 
     /// Runs after every step of `replica`.
@@ -105,7 +111,7 @@ impl History {
     /// Does not wait for the unlucky power cut and election: it is enough that they could happen.
     pub fn check_nobody_can_win_without_committed(&self, nodes: &[Node]) {
         let Some((last, _)) = self.committed.last() else { return };
-        let trusted = || nodes.iter().filter(|node| !node.disk.needs_recovery);
+        let trusted = || nodes.iter().filter(|node| !node.disk.needs_recovery && !node.is_foreign);
         for candidate in trusted().filter(|node| node.disk.batches.get(self.committed.len() - 1) != Some(last)) {
             let (voters, end) = (candidate.disk.voters(self), self.end_of(&candidate.disk.batches));
             let votes = trusted().filter(|node| voters.includes(node.key()) && self.end_of(node.disk.durable()) <= end);

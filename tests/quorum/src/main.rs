@@ -4,6 +4,7 @@
 
 #[allow(dead_code)]
 mod base;
+mod disasters;
 mod disk;
 mod faults;
 mod history;
@@ -21,17 +22,24 @@ const USAGE: &str = "usage: quorum-simulation [--from FIRST] [--seeds COUNT] | -
 /// A run of this many seeds must meet every one of [`SITUATIONS`].
 const COVERAGE_SEEDS: u64 = 500;
 const SITUATIONS: &[&str] = &[
+    "addresses changed",
     "all disks copied",
     "crash lost records",
     "disk emptied",
     "disk full",
     "disk replaced",
     "disk restored",
+    "disk stalled",
     "kraft.version upgraded",
+    "leader refused",
     "leader removed",
     "log truncated",
+    "quorum recovered",
     "snapshot installed",
+    "snapshot refused",
+    "superseded",
     "voter added",
+    "voter formatted again",
     "voter removed",
     "voter updated",
 ];

@@ -1,6 +1,7 @@
 //! One seed: a new cluster, faults, healing, and what must work afterwards.
 
 use crate::base::{Instant, Uuid};
+use crate::disasters;
 use crate::disk::Disk;
 use crate::faults::Faults;
 use crate::random::Random;
@@ -38,7 +39,7 @@ fn format(random: &mut Random) -> Vec<Node> {
     let node_count = (voter_count + random.below(3)).max(3);
     let node = |id| {
         let disk = Disk { directory: Uuid([id as u8 + 1; 16]), needs_recovery: true, ..Disk::default() };
-        Node { id, disk, host: "a", auto_join: random.percent(25), ..Node::default() }
+        Node { id, disk, host: "a", port: id as u16, auto_join: random.percent(25), ..Node::default() }
     };
     let mut nodes: Vec<_> = (0..node_count).map(node).collect();
     let voters: VoterSet = nodes[..voter_count].iter().map(Node::voter).collect();
@@ -76,7 +77,7 @@ fn disturb(world: &mut World) {
     }
 }
 
-fn append(world: &mut World) {
+pub fn append(world: &mut World) {
     for leader in world.leaders() {
         let Some(epoch) = world.nodes[leader].replica().and_then(Replica::active_epoch) else { continue };
         let records = world.random.pick(&[1, 1, 3]);
@@ -86,17 +87,18 @@ fn append(world: &mut World) {
 }
 
 /// Waits until a new record is committed on every running node, and returns the leader.
-fn converge(world: &mut World) -> usize {
+pub fn converge(world: &mut World) -> usize {
     for _ in 0..CONVERGENCE_SECONDS {
         world.run_for(Duration::from_millis(900));
         let before = world.history.committed_count();
         append(world);
         // Less than a fetch waits, so the high watermark must have been sent at once (KIP-1166).
         world.run_for(Duration::from_millis(100));
-        let [leader] = world.leaders()[..] else { continue };
+        let leaders = Vec::from_iter(world.leaders().into_iter().filter(|id| !world.nodes[*id].is_foreign));
+        let [leader] = leaders[..] else { continue };
         let end = world.history.end_of(&world.nodes[leader].disk.batches).offset;
         let is_settled = |node: &Node| {
-            node.replica().is_none_or(|replica| {
+            node.replica().filter(|_| !node.is_foreign).is_none_or(|replica| {
                 let must_be_listed = replica.log().kraft_version() == 1 && (node.auto_join || replica.is_voter());
                 let is_listed = !must_be_listed || replica.voters().contains(&node.voter());
                 replica.high_watermark() == Some(end) && !node.disk.needs_recovery && is_listed
@@ -118,7 +120,22 @@ fn check_single_fault(world: &mut World, leader: usize) {
         return;
     }
     let (elections, cut) = (world.history.leader_count(), Duration::from_secs(6));
-    let limit = match world.random.below(4) {
+    let (is_dynamic, any) =
+        (!voters[0].key.directory.is_zero(), voters[world.random.below(voters.len())].key.id.0 as usize);
+    let limit = match world.random.below(8) {
+        4 if is_dynamic => return disasters::reformat_voter(world, any),
+        4 | 5 => return disasters::recover_quorum(world, any),
+        6 => {
+            world.change_addresses(leader);
+            (0..world.nodes.len()).for_each(|node| world.start(node));
+            world.run_for(SETTLING_TIME);
+            return assert!(world.leaders().len() == 1, "liveness: no leader at the new addresses");
+        }
+        7 => {
+            world.nodes[leader].stalled_until = world.now.plus(SETTLING_TIME);
+            append(world);
+            Duration::from_millis(3200)
+        }
         0 => {
             world.faults.cut(leader, (leader + 1) % world.nodes.len(), world.now.plus(cut));
             world.run_for(cut);

@@ -1,6 +1,6 @@
 //! Nodes, their disks and the network between them, in virtual time. It performs what the replicas decide.
 
-use crate::base::{BrokerId, ErrorCode, Instant};
+use crate::base::{BrokerId, ErrorCode, Instant, Offset};
 use crate::disk::Disk;
 use crate::faults::Faults;
 use crate::history::{BatchId, History};
@@ -22,7 +22,11 @@ pub struct Node {
     pub process: Option<Process>,
     /// Messages find a node by its port, so it can change its host name.
     pub host: &'static str,
+    pub port: u16,
     pub auto_join: bool,
+    /// Its log has another history than the quorum's, so only its own commits bind it.
+    pub is_foreign: bool,
+    pub stalled_until: Instant,
     pub frozen_until: Instant,
     pub full_until: Instant,
 }
@@ -33,7 +37,7 @@ impl Node {
     }
 
     pub fn voter(&self) -> Voter {
-        let endpoints = vec![Endpoint::new(LISTENER, self.host, self.id as u16)];
+        let endpoints = vec![Endpoint::new(LISTENER, self.host, self.port)];
         Voter { key: self.key(), endpoints, kraft_versions: KRAFT_VERSIONS }
     }
 
@@ -120,10 +124,14 @@ impl World {
         let (id, seed) = (self.new_id(), self.random.below(usize::MAX) as u64);
         let Node { disk, auto_join, process: None, .. } = &self.nodes[node] else { return };
         let peer = |other: &Node| Peer { id: BrokerId::NONE, endpoint: other.voter().endpoints.remove(0) };
+        let at_current_port = |voter: &Voter| {
+            let port = self.nodes[voter.key.id.0 as usize].port;
+            Voter { endpoints: vec![Endpoint { port, ..voter.endpoints[0].clone() }], ..voter.clone() }
+        };
         let config = ReplicaConfig {
             local: self.nodes[node].voter(),
             listener: LISTENER.into(),
-            static_voters: disk.static_voters.clone(),
+            static_voters: disk.static_voters.iter().map(at_current_port).collect(),
             bootstrap_servers: self.nodes.iter().filter(|other| other.id != node).map(peer).collect(),
             election_timeout: Duration::from_secs(1),
             election_backoff_max: Duration::from_secs(1),
@@ -133,8 +141,8 @@ impl World {
             auto_join: *auto_join,
         };
         let log = disk.index(&self.history);
-        let found =
-            DiskState { election: disk.election, log, needs_recovery: disk.needs_recovery, ..Default::default() };
+        let Disk { election, needs_recovery, committed, superseded, .. } = *disk;
+        let found = DiskState { election, log, committed, needs_recovery, superseded };
         let replica = Replica::new(config, found, self.now, seed);
         let (tick_at, awaited, serving, election, rewrite, disk_busy) = Default::default();
         self.nodes[node].process =
@@ -213,7 +221,10 @@ impl World {
     pub fn step(&mut self, node: usize, event: Event) {
         let (Some(address), now) = (self.address(node), self.now) else { return };
         let traced = self.trace.then(|| format!("{event:?}"));
+        let last = self.nodes[node].disk.batches.last().map(|id| self.history.batch(*id));
+        let last = last.map(|batch| LastBatch { end: batch.end, timestamp: batch.timestamp });
         let replica = &mut self.process(node).replica;
+        replica.note_last_batch(last);
         let actions = replica.step(now, event);
         if let Some(event) = traced {
             let (role, epoch) = (replica.role_name(), replica.election().epoch);
@@ -221,13 +232,17 @@ impl World {
         }
         actions.into_iter().for_each(|action| self.perform(address, action));
         *self.counts.entry("steps").or_default() += 1;
-        let Node { disk, process: Some(process), .. } = &self.nodes[node] else { return };
-        self.history.check_step(&process.replica, process.id, disk, &self.nodes);
+        self.mark_committed(node);
+        let Node { disk, process: Some(process), is_foreign, stalled_until, .. } = &self.nodes[node] else { return };
+        if !is_foreign {
+            self.history.check_step(&process.replica, process.id, disk, &self.nodes);
+        }
         let has_recovered = disk.needs_recovery && !process.replica.is_recovering();
         let is_dirty = has_recovered || disk.flushed < disk.batches.len() || process.replica.is_disk_full();
         if !process.disk_busy && (is_dirty || process.election.is_some() || process.rewrite.is_some()) {
             let latency = if process.replica.is_disk_full() { 500 } else { self.faults.disk_latency_ms };
             let (latency, batches) = (self.faults.delay(&mut self.random, latency), disk.batches.len());
+            let latency = latency.max(stalled_until.since(now));
             self.process(node).disk_busy = true;
             self.schedule(latency, address, Delivery::Disk(batches));
         }
@@ -238,10 +253,16 @@ impl World {
         }
     }
 
+    fn mark_committed(&mut self, node: usize) {
+        let Node { disk, process: Some(process), .. } = &mut self.nodes[node] else { return };
+        let flushed = self.history.end_of(disk.durable()).offset;
+        disk.committed = disk.committed.max(process.replica.high_watermark().unwrap_or_default().min(flushed));
+    }
+
     fn perform(&mut self, from: Address, action: Action) {
         let node = from.node;
         match action {
-            Action::Send(id, peer, request) => self.send((from, id), peer.endpoint.port.into(), request),
+            Action::Send(id, peer, request) => self.send((from, id), peer.endpoint.port, request),
             Action::Respond(id, mut response) => {
                 let (caller, request) = self.process(node).serving.remove(&id).expect("one response per request");
                 self.complete_response(node, &request, &mut response);
@@ -269,16 +290,30 @@ impl World {
             }
             Action::Rewrite(rewrite) => assert!(self.process(node).rewrite.replace(rewrite).is_none()),
             Action::Recovered => {}
-            Action::Fail(why) => panic!("committed records stay: node {node} stopped: {why}"),
+            Action::LeaderRefused(why) | Action::Superseded(why) => {
+                let is_expected = self.nodes.iter().any(|node| node.is_foreign);
+                assert!(is_expected, "committed records stay: node {node}: {why}");
+                let superseded = self.process(node).replica.is_superseded();
+                self.nodes[node].disk.superseded = superseded;
+                self.note(node, if superseded { "superseded" } else { "leader refused" });
+            }
         }
     }
 
-    fn send(&mut self, caller @ (from, id): Caller, to: usize, request: Request) {
+    fn send(&mut self, caller @ (from, id): Caller, port: u16, request: Request) {
         if let Request::Vote(Vote { epoch, candidate, pre_vote: false, .. }) = request {
             self.history.check_vote(from.node, epoch, candidate);
         }
         self.process(from.node).awaited.insert(id);
         self.schedule(REQUEST_TIMEOUT, from, Delivery::Timeout(id));
+        let Some(to) = self.nodes.iter().position(|node| node.port == port) else {
+            // Half of the unused addresses hang.
+            let refusal = Delivery::Response(id, Response::bare(Response::UNREACHABLE));
+            if port.is_multiple_of(2) {
+                self.transmit(from.node, from, refusal);
+            }
+            return;
+        };
         match self.address(to) {
             Some(address) => self.transmit(from.node, address, Delivery::Request(caller, request)),
             None => self.transmit(to, from, Delivery::Response(id, Response::bare(Response::UNREACHABLE))),
@@ -347,6 +382,15 @@ impl World {
     }
 
     fn rewrite(&mut self, node: usize, rewrite: Rewrite) -> Event {
+        if let (Rewrite::Install(_, bytes), disk) = (&rewrite, &self.nodes[node].disk)
+            && disk.committed > Offset::ZERO
+            && decode(bytes).any(|last| self.history.log_ending_with(last).first() != disk.batches.first())
+        {
+            let (index, epoch) = (disk.index(&self.history), self.process(node).replica.election().epoch);
+            self.note(node, "snapshot refused");
+            self.step(node, Event::UnrelatedSnapshot(epoch));
+            return Event::Rewritten(index);
+        }
         self.note(node, if matches!(rewrite, Rewrite::Truncate(_)) { "log truncated" } else { "snapshot installed" });
         let (disk, history) = (&mut self.nodes[node].disk, &self.history);
         assert!(disk.flushed == disk.batches.len(), "the log is rewritten while it is being written");
@@ -358,6 +402,7 @@ impl World {
                 log
             }
         };
+        assert!(history.end_of(&after).offset >= disk.committed, "committed records stay: node {node} dropped one");
         (disk.flushed, disk.batches) = (after.len(), after);
         let index = disk.index(history);
         history.check_nobody_can_win_without_committed(&self.nodes);

@@ -1,0 +1,66 @@
+//! Faults after which two histories share a cluster id: a voter is formatted again, or a quorum is recovered from one log.
+
+use crate::base::{LeaderEpoch, Uuid};
+use crate::disk::Disk;
+use crate::replica::{Election, RECOVERY_EPOCH_STEP, Replica, VoterSet};
+use crate::scenario::{append, converge};
+use crate::world::World;
+use std::time::Duration;
+
+/// A voter gets a new disk, is formatted with `--standalone` and starts first. The others must keep their logs and go on.
+pub fn reformat_voter(world: &mut World, node: usize) {
+    world.cut_power(0);
+    world.note(node, "voter formatted again");
+    let last_epoch = world.history.end_of(&world.nodes[node].disk.batches).epoch.0;
+    let epoch = LeaderEpoch(world.random.pick(&[0, last_epoch - 1, last_epoch - 1, last_epoch + 5]));
+    let election = Election { epoch, ..Election::default() };
+    world.nodes[node].disk = Disk { directory: Uuid([0xee; 16]), election, ..Disk::default() };
+    world.nodes[node].disk.initial_voters = Some(VoterSet::from_iter([world.nodes[node].voter()]));
+    world.nodes[node].is_foreign = true;
+    world.start(node);
+    // Shorter or longer than the log of the others.
+    for _ in 0..world.random.pick(&[1, 2 * world.history.committed_count()]) {
+        world.run_for(Duration::from_millis(20));
+        append(world);
+    }
+    world.run_for(Duration::from_millis(20));
+    if world.random.percent(40) {
+        world.snapshot(node);
+    }
+    (0..world.nodes.len()).for_each(|other| world.start(other));
+    converge(world);
+}
+
+/// `recover-quorum` on one node while the others are cut off from it. When they are back, they must not depose it.
+pub fn recover_quorum(world: &mut World, survivor: usize) {
+    world.crash(survivor);
+    for _ in 0..world.random.pick(&[0, 3]) {
+        world.run_for(Duration::from_secs(2));
+        append(world);
+    }
+    world.run_for(Duration::from_millis(100));
+    world.cut_power(0);
+    world.note(survivor, "quorum recovered");
+    world.nodes.iter_mut().for_each(|node| node.is_foreign = node.id != survivor);
+    let voters = VoterSet::from_iter([world.nodes[survivor].voter()]);
+    let disk = &mut world.nodes[survivor].disk;
+    world.history.forget_commits();
+    disk.election = Election { epoch: LeaderEpoch(disk.election.epoch.0 + RECOVERY_EPOCH_STEP), ..Election::default() };
+    world.history.append_new(disk, disk.election.epoch, 3, Some(voters));
+    disk.flushed = disk.batches.len();
+    world.start(survivor);
+    converge(world);
+
+    let elections = world.history.leader_count();
+    (0..world.nodes.len()).for_each(|old| world.start(old));
+    world.run_for(Duration::from_secs(15));
+    assert!(
+        converge(world) == survivor && world.history.leader_count() == elections,
+        "an old voter deposed the leader"
+    );
+    for node in &world.nodes {
+        let follows = node.disk.batches == world.nodes[survivor].disk.batches;
+        let is_superseded = node.replica().is_some_and(Replica::is_superseded);
+        assert!(follows || is_superseded, "node {} neither follows the recovered quorum nor has withdrawn", node.id);
+    }
+}

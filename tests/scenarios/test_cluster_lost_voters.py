@@ -1,0 +1,257 @@
+"""Voters that move, stall, are formatted again or are lost for good (docs/CONTROLLERS.md, docs/RAFT.md)."""
+
+import json
+import os
+import shutil
+import socket
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from harness import paths
+from harness.cluster import CORELOG, DEADLINE, wait_for
+from harness.loopfs import LoopFs
+from harness.observe import get
+from harness.process import free_port, run
+from harness.tools import ours
+
+pytestmark = pytest.mark.corelog
+QUICK = {"controller.quorum.election.timeout.ms": 400, "controller.quorum.auto.join.enable": "true"}
+
+
+def find_by_bootstrap_servers(cluster):
+    servers = ",".join(node.controller_address for node in cluster.controllers)
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": servers}
+
+
+def start_dynamic(cluster):
+    find_by_bootstrap_servers(cluster)
+    for node in cluster.controllers:
+        node.format_flags = ("--standalone" if node is cluster.controllers[0] else "--no-initial-controllers",)
+    cluster.start().wait_for_voters([node.id for node in cluster.controllers])
+    return cluster
+
+
+def metadata_log(node):
+    return node.data / "__cluster_metadata-0"
+
+
+def segments(node):
+    return b"".join(path.read_bytes() for path in sorted(metadata_log(node).glob("*.log")))
+
+
+def said(node, text):
+    return text in node.log.read_text(errors="replace")
+
+
+def storage(node, *argv, check=True):
+    return run([paths.CORELOG, "storage", *argv, "--config", node.file], check=check)
+
+
+def log_end(node):
+    info = json.loads(storage(node, "metadata-info", "--output", "json").out)
+    return info["lastEpoch"], info["logEndOffset"]
+
+
+def test_voters_find_each_other_at_new_addresses_whatever_is_at_the_old_ones(make_cluster):
+    cluster = start_dynamic(make_cluster(CORELOG, controllers=[CORELOG] * 3, **QUICK))
+    cluster.create_topic("kept", [[1]])
+    assert cluster.produce("kept", [b"before"]) == 0
+    for node in reversed(cluster.nodes):
+        node.stop()
+    first, second, third = cluster.controllers
+    hanging, reused = first.port, third.port
+    first.port, second.port, third.port = second.port, free_port(), free_port()
+    find_by_bootstrap_servers(cluster)
+    (metadata_log(second) / "corelog-disk-marker").write_text("restored")
+    stranger = make_cluster(controllers=[CORELOG])[100]
+    stranger.port = reused
+    stranger.format(cluster_id="c3RyYW5nZXItY2x1c3Rlcg")
+    stranger.start()
+    with socket.create_server(("127.0.0.1", hanging)):
+        cluster[1].start(wait=False)
+        wait_for(lambda: said(cluster[1], "looking for the active controller"), "the broker searches")
+        cluster.start().wait_for_voters([100, 101, 102])
+
+        def recorded():
+            topics = [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]
+            nodes = cluster.ask_controller(cluster.active_controller(), 55, 2, Topics=topics)["Nodes"]
+            return {node["NodeId"]: node["Listeners"][0]["Port"] for node in nodes}
+
+        wait_for(lambda: recorded() == {node.id: node.port for node in cluster.controllers}, "the new addresses are in the log")
+    assert cluster.high_watermark("kept") == 1 and cluster.produce("kept", [b"after"]) == 0
+
+
+@pytest.mark.parametrize("foreign", ["shorter log", "longer log", "snapshot"])
+def test_the_others_go_on_when_a_voter_is_formatted_as_a_new_quorum_and_starts_first(make_cluster, foreign):
+    cluster = start_dynamic(make_cluster(CORELOG, controllers=[CORELOG] * 3, **QUICK))
+    first, *others = cluster.controllers
+    cluster.create_topic("kept", [[1]])
+    assert cluster.produce("kept", [b"before"]) == 0
+    epoch, end = log_end(first)
+    wait_for(lambda: all(log_end(node) >= (epoch, end) for node in others), "all voters have the topic")
+    for node in cluster.nodes:
+        node.freeze()
+    for node in cluster.nodes:
+        node.kill()
+    before = {node: segments(node) for node in [*others, cluster[1]]}
+
+    shutil.rmtree(first.data)
+    if foreign == "snapshot":
+        first.configure(metadata_log_max_record_bytes_between_snapshots=500, metadata_max_retention_bytes=1)
+    first.start(metadata_max_idle_interval_ms=0 if foreign == "shorter log" else 1)
+    # Both quorums are in their first epoch, unless a slow machine has caused an election.
+    wait_for(lambda: cluster.quorum()["HighWatermark"] > (0 if foreign == "shorter log" else end + 10), "the new quorum has grown")
+    for node in (others[0], cluster[1]):
+        node.start(wait=False)
+        if cluster.quorum()["LeaderEpoch"] >= epoch:
+            wait_for(lambda: said(node, "formatted again"), f"node {node.id} refuses the new leader")
+    others[1].start()
+    cluster[1].wait_until_serving()
+    assert cluster.high_watermark("kept") == 1
+    for node, log in before.items():
+        assert node.running() and segments(node).startswith(log[: len(log) // 2]) and b"kept" in segments(node)
+    wait_for(lambda: (metadata_log(first) / "corelog-disk-marker").read_text() == "superseded\n", "the new quorum gives up")
+    first.restart()
+    assert get(first, "/health")[0] == 503 and cluster.active_controller() in others
+
+
+def elect_where_needed(cluster):
+    ours("leader-election", "--bootstrap-server", cluster.address, "--election-type", "unclean", "--all-topic-partitions")
+
+
+def next_producer_id(cluster):
+    return wait_for(lambda: (it := cluster.ask(22, 4, TransactionalId=None, ProducerId=-1, ProducerEpoch=-1))["ErrorCode"] == 0 and it, "a producer id")["ProducerId"]
+
+
+@pytest.mark.parametrize("quorum", ["static", "dynamic"])
+def test_the_runbook_for_a_lost_majority(make_cluster, quorum):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG] * 3, **QUICK)
+    start_dynamic(cluster) if quorum == "dynamic" else cluster.start().wait_for_voters([100, 101, 102])
+    *lost, survivor = cluster.controllers
+    assert "is running" in storage(survivor, "recover-quorum", "--execute", check=False).err
+    survivor.stop()
+    cluster.create_topic("late", [[1, 2]])
+    assert cluster.produce("late", [b"before"]) == 0
+    for node in lost:
+        node.kill()
+
+    # Steps 1 and 2: stop the survivors, and find the longest log.
+    for broker in cluster.brokers:
+        broker.kill()
+    best = max([survivor, *cluster.brokers], key=log_end)
+    assert best in cluster.brokers and "no controller" in storage(best, "recover-quorum", "--dry-run", check=False).err
+    # Step 3: give it to the controller.
+    metadata_log(survivor).rename(survivor.directory / "before-recovery")
+    shutil.copytree(metadata_log(best), metadata_log(survivor))
+    # Step 4.
+    files = lambda: {path.name: path.read_bytes() for path in metadata_log(survivor).iterdir()}
+    copied = files()
+    assert "Nothing was changed" in storage(survivor, "recover-quorum", "--dry-run").out and files() == copied
+    storage(survivor, "recover-quorum", "--execute")
+    if quorum == "dynamic":
+        # As after a crash: the new segment is there, and nothing that follows it.
+        for name in set(files()) - set(copied):
+            if not name.endswith(".log"):
+                (metadata_log(survivor) / name).unlink()
+        for name, content in copied.items():
+            (metadata_log(survivor) / name).write_bytes(content)
+        storage(survivor, "recover-quorum", "--execute")
+    # Steps 5 and 6. The new voters have other addresses, so that the old ones can come back.
+    new = [cluster.add_controller() for _ in lost]
+    old_properties = lost[0].write()
+    cluster.controllers = [survivor, *new]
+    find_by_bootstrap_servers(cluster)
+    survivor.start()
+    for node in new:
+        node.format_flags = ("--no-initial-controllers",)
+    cluster.start().wait_for_voters([node.id for node in cluster.controllers])
+    elect_where_needed(cluster)
+    cluster.wait_for_isr("late")
+    assert cluster.high_watermark("late") == 1 and cluster.produce("late", [b"after"]) == 0
+
+    # The old majority returns, after it has gone on by itself.
+    recovered = cluster.quorum()
+    for node in cluster.controllers:
+        node.freeze()
+    for node in lost:
+        node.properties |= {key: old_properties[key] for key in old_properties if key.startswith("controller.quorum.")}
+        node.start()
+    ends = [log_end(node) for node in lost]
+    wait_for(lambda: all(log_end(node) > (max(ends)[0], max(ends)[1] + 3) for node in lost), "the old majority commits")
+    cluster.start()
+    wait_for(lambda: all(said(node, "the quorum was recovered") for node in lost), "the old voters withdraw")
+    assert "replaced" in (lost[0].stop() or storage(lost[0], "recover-quorum", "--dry-run", check=False).err)
+    assert [voter["ReplicaId"] for voter in cluster.quorum()["CurrentVoters"]] == [voter["ReplicaId"] for voter in recovered["CurrentVoters"]]
+    cluster.create_topic("new", [[2, 1]])
+    assert cluster.high_watermark("late") == 2
+
+
+def test_a_broker_that_is_ahead_of_the_recovered_quorum_says_so_and_keeps_its_records(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG] * 3, **QUICK)
+    cluster.start().wait_for_voters([100, 101, 102])
+    *lost, survivor = cluster.controllers
+    cluster.create_topic("moved", [[1, 2]])
+    cluster.wait_for_voters([100, 101, 102])
+    survivor.stop()
+    cluster.move_leader("moved", 2)
+    epoch, producer = cluster.partitions("moved")[0].leader_epoch, next_producer_id(cluster)
+    assert cluster.produce("moved", [b"in a later epoch"]) == 0
+    for node in lost:
+        node.kill()
+    cluster[2].kill()
+    storage(survivor, "recover-quorum", "--execute")
+    cluster.controllers = [survivor]
+    find_by_bootstrap_servers(cluster)
+    survivor.start()
+
+    cluster[2].start(wait=False)
+    for broker in cluster.brokers:
+        assert broker.process.wait(DEADLINE) == 1 and "recovered from a shorter metadata log" in broker.tail()
+        shutil.rmtree(metadata_log(broker))
+    cluster.start()
+    elect_where_needed(cluster)
+    assert cluster.wait_for_isr("moved").leader_epoch > epoch and next_producer_id(cluster) > producer + 1000
+    assert cluster.high_watermark("moved") == 1 and cluster.produce("moved", [b"after"]) == 0
+    assert len(cluster.wait_for_equal_replicas("moved")) == 2
+
+
+@pytest.fixture
+def disks():
+    with ExitStack() as stack:
+        made = {id: LoopFs(paths.SCRATCH / f"metadata-{os.getpid()}-{id}", "ext4", 16) for id in (1, 2, 3, 4)}
+        for disk in made.values():
+            stack.callback(disk.remove)
+        yield made
+
+
+@contextmanager
+def stalled(disk):
+    run(["fsfreeze", "--freeze", disk.path])
+    try:
+        yield
+    finally:
+        run(["fsfreeze", "--unfreeze", disk.path])
+
+
+@pytest.mark.loop_mount
+def test_nodes_whose_metadata_disk_stalls_give_way_and_return(disks, make_cluster):
+    cluster = make_cluster(*[CORELOG] * 4, controllers=0, broker_session_timeout_ms=2000, controller_quorum_fetch_timeout_ms=1000, **QUICK)
+    for node in cluster.brokers:
+        node.configure(metadata_log_dir=disks[node.id].path / "metadata")
+    for node in cluster.brokers[:3]:
+        node.combine().start(wait=False)
+    cluster.quorum()
+    cluster.start()
+    leader = cluster.active_controller()
+    follower, healthy = (node for node in cluster.controllers if node is not leader)
+    for victims in ([follower, cluster[4]], [leader]):
+        topic = f"led-by-{victims[0].id}"
+        cluster.create_topic(topic, [[victim.id, healthy.id] for victim in victims])
+        with ExitStack() as stack:
+            for victim in victims:
+                stack.enter_context(stalled(disks[victim.id]))
+            for partition in range(len(victims)):
+                cluster.wait_for_leader(topic, healthy.id, partition, via=healthy)
+                assert cluster.produce(topic, [b"meanwhile"], partition, via=healthy) == 0
+        cluster.start().wait_for_isr(topic)
