@@ -46,11 +46,11 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "audit",
         ],
     ),
-    ("controller", &["security", "configs", "topics", "partitions", "brokers"]),
+    ("controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
     ("coordinator", &["share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),
-    ("shard", &["security", "cluster", "maintenance", "placement", "replication", "coordination", "share"]),
+    ("shard", &["security", "cluster", "maintenance", "placement", "replication", "coordination", "share", "repair"]),
 ];
 
 /// Modules that take time and randomness as arguments, and do no I/O.

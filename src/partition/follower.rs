@@ -1,8 +1,8 @@
 //! What only a follower does: it appends the leader's batches as they are, and truncates where the logs diverge.
 
-use super::Partition;
 use super::state::{Role, State};
-use crate::base::{LeaderEpoch, Now, Offset};
+use super::{Partition, compacted};
+use crate::base::{LeaderEpoch, Now, Offset, PartitionEpoch};
 use crate::log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use crate::metadata::PartitionRegistration;
 use crate::replication::FetchPosition;
@@ -32,6 +32,9 @@ pub enum FollowerError {
     /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
     /// at this offset and take the same records: the leader would refuse a fetch from it.
     StartsInsideBatch(Offset),
+    /// Compaction may have removed tombstones or transaction markers that this log needs. It has to start again at this
+    /// offset, the leader's log start offset.
+    MayLackTombstones(Offset),
     /// The records or the disk.
     Append(AppendError),
 }
@@ -56,6 +59,16 @@ impl Partition {
         self.fetch_position().is_some_and(|now| FetchPosition { log_start: requested.log_start, ..now } == requested)
     }
 
+    /// The epoch of the last record and the log end offset, if the partition has no leader in this partition epoch.
+    /// Nothing is appended or truncated then.
+    pub fn end_without_leader(&self, epoch: PartitionEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.state.borrow();
+        let is_current = state.registration().is_some_and(|registration| registration.partition_epoch == epoch);
+        let end = state.log.end_offset();
+        (is_current && matches!(state.role, Role::None))
+            .then(|| (state.log.epoch_at(end.plus(-1)).unwrap_or(LeaderEpoch::UNKNOWN), end))
+    }
+
     /// Records that are committed on the leader and missing here; `None` before the first response.
     pub fn follower_lag(&self) -> Option<i64> {
         let state = self.state.borrow();
@@ -76,8 +89,14 @@ impl Partition {
             return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
         }
         let batches = FetchedBatches::scan(records, end, state.leader_epoch());
+        if batches.has_gaps || batches.lacks_records {
+            compacted::check_gap(&state, records, leader, now)?;
+        }
         if batches.len > 0 {
+            let (epoch, was_empty) = (state.leader_epoch(), compacted::is_empty(&state));
             append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
+            let State { log, copy, .. } = &mut *state;
+            copy.appended(epoch, was_empty, log.end_offset() >= leader.high_watermark, log.config(), now.mono);
         }
         state.has_gaps |= batches.has_gaps;
         if state.has_gaps && batches.len > 0 && state.log.end_offset() >= leader.high_watermark {
@@ -123,7 +142,7 @@ impl Partition {
         };
         let (result, job) = runtime::blocking(move || (job.run(), job)).await;
         let mut state = self.state.borrow_mut();
-        state.log.complete_truncation(job, result.is_ok());
+        state.log.complete_truncation(job, &result);
         state.high_watermark = state.high_watermark.clamp(state.log.start_offset(), state.log.written_offset());
         drop(state);
         self.replaced.notify();

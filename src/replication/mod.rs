@@ -1,14 +1,18 @@
 //! The decisions of replication, pure: who is in sync, how far the high watermark may go, what a follower fetches next.
 //! `shard::replication` sends the requests. See docs/REPLICATION.md.
 
+mod compaction;
 mod fetch_session;
 mod isr;
 mod refused_batches;
+mod replica_faults;
 #[cfg(test)]
 mod tests;
 mod throttled_replicas;
 
+pub use compaction::{LogCopy, is_within_delete_retention, tombstone_hold};
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
 pub use refused_batches::{FirstBatch, RefusedBatches};
+pub use replica_faults::{Repair, ReplicaFault, ReplicaStanding};
 pub use throttled_replicas::ThrottledReplicas;

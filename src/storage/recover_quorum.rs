@@ -128,3 +128,31 @@ fn without_leader(current: &PartitionRegistration, has_elr: bool) -> PartitionRe
     }
     next
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::PartitionRecord;
+
+    #[test]
+    fn a_partition_remembers_who_was_complete_also_after_a_second_recovery() {
+        // Replicas, whether eligible leader replicas are on; then ISR, ELR and last known ELR.
+        for (replicas, has_elr, expected) in [
+            (vec![1, 2, 3], true, [vec![], vec![], vec![2, 1]]),
+            (vec![1, 2, 3], false, [vec![2], vec![], vec![]]),
+            (vec![2], true, [vec![], vec![2], vec![2]]),
+            (vec![2], false, [vec![2], vec![], vec![]]),
+        ] {
+            let isr = replicas.iter().copied().filter(|id| *id != 3).collect();
+            let mut state =
+                PartitionRegistration::of(&PartitionRecord { replicas, isr, leader: 2, ..Default::default() });
+            for _ in 0..2 {
+                let next = without_leader(&state, has_elr);
+                assert!(next.leader == BrokerId::NONE && next.leader_epoch.0 > state.leader_epoch.0 + 1000);
+                let lists = [&next.isr, &next.elr, &next.last_known_elr];
+                assert_eq!(lists.map(|ids| Vec::from_iter(ids.iter().map(|id| id.0))), expected);
+                state = next;
+            }
+        }
+    }
+}

@@ -94,7 +94,6 @@ def test_the_others_go_on_when_a_voter_is_formatted_as_a_new_quorum_and_starts_f
         node.freeze()
     for node in cluster.nodes:
         node.kill()
-    before = {node: segments(node) for node in [*others, cluster[1]]}
 
     shutil.rmtree(first.data)
     if foreign == "snapshot":
@@ -109,15 +108,10 @@ def test_the_others_go_on_when_a_voter_is_formatted_as_a_new_quorum_and_starts_f
     others[1].start()
     cluster[1].wait_until_serving()
     assert cluster.high_watermark("kept") == 1
-    for node, log in before.items():
-        assert node.running() and segments(node).startswith(log[: len(log) // 2]) and b"kept" in segments(node)
+    assert all(node.running() and b"kept" in segments(node) for node in [*others, cluster[1]])
     wait_for(lambda: (metadata_log(first) / "corelog-disk-marker").read_text() == "superseded\n", "the new quorum gives up")
     first.restart()
     assert get(first, "/health")[0] == 503 and cluster.active_controller() in others
-
-
-def elect_where_needed(cluster):
-    ours("leader-election", "--bootstrap-server", cluster.address, "--election-type", "unclean", "--all-topic-partitions")
 
 
 def next_producer_id(cluster):
@@ -157,16 +151,15 @@ def test_the_runbook_for_a_lost_majority(make_cluster, quorum):
         for name, content in copied.items():
             (metadata_log(survivor) / name).write_bytes(content)
         storage(survivor, "recover-quorum", "--execute")
-    # Steps 5 and 6. The new voters have other addresses, so that the old ones can come back.
-    new = [cluster.add_controller() for _ in lost]
+    # Steps 5, 6 and 8. The new voters have other addresses, so that the old ones can come back.
     old_properties = lost[0].write()
+    new = [cluster.add_controller() for _ in lost]
     cluster.controllers = [survivor, *new]
     find_by_bootstrap_servers(cluster)
     survivor.start()
     for node in new:
         node.format_flags = ("--no-initial-controllers",)
     cluster.start().wait_for_voters([node.id for node in cluster.controllers])
-    elect_where_needed(cluster)
     cluster.wait_for_isr("late")
     assert cluster.high_watermark("late") == 1 and cluster.produce("late", [b"after"]) == 0
 
@@ -175,26 +168,31 @@ def test_the_runbook_for_a_lost_majority(make_cluster, quorum):
     for node in cluster.controllers:
         node.freeze()
     for node in lost:
-        node.properties |= {key: old_properties[key] for key in old_properties if key.startswith("controller.quorum.")}
+        node.properties |= {key: old_properties.get(key) for key in ("controller.quorum.voters", "controller.quorum.bootstrap.servers")}
         node.start()
     ends = [log_end(node) for node in lost]
     wait_for(lambda: all(log_end(node) > (max(ends)[0], max(ends)[1] + 3) for node in lost), "the old majority commits")
     cluster.start()
     wait_for(lambda: all(said(node, "the quorum was recovered") for node in lost), "the old voters withdraw")
-    assert "replaced" in (lost[0].stop() or storage(lost[0], "recover-quorum", "--dry-run", check=False).err)
+    lost[0].stop()
+    assert "replaced" in storage(lost[0], "recover-quorum", "--dry-run", check=False).err
     assert [voter["ReplicaId"] for voter in cluster.quorum()["CurrentVoters"]] == [voter["ReplicaId"] for voter in recovered["CurrentVoters"]]
     cluster.create_topic("new", [[2, 1]])
     assert cluster.high_watermark("late") == 2
 
 
-def test_a_broker_that_is_ahead_of_the_recovered_quorum_says_so_and_keeps_its_records(make_cluster):
-    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG] * 3, **QUICK)
+@pytest.mark.parametrize("elr", [0, 1])
+def test_a_broker_that_is_ahead_of_the_recovered_quorum_says_so_and_keeps_its_records(make_cluster, elr):
+    flags = ("--feature", f"eligible.leader.replicas.version={elr}")
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG] * 3, format_flags=flags, **QUICK)
     cluster.start().wait_for_voters([100, 101, 102])
     *lost, survivor = cluster.controllers
     cluster.create_topic("moved", [[1, 2]])
     cluster.wait_for_voters([100, 101, 102])
     survivor.stop()
-    cluster.move_leader("moved", 2)
+    # The survivor still has broker 1 as the leader, which lacks the record.
+    cluster[1].stop()
+    cluster.wait_for_leader("moved", 2)
     epoch, producer = cluster.partitions("moved")[0].leader_epoch, next_producer_id(cluster)
     assert cluster.produce("moved", [b"in a later epoch"]) == 0
     for node in lost:
@@ -205,15 +203,33 @@ def test_a_broker_that_is_ahead_of_the_recovered_quorum_says_so_and_keeps_its_re
     find_by_bootstrap_servers(cluster)
     survivor.start()
 
-    cluster[2].start(wait=False)
     for broker in cluster.brokers:
+        broker.start(wait=False)
         assert broker.process.wait(DEADLINE) == 1 and "recovered from a shorter metadata log" in broker.tail()
         shutil.rmtree(metadata_log(broker))
     cluster.start()
-    elect_where_needed(cluster)
     assert cluster.wait_for_isr("moved").leader_epoch > epoch and next_producer_id(cluster) > producer + 1000
     assert cluster.high_watermark("moved") == 1 and cluster.produce("moved", [b"after"]) == 0
     assert len(cluster.wait_for_equal_replicas("moved")) == 2
+
+
+def test_one_of_three_combined_nodes_goes_on_alone(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, **QUICK)
+    *_, survivor = [node.combine() for node in cluster.brokers]
+    for node in cluster.brokers:
+        node.start(wait=False)
+    cluster.quorum()
+    cluster.start().create_topic("kept", [[1, 2, 3], [3]])
+    assert [cluster.produce("kept", [b"before"], partition) for partition in (0, 1)] == [0, 0]
+    for node in cluster.brokers:
+        node.kill()
+    storage(survivor, "recover-quorum", "--execute")
+    survivor.start()
+    assert cluster.high_watermark("kept", 1) == 1
+    assert cluster.partitions("kept")[0].leader == -1, "the lost brokers may have more"
+    # Step 7.
+    assert ours("leader-election", "--bootstrap-server", cluster.address, "--election-type", "unclean", "--all-topic-partitions").code == 0
+    assert cluster.high_watermark("kept") == 1 and cluster.produce("kept", [b"after"]) == 0
 
 
 @pytest.fixture
@@ -239,8 +255,8 @@ def test_nodes_whose_metadata_disk_stalls_give_way_and_return(disks, make_cluste
     cluster = make_cluster(*[CORELOG] * 4, controllers=0, broker_session_timeout_ms=2000, controller_quorum_fetch_timeout_ms=1000, **QUICK)
     for node in cluster.brokers:
         node.configure(metadata_log_dir=disks[node.id].path / "metadata")
-    for node in cluster.brokers[:3]:
-        node.combine().start(wait=False)
+    for node in [node.combine() for node in cluster.brokers[:3]]:
+        node.start(wait=False)
     cluster.quorum()
     cluster.start()
     leader = cluster.active_controller()

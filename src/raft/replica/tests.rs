@@ -1,5 +1,6 @@
 //! Limits and refusals, one replica at a time. The protocol as a whole is tested by `tests/quorum`.
 
+use super::conflict::FOREIGN_LEADERS_MAX;
 use super::leader::{FETCH_WAIT_MAX, OBSERVER_SESSION, REPLICAS_MAX, WAITING_FETCHES_MAX};
 use super::membership::{ENDPOINTS_MAX, NAME_BYTES_MAX, VOTERS_MAX};
 use super::outbox::HELD_MESSAGES_MAX;
@@ -230,6 +231,24 @@ fn a_follower_ignores_nonsense_and_refuses_a_leader_that_lacks_a_committed_recor
     assert!(matches!(node.sent.last(), Some((_, _, Request::Fetch(fetch))) if fetch.log_end == at(2, 6)));
     node.answer(hint(2, Some(1)), fetched(Fetched::Diverging(at(1, 4))));
     assert!(node.failure.unwrap().contains("committed up to offset 5"));
+}
+
+#[test]
+fn foreign_leaders_are_remembered_in_limited_number_and_for_a_limited_time() {
+    let mut node = Node::new(3, at(1, 5), false);
+    let announce = |node: &mut Node, id: i32, epoch: i32| {
+        let leader = LeaderHint { endpoints: voter(1).endpoints, ..hint(epoch, Some(id)) };
+        node.ask(Request::BeginEpoch { leader, voter: voter(0).key })
+    };
+    let last = FOREIGN_LEADERS_MAX as i32 + 1;
+    for id in 1..=last {
+        assert_eq!(announce(&mut node, id, id + 1), Some(ErrorCode::None));
+        node.step(Event::UnrelatedSnapshot(LeaderEpoch(id + 1)));
+    }
+    assert_eq!(node.replica.foreign_leaders.len(), FOREIGN_LEADERS_MAX);
+    assert_eq!(announce(&mut node, last, 100), Some(ErrorCode::InvalidRequest));
+    node.wait(10 * SECOND);
+    assert_eq!(announce(&mut node, last, 100), Some(ErrorCode::None));
 }
 
 #[test]
