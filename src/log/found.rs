@@ -31,8 +31,10 @@ pub struct Found {
     pub segments: BTreeMap<Offset, FoundSegment>,
     /// Producer snapshots.
     pub snapshots: BTreeSet<Offset>,
-    /// The base offsets that had an offset index and a time index, but no segment.
+    /// The base offsets that had an offset index and a time index, but no segment, not even one that was being deleted.
     pub orphaned_indexes: BTreeSet<Offset>,
+    /// The base offsets of the segments that were being deleted.
+    pub deleted_segments: BTreeSet<Offset>,
 }
 
 /// KRaft snapshots on their way out are the metadata log's to delete.
@@ -40,10 +42,10 @@ const CHECKPOINT_DELETED: &str = ".checkpoint.deleted";
 
 /// Cleans up and lists.
 pub fn find(dir: &Path) -> io::Result<Found> {
-    if tidy(dir)? {
+    let mut found = Found::default();
+    if tidy(dir, &mut found.deleted_segments)? {
         finish_swaps(dir)?;
     }
-    let mut found = Found::default();
     let mut indexes = Vec::new();
     for entry in fs::read_dir(dir)?.into_iter().filter(|e| !e.is_dir) {
         match FileKind::parse(&entry.name) {
@@ -69,7 +71,8 @@ pub fn find(dir: &Path) -> io::Result<Found> {
             (None, _) => {
                 tracing::warn!(file = %kind.path(dir, base).display(), "deleting an index file that has no segment");
                 fs::remove_file(&kind.path(dir, base))?;
-                if matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex) && !orphans.insert(base) {
+                let is_index = matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex);
+                if is_index && !orphans.insert(base) && !found.deleted_segments.contains(&base) {
                     found.orphaned_indexes.insert(base);
                 }
             }
@@ -80,7 +83,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
 
 /// Deletes `.deleted` and `.cleaned` files, and `.swap` files of a split that was not finished. True when `.swap`
 /// files are left.
-fn tidy(dir: &Path) -> io::Result<bool> {
+fn tidy(dir: &Path, deleted_segments: &mut BTreeSet<Offset>) -> io::Result<bool> {
     let entries = fs::read_dir(dir)?;
     let base = |name: &str| name.get(..20).and_then(|d| d.parse::<i64>().ok());
     let is = |name: &str, suffix: &str| name.ends_with(suffix);
@@ -88,6 +91,9 @@ fn tidy(dir: &Path) -> io::Result<bool> {
     let mut swaps = false;
     for entry in entries.iter().filter(|e| !e.is_dir) {
         let name = entry.name.as_str();
+        if let Some((FileKind::Log, base)) = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse) {
+            deleted_segments.insert(base);
+        }
         let unfinished = is(name, SWAP_SUFFIX) && min_cleaned.is_some_and(|min| base(name).is_none_or(|b| b >= min));
         if is(name, DELETED_SUFFIX) && !is(name, CHECKPOINT_DELETED) || is(name, CLEANED_SUFFIX) || unfinished {
             fs::remove_file(&dir.join(name))?;

@@ -41,15 +41,17 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    /// After an unclean shutdown a shorter log is normal, and so are the remains of a deletion or compaction. Blocking.
+    /// After an unclean shutdown a shorter log is normal. So is a later start than the checkpoint's, if segments were being
+    /// deleted or the log was just emptied. Blocking.
     pub(super) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, is_compacted: bool) -> Self {
         let first = found.segments.keys().next().copied().unwrap_or_default();
-        let is_flushed_middle = |base: Offset| !is_compacted && first < base && base < known.recovery_point;
-        let mut orphans = found.orphaned_indexes.iter().copied();
-        let orphan = orphans.find(|base| *base >= known.log_start && (was_clean || is_flushed_middle(*base)));
+        let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
+        let is_empty = found.segments.values().all(|segment| segment.size == 0);
+        let knows_start =
+            was_clean || !(is_compacted || is_empty || found.deleted_segments.range(..first).next().is_some());
         // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
         let lacks_start =
-            was_clean && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
+            knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
         Self {
             end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
             missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
