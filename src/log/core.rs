@@ -152,10 +152,10 @@ impl Log {
     }
 
     /// A write or fsync failed: nothing in the directory is acknowledged any more. A missing or malformed file says
-    /// nothing about the other logs.
+    /// nothing about the other logs, and neither does a lack of space.
     pub(super) fn fail(&mut self, error: &std::io::Error) {
         self.offline = true;
-        if !crate::ring::errno::is_of_one_file(error) {
+        if crate::ring::errno::is_of_disk(error) {
             self.health.fail();
         }
     }

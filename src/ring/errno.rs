@@ -60,6 +60,11 @@ pub fn is_lack_of_resources(error: &io::Error) -> bool {
     is_disk_full(error) || is_out_of_descriptors(error)
 }
 
+/// False for a missing or malformed file, and for a lack of space: the disk has not failed.
+pub fn is_of_disk(error: &io::Error) -> bool {
+    !is_of_one_file(error) && !is_disk_full(error)
+}
+
 /// A file is missing or malformed, which says nothing about its disk.
 pub fn is_of_one_file(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)

@@ -52,7 +52,7 @@ pub(in crate::shard) fn note_unopened(shard: &Shard, id: TopicIdPartition, name:
 /// Takes only this replica offline after an error that says nothing about the disk. False where its log dir has to fail.
 pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition>, error: &io::Error) -> bool {
     let can_report = shard.is_member() && shard.borrow_image().metadata_version() >= METADATA_VERSION_DIRECTORIES;
-    let is_of_log = errno::is_of_one_file(error);
+    let is_of_log = !errno::is_of_disk(error);
     let Some(dir) = dir_of(partition).filter(|_| can_report && is_of_log && !shard.is_stopping()) else { return false };
     let (id, name) = (partition.id, partition.name.clone());
     if !shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, partition)) {

@@ -107,7 +107,7 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
     drop(records);
     let consequence = match fault {
         ReplicaFault::NoResources | ReplicaFault::Unopened => "the log cannot be opened; the replica is offline",
-        ReplicaFault::Closed => "a file of the log is missing or malformed; the replica is offline",
+        ReplicaFault::Closed => "a file of the log is missing, malformed or cannot be written; the replica is offline",
         ReplicaFault::Damaged => "the log is damaged; the replica will be rebuilt when another one can lead",
         ReplicaFault::Incomplete | ReplicaFault::Rebuilding => {
             "the log has lost records; the replica will not lead before it has copied them from a leader"
