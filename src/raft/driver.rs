@@ -10,7 +10,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::store::{ObservedLog, SnapshotFile, SnapshotId, StoreError, decode_batches};
 use crate::peer::{Backoff, Connection, Node, PeerError, before};
 use crate::protocol::ApiKey;
-use crate::ring::{clock, runtime};
+use crate::ring::{clock, fs, runtime};
 use futures_lite::future::{or, poll_once};
 use std::pin::pin;
 use std::rc::Rc;
@@ -18,6 +18,10 @@ use std::time::Duration;
 
 /// Short, because heartbeats wait for the next leader too.
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// Before a snapshot that found no space is fetched again.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
+/// What loading a snapshot writes besides it: an empty segment and some small files.
+const INSTALL_SPARE_BYTES: u64 = 64 << 10;
 /// How long deleted segments and snapshots stay under their new names, as in Kafka.
 pub(super) const DELETE_DELAY: Duration = Duration::from_secs(60);
 
@@ -152,6 +156,14 @@ impl<H: QuorumHost> Driver<H> {
                 let (log, bytes, checked) = check_snapshot(log, id, bytes).await;
                 if let Err(error @ (StoreError::Damaged(..) | StoreError::UnrelatedSnapshot)) = checked {
                     return self.refuse_leader(&log, &error.to_string()).map(|()| log);
+                }
+                // A failure in the middle would end the broker.
+                let (path, needed) = (dir.clone(), bytes.len() as u64 + INSTALL_SPARE_BYTES);
+                if runtime::blocking(move || fs::free_and_total_bytes(&path)).await.is_ok_and(|(free, _)| free < needed)
+                {
+                    self.retry(&log, &format!("{} has no space for the metadata snapshot", dir.display()));
+                    self.pause = Some(FULL_DISK_PAUSE);
+                    return Ok(log);
                 }
                 runtime::blocking(move || log.install(id, &bytes, now)).await
             }
