@@ -167,10 +167,10 @@ impl Cluster {
     }
 
     /// Does what a service manager would.
-    pub fn restart_replaced_brokers(&self) {
-        for broker in self.nodes.iter().filter(|broker| broker.was_replaced()) {
-            count("exits after a delayed registration");
-            self.start_again(broker);
+    pub fn restart_exited_nodes(&self) {
+        for (node, why) in self.nodes.iter().filter_map(|node| Some((node, node.allowed_exit()?))) {
+            count(why);
+            self.start_again(node);
         }
     }
 

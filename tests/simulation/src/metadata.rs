@@ -191,7 +191,10 @@ impl Metadata {
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
                 && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
                 && nodes.iter().all(|node| {
-                    node.has_had_disk_fault.get() || !state.replicas.contains(&node.id) || !is_lost(node.id)
+                    node.has_had_disk_fault.get()
+                        || node.has_had_loss()
+                        || !state.replicas.contains(&node.id)
+                        || !is_lost(node.id)
                 })
                 && match state.leader {
                     BrokerId::NONE => {

@@ -8,7 +8,7 @@ use corelog::config::Config;
 use corelog::metadata::{features, store};
 use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
-use corelog::ring::{clock, runtime};
+use corelog::ring::{clock, fs, runtime};
 use corelog::shard::{Ending, Shard};
 use corelog::{broker, storage};
 use std::cell::{Cell, RefCell};
@@ -53,8 +53,10 @@ struct Process {
     handle: RefCell<Option<broker::Handle>>,
     /// What a restart in place hands to the next process.
     session: Cell<Option<broker::Session>>,
-    /// It exited because the delayed registration of an earlier process took its node id.
-    replaced: Cell<bool>,
+    /// Why it exited, if that is allowed and it has to be started again.
+    allowed_exit: Cell<Option<&'static str>>,
+    /// The disk of the metadata log was full before it was ready.
+    started_on_full_disk: Cell<bool>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
     /// It may refuse to follow controllers that have lost metadata.
@@ -124,7 +126,9 @@ impl Node {
         let (id, machine, config, process) = (self.id, self.machine, self.config.clone(), self.process.clone());
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
-        process.replaced.set(false);
+        process.allowed_exit.take();
+        let space = machine.with_disk(|| fs::free_and_total_bytes(Path::new(self.metadata_mount())));
+        process.started_on_full_disk.set(space.is_ok_and(|(free, total)| free < total));
         process.asked_to_stop.set(false);
         if !machine.has_power() {
             self.forget_incarnations();
@@ -141,15 +145,31 @@ impl Node {
                     assert!(process.asked_to_stop.get() || !machine.is_running(), "node {id} exited by itself");
                 }
                 Ok(broker::Stopped::Restart(session)) => process.session.set(session),
-                Err(failure) if failure.0.contains("has registered with node.id") => process.replaced.set(true),
+                Err(failure) if failure.0.contains("has registered with node.id") => {
+                    process.allowed_exit.set(Some("exits after a delayed registration"));
+                }
+                Err(failure) if failure.0.contains("No space left") && process.started_on_full_disk.get() => {
+                    process.allowed_exit.set(Some("starts that failed on a full metadata disk"));
+                }
                 Err(failure) if process.may_exit.get() => tracing::info!("node {id} exited: {failure}"),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }
         });
     }
 
-    pub fn was_replaced(&self) -> bool {
-        self.process.replaced.get()
+    pub fn allowed_exit(&self) -> Option<&'static str> {
+        self.process.allowed_exit.get()
+    }
+
+    pub fn note_full(&self, mount: &str) {
+        self.has_had_disk_fault.set(true);
+        let is_ready = self.process.handle.borrow().as_ref().is_some_and(|it| it.ready.load(Ordering::Relaxed));
+        self.process.started_on_full_disk.update(|was| was || (mount == self.metadata_mount() && !is_ready));
+    }
+
+    /// Whether the power was ever cut, or the disk replaced.
+    pub fn has_had_loss(&self) -> bool {
+        self.process.since_loss.borrow().is_some()
     }
 
     pub fn may_exit(&self, may_exit: bool) {

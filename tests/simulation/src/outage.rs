@@ -53,6 +53,13 @@ pub async fn reformat_first(cluster: &Cluster) {
     let voters = Vec::from_iter(cluster.nodes.iter().filter(|node| node.is_controller));
     let stranger = pick(&voters);
     let others = || cluster.nodes.iter().filter(|node| node.id != stranger.id);
+    // Otherwise both logs have only the first epoch.
+    for _ in 0..pick(&[0, 1, 2]) {
+        let active = cluster.node(cluster.metadata().active_controller().expect("a leader"));
+        stop(active, None).await;
+        cluster.start_again(active);
+        pause(500..1500).await;
+    }
     stop_all(cluster).await;
     let committed_end = cluster.metadata().end_offset();
     let committed = |node: &Node| {

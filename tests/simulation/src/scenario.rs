@@ -46,6 +46,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     for (name, client) in clients {
         step(name, client).await;
     }
+    step("reading a damaged log", workload::read_damaged_log(&cluster)).await;
     eventually(|| cluster.converged()).await;
     if has_table {
         eventually(|| table::verify(&cluster)).await;
@@ -75,7 +76,7 @@ async fn eventually(converged: impl Fn() -> Result<(), String>) {
 
 async fn supervise(cluster: Rc<Cluster>) {
     loop {
-        cluster.restart_replaced_brokers();
+        cluster.restart_exited_nodes();
         runtime::sleep(Duration::from_secs(1)).await;
     }
 }

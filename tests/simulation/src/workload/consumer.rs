@@ -128,6 +128,29 @@ impl Cursor {
     }
 }
 
+/// A broker does not read its flushed segments at the start. It finds a damaged one when a reader gets there.
+pub async fn read_damaged_log(cluster: &Rc<Cluster>) {
+    let replicas = cluster.brokers().iter().flat_map(|node| (0..PARTITIONS).map(move |partition| (node, partition)));
+    for (node, partition) in replicas.filter(|(node, partition)| node.losses.was_damaged(&partition_name(*partition))) {
+        let mut client = Client::new(cluster);
+        let mut cursor = Cursor { partition, offset: client.history(partition).deleted_before, read_committed: false };
+        let is_replica =
+            || cluster.metadata().partition(TOPIC, partition).is_some_and(|it| it.replicas.contains(&node.id));
+        // True at the end of the log.
+        let mut read = async |client: &mut Client| {
+            if !is_replica() {
+                return Ok(true);
+            }
+            let route = client.route(partition).await?;
+            let response = cursor.fetch(client, route, node.id).await?;
+            let last = batches(&response).last().map(|batch| Batch::of(&batch).end_offset);
+            cursor.offset = last.unwrap_or(cursor.offset);
+            Ok(last.is_none())
+        };
+        while client.retry(&mut read).await == Ok(false) {}
+    }
+}
+
 /// Every committed batch is at its offset, none is there twice, and transactions are atomic and finished.
 pub async fn verify_records(cluster: &Rc<Cluster>) {
     let (mut client, mut visible) = (Client::new(cluster), BTreeSet::new());

@@ -10,7 +10,7 @@ pub mod table;
 mod topics;
 mod transactions;
 
-pub use consumer::verify_records;
+pub use consumer::{read_damaged_log, verify_records};
 pub use offsets::{commit_once, verify_offsets};
 pub use producer::{write_once, write_to};
 
