@@ -60,7 +60,7 @@ pub struct Partition {
     pub id: TopicIdPartition,
     /// Topic name and index, for directories and messages.
     pub name: TopicPartition,
-    /// Fired when the high watermark or the role changes.
+    /// Fired when the high watermark or the role changes, and by DeleteRecords.
     pub watches: Watches,
     /// Fired when records are written or flushed, or the log start offset or the role changes.
     pub write_watches: Watches,

@@ -30,6 +30,7 @@ impl Partition {
         }
         state.log.increment_start_offset(wanted);
         drop(state);
+        self.watches.fire();
         self.write_watches.fire();
         Ok(wanted)
     }

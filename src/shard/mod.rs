@@ -11,6 +11,7 @@ mod control;
 mod coordination;
 mod failure;
 pub mod fetch_session;
+pub mod fetch_watch;
 mod image;
 mod maintenance;
 mod opening;

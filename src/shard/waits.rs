@@ -1,5 +1,6 @@
 //! Fetches that wait: their ears on this core, and this core's own fetches waiting elsewhere.
 
+use super::fetch_watch::FetchWatches;
 use super::{Shard, ShardIndex};
 use crate::base::IdMap;
 use crate::base::local::Event;
@@ -45,6 +46,7 @@ pub struct Waits {
     own: RefCell<IdMap<u64, Rc<FetchWait>>>,
     watches: RefCell<IdMap<(ShardIndex, u64), Rc<Watch>>>,
     next: Cell<u64>,
+    pub(super) fetch_watches: FetchWatches,
 }
 
 impl Shard {
@@ -104,6 +106,6 @@ impl Shard {
 
     /// How many fetches of this core wait, and how many ears other cores' fetches have here.
     pub fn waiting_fetches(&self) -> (usize, usize) {
-        (self.waits.own.borrow().len(), self.waits.watches.borrow().len())
+        (self.waits.own.borrow().len() + self.waits.fetch_watches.waiting(), self.waits.watches.borrow().len())
     }
 }

@@ -1,5 +1,5 @@
-//! Which partitions of a fetch the client may read. All partitions of a session are checked with every request, so a
-//! removed ACL takes effect with the next one.
+//! Which partitions of a fetch the client may read. A partition is checked whenever it is read, and all of a session
+//! after a change of the metadata, so a removed ACL takes effect with the next request.
 
 use crate::api::RequestContext;
 use crate::base::ErrorCode;

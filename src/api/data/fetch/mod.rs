@@ -2,6 +2,7 @@
 
 mod access;
 mod follower;
+mod idle;
 mod plan;
 mod respond;
 mod wait;
@@ -37,12 +38,11 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     {
         return Box::pin(follower::handle(&ctx, request, id, epoch)).await;
     }
-    // An incremental fetch names few partitions and works on all of its session.
-    if request.session_epoch > 0 {
-        let session = ctx.shard.fetch_sessions.borrow_mut().get_mut(request.session_id).map(|it| it.partition_count());
-        if let Err(over) = ctx.charge_memory(session.unwrap_or(0) * ELEMENT_BYTES).await {
-            return ctx.refuse(over);
-        }
+    // An incremental fetch also reads partitions that it does not name.
+    if request.session_epoch > 0
+        && let Err(over) = ctx.charge_memory(idle::wake_partitions(&ctx, &request) * ELEMENT_BYTES).await
+    {
+        return ctx.refuse(over);
     }
     ctx.pause_before_handler().await;
     let mut plan = match Plan::make(&ctx, &request) {
@@ -56,31 +56,26 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     if is_throttled && !(plan.incremental && plan.added > 0) {
         return respond::throttled(&ctx, &plan);
     }
-    let (items, mut early) = plan.items(&ctx, reader(&request), &request.rack_id);
-    if let Err(error) = plan.end_session_if_refused(&ctx.shard, &early) {
+    let has_errors = plan.resolve(&ctx, 0);
+    if let Err(error) = plan.end_session_if_refused(&ctx.shard) {
         return respond::failed(&ctx, error_of(&error));
     }
     if is_throttled {
         return respond::throttled(&ctx, &plan);
     }
     let limits = limits(&ctx, &request, allowance);
-    ctx.connection.traffic.fetches(&ctx.shard, &items, plan.session_id);
-    let urgent = early.iter().flatten().next().is_some();
-    let limits = if urgent { Limits { min_bytes: 0, ..limits } } else { limits };
-    let slots = early.len();
-    let read = if items.is_empty() && !urgent && slots == 0 {
-        // A session whose partitions are all forgotten, or an empty fetch: nothing to wait for.
-        Vec::new()
-    } else {
-        ctx.pause_before_handler().await;
-        wait::run(&ctx.shard, items, slots, limits).await
-    };
-    let mut answers: Vec<_> = early.iter_mut().zip(read).map(|(early, read)| early.take().unwrap_or(read)).collect();
+    // Without partitions there is nothing to wait for.
+    let is_empty = plan.partitions.is_empty() && plan.session_id == NO_SESSION;
+    let limits = if has_errors || is_empty { Limits { min_bytes: 0, ..limits } } else { limits };
+    ctx.connection.traffic.fetches::<()>(&ctx.shard, &[], plan.session_id);
+    let mut kept = idle::take_watch(&ctx, &request, &mut plan);
+    ctx.pause_before_handler().await;
+    wait::run(&ctx, &mut plan, kept.as_mut().map(|kept| &mut kept.watch), limits).await;
     if allowance.max_bytes() < request.max_bytes {
-        Box::pin(respond::trim_to_batches(&plan, &mut answers, limits.max_bytes)).await;
+        Box::pin(respond::trim_to_batches(&mut plan, limits.max_bytes)).await;
     }
     ctx.pause_after_handler().await;
-    respond::answer(&ctx, plan, answers, limits.max_bytes)
+    respond::answer(&ctx, plan, kept, limits.max_bytes)
 }
 
 fn limits(ctx: &RequestContext, request: &FetchRequest, allowance: FetchAllowance) -> Limits {

@@ -1,6 +1,6 @@
 //! The answer of a fetch: headers from memory, records as file ranges in the gaps.
 
-use super::plan::Plan;
+use super::plan::{Plan, Planned};
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
 use crate::base::logging::REQUEST;
@@ -12,7 +12,7 @@ use crate::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use crate::protocol::{Records, Str};
-use crate::shard::fetch_session::Key;
+use crate::shard::fetch_session::{Answer, Key, SessionWatch};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -47,17 +47,31 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 }
 
 /// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
-pub fn answer(ctx: &RequestContext, plan: Plan, mut answers: Vec<Fetched>, max_bytes: u32) -> Reply {
-    trim(&plan, &mut answers, max_bytes);
+pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> Reply {
+    trim(&mut plan, max_bytes);
     let mut builder = ResponseBuilder::new(plan.session_id);
-    for ((key, _), mut fetched) in plan.partitions.iter().zip(answers) {
+    let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
+    let mut session = plan.session(&mut sessions).map(|(session, kept)| {
+        *kept = watch;
+        session
+    });
+    for Planned { key, slot, is_watched, answer: mut fetched, .. } in std::mem::take(&mut plan.partitions) {
         // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
         fetched.records.iter_mut().for_each(FileRange::drop_known_partial_batch);
-        if must_answer(ctx, &plan, key, &fetched) {
-            count(ctx, key, &fetched);
-            builder.add(ctx, key, fetched);
+        let answer = Answer {
+            high_watermark: fetched.high_watermark,
+            log_start: fetched.log_start_offset,
+            has_data: !fetched.is_empty(),
+            is_urgent: fetched.is_urgent(),
+            is_watched,
+            idle_at: plan.idle_at(&fetched),
+        };
+        if session.as_mut().is_none_or(|session| session.note_answer(slot, answer)) || !plan.incremental {
+            count(ctx, &key, &fetched);
+            builder.add(ctx, &key, fetched);
         }
     }
+    drop(sessions);
     ctx.throttle(&mut builder.response);
     builder.finish(ctx)
 }
@@ -116,43 +130,27 @@ fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
 }
 
 /// Drops the batch that a quota's limit has cut: the client would discard it, and pay for it again.
-pub async fn trim_to_batches(plan: &Plan, answers: &mut [Fetched], max_bytes: u32) {
-    trim(plan, answers, max_bytes);
-    let is_cut = answers.iter().map(|fetched| u64::from(fetched.len())).sum::<u64>() == u64::from(max_bytes);
-    let last = answers.iter_mut().rev().find_map(|fetched| fetched.records.as_mut().filter(|range| range.len > 0));
+pub async fn trim_to_batches(plan: &mut Plan, max_bytes: u32) {
+    trim(plan, max_bytes);
+    let is_cut = plan.partitions.iter().map(|it| u64::from(it.answer.len())).sum::<u64>() == u64::from(max_bytes);
+    let last = plan.partitions.iter_mut().rev().find_map(|it| it.answer.records.as_mut().filter(|range| range.len > 0));
     if let Some(range) = last.filter(|_| is_cut) {
         range.len = range.whole_batches_len().await.unwrap_or(range.len);
     }
 }
 
 /// Owners on several cores each filled the whole limit: the earlier partitions win.
-fn trim(plan: &Plan, answers: &mut [Fetched], max_bytes: u32) {
+fn trim(plan: &mut Plan, max_bytes: u32) {
     let mut left = max_bytes;
     let mut first = true;
-    for ((_, cached), fetched) in plan.partitions.iter().zip(answers) {
-        let Some(range) = fetched.records.as_mut().filter(|range| range.len > 0) else { continue };
+    for Planned { cached, answer, .. } in &mut plan.partitions {
+        let Some(range) = answer.records.as_mut().filter(|range| range.len > 0) else { continue };
         if !first {
             range.len = range.len.min(left).min(cached.max_bytes.max(0) as u32);
         }
         first = false;
         left = left.saturating_sub(range.len);
     }
-}
-
-fn must_answer(ctx: &RequestContext, plan: &Plan, key: &Key, fetched: &Fetched) -> bool {
-    if plan.session_id == 0 {
-        return true;
-    }
-    let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
-    let Some(session) = sessions.get_mut(plan.session_id) else { return true };
-    let changed = session.note_answer(
-        key,
-        fetched.high_watermark,
-        fetched.log_start_offset,
-        !fetched.is_empty(),
-        fetched.is_urgent(),
-    );
-    changed || !plan.incremental
 }
 
 /// Of what is not there Kafka lists no aborted transactions; of what fails later it has no list.

@@ -1,15 +1,17 @@
 //! The rounds of a fetch: read, and while there is too little, wait and read what changed.
 //!
-//! Each owner registers the watch before it reads, so no append falls between. An owner on another
-//! core tells the fetch's home core once; the home asks it again, for the changed partitions only.
+//! Each owner registers a partition with the watch before it reads, so no append falls between.
 
+use super::plan::Plan;
+use crate::api::RequestContext;
 use crate::api::pace::Pace;
+use crate::base::Instant;
 use crate::base::local::join_all;
-use crate::base::{ErrorCode, Instant};
 use crate::partition::{ConsumerAsk, Fetched, Watch};
 use crate::ring::runtime;
 use crate::router::{self, Item, Share};
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::fetch_watch::FetchWatch;
+use crate::shard::{CallFuture, Shard, ShardIndex};
 use futures_lite::future;
 use std::rc::Rc;
 
@@ -24,196 +26,138 @@ pub struct Limits {
     pub deadline: Instant,
 }
 
-/// Reads all `items` under `limits`; one answer per slot.
-pub async fn run(shard: &Rc<Shard>, mut items: Vec<Item<ConsumerAsk>>, slots: usize, limits: Limits) -> Vec<Fetched> {
-    let mut answers = vec![Fetched::failed(ErrorCode::NotLeaderOrFollower); slots];
-    let mut is_first = true;
-    while let Some(again) = attempt(shard, items, limits, is_first, &mut answers).await {
-        items = again;
-        is_first = false;
-    }
-    answers
+/// One partition's part of a round.
+pub struct PartitionRead {
+    pub ask: ConsumerAsk,
+    /// The slot under which to register it with the watch.
+    pub watch_as: Option<usize>,
+    /// This request has not read it before.
+    pub is_first: bool,
 }
 
-/// Reads and waits, on the cores on which the partitions are now. Gives the items back where one of them may have changed
-/// its core meanwhile.
-async fn attempt(
-    shard: &Rc<Shard>,
-    items: Vec<Item<ConsumerAsk>>,
-    limits: Limits,
-    is_first: bool,
-    answers: &mut [Fetched],
-) -> Option<Vec<Item<ConsumerAsk>>> {
-    let owners = router::split(shard, items);
+/// Fills in the answers of `plan`. A session has its `watch` from the start, because it needs it after this request too.
+pub async fn run(ctx: &RequestContext, plan: &mut Plan, mut watch: Option<&mut FetchWatch>, limits: Limits) {
+    let shard = &ctx.shard;
     let at_once = shard.now().mono >= limits.deadline || limits.min_bytes == 0;
-    let all_local = owners.iter().all(|share| share.owner == shard.index);
     // Local reads cost no hop, so a fetch that will probably not wait reads before it registers a watch.
-    let look_first = at_once || all_local && !owners.iter().all(|share| is_caught_up(shard, &share.items));
-    if look_first {
-        let asking = Asking { home: shard.index, wait: None, is_first };
-        let found = round(shard, &owners, limits, asking, answers).await;
-        if found == Found::Elsewhere {
-            return Some(items_again(shard, owners).await);
-        }
-        if at_once || satisfied(answers, limits) {
-            return None;
+    if watch.is_none() && (at_once || is_local_with_records(shard, plan)) {
+        read(ctx, plan, None, None, limits).await;
+        if at_once || is_satisfied(plan, limits) {
+            return;
         }
     }
-    let (id, wait) = shard.begin_wait();
-    let owners_asked: Vec<ShardIndex> = owners.iter().map(|share| share.owner).collect();
-    let _ended = EndWait { shard, id, owners: &owners_asked };
-    let asking = Asking { home: shard.index, wait: Some(id), is_first: is_first && !look_first };
-    let mut found = round(shard, &owners, limits, asking, answers).await;
-    loop {
-        if found == Found::Elsewhere {
-            return Some(items_again(shard, owners).await);
-        }
-        if satisfied(answers, limits) {
-            return None;
-        }
+    let mut own = None;
+    let watch = watch.take().unwrap_or_else(|| own.insert(FetchWatch::new(shard)));
+    read(ctx, plan, None, Some(watch), limits).await;
+    while !at_once && !is_satisfied(plan, limits) && shard.now().mono < limits.deadline {
         let timeout = async {
             runtime::sleep_until(limits.deadline).await;
-            Vec::new()
+            None
         };
-        let changed = future::or(wait.changed(), timeout).await;
-        // Changes may arrive without end; the time is over all the same.
-        if changed.is_empty() || shard.now().mono >= limits.deadline {
-            return None;
+        let changed = future::or(async { Some(watch.changed(shard).await) }, timeout).await;
+        let Some(due) = changed.and_then(|slots| plan.take_changes(ctx, &slots)) else { return };
+        read(ctx, plan, Some(due), Some(watch), limits).await;
+    }
+}
+
+fn is_local_with_records(shard: &Shard, plan: &Plan) -> bool {
+    let mut has_records = false;
+    for planned in &plan.partitions {
+        let Some(partition) = planned.id.and_then(|id| shard.partition(&id)) else { return false };
+        has_records |= partition.high_watermark() != planned.cached.fetch_offset;
+    }
+    has_records
+}
+
+fn is_satisfied(plan: &Plan, limits: Limits) -> bool {
+    let answers = || plan.partitions.iter().map(|planned| &planned.answer);
+    answers().map(|it| u64::from(it.len())).sum::<u64>() >= limits.min_bytes || answers().any(Fetched::is_urgent)
+}
+
+/// Reads the partitions at the indexes `due`, or all, on the cores that own them now.
+async fn read(
+    ctx: &RequestContext,
+    plan: &mut Plan,
+    mut due: Option<Vec<usize>>,
+    mut watch: Option<&mut FetchWatch>,
+    limits: Limits,
+) {
+    let shard = &ctx.shard;
+    loop {
+        let items = plan.reads(due.as_deref(), watch.as_deref_mut());
+        if items.iter().any(|item| item.ask.is_first) {
+            plan.note_traffic(ctx, &items);
         }
-        let again: Vec<_> = owners.iter().filter(|share| changed.contains(&share.owner)).map(copy_share).collect();
-        found = round(shard, &again, limits, Asking { is_first: false, ..asking }, answers).await;
+        let mut moved = Vec::new();
+        for (index, fetched) in round(shard, items, watch.as_deref_mut(), limits.max_bytes).await {
+            moved.extend(fetched.is_none().then_some(index));
+            plan.set_answer(index, fetched);
+        }
+        if moved.is_empty() {
+            return;
+        }
+        shard.until_gate_is_open().await;
+        due = Some(moved);
     }
 }
 
-/// Whether all `items`, which are on this core, begin at their partition's high watermark.
-fn is_caught_up(shard: &Shard, items: &[Item<ConsumerAsk>]) -> bool {
-    items.iter().all(|item| shard.partition(&item.id).is_some_and(|it| it.high_watermark() == item.ask.read.offset))
-}
-
-/// Whose round it is.
-#[derive(Clone, Copy)]
-struct Asking {
-    /// The core of the fetch.
-    home: ShardIndex,
-    /// Under which number it waits, if it does.
-    wait: Option<u64>,
-    /// True for the first round of a client's request.
-    is_first: bool,
-}
-
-/// What a round has found.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Found {
-    /// All that it asked for.
-    All,
-    /// A partition has moved to another core.
-    Elsewhere,
-}
-
-/// The items, once it is known where their partitions are.
-async fn items_again(shard: &Shard, owners: Vec<Share<ConsumerAsk>>) -> Vec<Item<ConsumerAsk>> {
-    shard.until_gate_is_open().await;
-    owners.into_iter().flat_map(|share| share.items).collect()
-}
-
-/// Ends the wait also when the connection goes away in the middle of it.
-struct EndWait<'a> {
-    shard: &'a Rc<Shard>,
-    id: u64,
-    owners: &'a [ShardIndex],
-}
-
-impl Drop for EndWait<'_> {
-    fn drop(&mut self) {
-        self.shard.end_wait(self.id, self.owners);
-    }
-}
-
-fn copy_share(share: &Share<ConsumerAsk>) -> Share<ConsumerAsk> {
-    let items = share.items.iter().map(|i| Item { slot: i.slot, id: i.id, ask: i.ask.clone() }).collect();
-    Share { owner: share.owner, items }
-}
-
-fn satisfied(answers: &[Fetched], limits: Limits) -> bool {
-    let bytes: u64 = answers.iter().map(|a| u64::from(a.len())).sum();
-    bytes >= limits.min_bytes || answers.iter().any(Fetched::is_urgent)
-}
-
-/// One reading round: every share on its owner, side by side.
+/// Every owner reads its partitions, side by side.
 async fn round(
     shard: &Rc<Shard>,
-    shares: &[Share<ConsumerAsk>],
-    limits: Limits,
-    asking: Asking,
-    answers: &mut [Fetched],
-) -> Found {
-    let mut found = Found::All;
-    let mut merge = |(read, here): (Vec<(usize, Fetched)>, Found)| {
-        if here == Found::Elsewhere {
-            found = here;
-        }
-        for (slot, fetched) in read {
-            if let Some(place) = answers.get_mut(slot) {
-                *place = fetched;
-            }
-        }
-    };
-    let watch_on = move |owner: &Rc<Shard>| asking.wait.map(|id| owner.watch_for(asking.home, id));
-    if let [share] = shares
-        && share.owner == shard.index
-    {
-        merge(read_here(shard, &share.items, limits, (asking, watch_on(shard))).await);
-        return found;
+    items: Vec<Item<PartitionRead>>,
+    mut watch: Option<&mut FetchWatch>,
+    max_bytes: u32,
+) -> Vec<(usize, Option<Fetched>)> {
+    let (home, local) = (shard.index, watch.as_ref().map(|watch| watch.local().clone()));
+    if items.iter().all(|item| shard.owner_of(&item.id) == home) {
+        return read_here(shard, items, home, local, max_bytes).await;
     }
-    let work = move |owner: Rc<Shard>, items: Vec<Item<ConsumerAsk>>| {
-        // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
-        let watch = watch_on(&owner);
-        async move { read_here(&owner, &items, limits, (asking, watch)).await }
+    let call = |Share { owner, items }: Share<PartitionRead>| {
+        let id = watch.as_mut().filter(|_| owner != home).map(|watch| watch.id_for(shard, owner));
+        let local = local.clone().filter(|_| owner == home);
+        match local {
+            Some(local) => {
+                let shard = shard.clone();
+                CallFuture::Here(Box::pin(async move { read_here(&shard, items, home, Some(local), max_bytes).await }))
+            }
+            None => shard.call(owner, move |owner| {
+                let watch = id.map(|id| id.on(&owner));
+                async move { read_here(&owner, items, home, watch, max_bytes).await }
+            }),
+        }
     };
-    let calls = router::scatter(shard, shares.iter().map(copy_share).collect(), work);
-    join_all(calls).await.into_iter().flatten().for_each(merge);
-    found
+    let calls: Vec<_> = router::split(shard, items).into_iter().map(call).collect();
+    join_all(calls).await.into_iter().flatten().flatten().collect()
 }
 
-/// On the owner: the partitions in order, each within what the ones before left.
+/// On the owner: the partitions in order, each within what the ones before left. `None` for one that has moved to another core.
 async fn read_here(
     shard: &Rc<Shard>,
-    items: &[Item<ConsumerAsk>],
-    limits: Limits,
-    (asking, watch): (Asking, Option<Rc<Watch>>),
-) -> (Vec<(usize, Fetched)>, Found) {
-    let changed = watch.as_ref().map(|w| w.take_changed());
-    let first_round = watch.as_ref().is_none_or(|w| !w.was_read());
-    let mut left = limits.max_bytes;
-    let mut nothing_yet = true;
+    items: Vec<Item<PartitionRead>>,
+    home: ShardIndex,
+    watch: Option<Rc<Watch>>,
+    max_bytes: u32,
+) -> Vec<(usize, Option<Fetched>)> {
+    let (mut left, mut nothing_yet) = (max_bytes, true);
     let mut answers = Vec::with_capacity(items.len());
-    let mut found = Found::All;
     let mut pace = Pace::default();
-    for (step, &Item { slot, id, ref ask }) in items.iter().enumerate() {
+    for (step, Item { slot: index, id, ask: read }) in items.into_iter().enumerate() {
         pace.yield_if_due_at_step(step).await;
-        // In later rounds only what changed is read: the rest still stands at home.
-        if !first_round && changed.as_ref().is_some_and(|c| !c.contains(&slot)) {
-            continue;
-        }
         let Some(partition) = shard.partition(&id) else {
-            if shard.has_moved_away(&id) {
-                found = Found::Elsewhere;
-            } else {
+            let absent = || {
                 let error = shard.why_absent(&id);
-                answers.push((
-                    slot,
-                    Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) },
-                ));
-            }
+                Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) }
+            };
+            answers.push((index, (!shard.has_moved_away(&id)).then(absent)));
             continue;
         };
-        if asking.is_first {
-            shard.note_asked(&partition, asking.home);
+        if read.is_first {
+            shard.note_asked(&partition, home);
         }
-        if let Some(watch) = &watch {
+        if let Some((watch, slot)) = watch.as_ref().zip(read.watch_as) {
             partition.watches.add(watch, slot);
         }
-        let mut ask = ask.clone();
+        let mut ask = read.ask;
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.holds_files(&partition);
@@ -224,10 +168,7 @@ async fn read_here(
         }
         nothing_yet &= fetched.is_empty();
         left = left.saturating_sub(fetched.len());
-        answers.push((slot, fetched));
+        answers.push((index, Some(fetched)));
     }
-    if let Some(watch) = &watch {
-        watch.set_read();
-    }
-    (answers, found)
+    answers
 }

@@ -1,0 +1,116 @@
+"""An incremental fetch reads only the partitions that changed, and misses none of them."""
+
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from kafka.record.memory_records import MemoryRecordsBuilder
+
+from harness.clients import create_topic
+from harness.cluster_admin import wait_for
+from harness.observe import metric
+from harness.wire import Connection
+
+pytestmark = pytest.mark.corelog
+PARTITIONS, SHARDS = 320, 16
+OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC = 1, 3
+#: longer than a socket's timeout, and than the interval in which a session reads all its partitions anyway
+FOREVER_MS = 600_000
+
+
+@pytest.fixture
+def node(make_broker):
+    node = make_broker(corelog_shards=SHARDS, corelog_admin_listener="127.0.0.1:0").start()
+    create_topic(node, "t", PARTITIONS)
+    return node
+
+
+def produce(node, partitions):
+    batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20)
+    batch.append(None, None, b"v")
+    batch.close()
+    data = [{"Name": "t", "PartitionData": [{"Index": index, "Records": bytes(batch.buffer())} for index in partitions]}]
+    with Connection(node.address) as connection:
+        results = connection.ask(0, 9, Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"]
+    assert {result["ErrorCode"] for result in results} == {0}
+
+
+class Consumer:
+    """Names in each fetch the partitions whose offset has changed. Every batch has one record."""
+
+    def __init__(self, node):
+        self.connection, self.session, self.epoch = Connection(node.address), 0, 0
+        self.offsets = dict.fromkeys(range(PARTITIONS), 0)
+        self.changed, self.forgotten = set(self.offsets), set()
+        assert len(self.fetch(wait_ms=1)) == PARTITIONS and self.session
+
+    def fetch(self, wait_ms=FOREVER_MS, max_bytes=1 << 20):
+        asked = [{"Partition": index, "FetchOffset": self.offsets[index], "PartitionMaxBytes": 1 << 20} for index in sorted(self.changed)]
+        response = self.connection.ask(
+            1, 11, MaxWaitMs=wait_ms, MinBytes=1, MaxBytes=max_bytes, SessionId=self.session, SessionEpoch=self.epoch,
+            Topics=[{"Topic": "t", "Partitions": asked}], ForgottenTopicsData=[{"Topic": "t", "Partitions": sorted(self.forgotten)}],
+        )
+        assert response["ErrorCode"] == 0
+        self.session, self.epoch, self.changed, self.forgotten = response["SessionId"], self.epoch + 1, set(), set()
+        answers = {it["PartitionIndex"]: it for topic in response["Responses"] for it in topic["Partitions"]}
+        for index, answer in answers.items():
+            records = answer["Records"] or b""
+            while len(records) >= 12 and (size := 12 + struct.unpack_from(">i", records, 8)[0]) <= len(records):
+                assert struct.unpack_from(">q", records)[0] == self.offsets[index]
+                self.offsets[index] += 1
+                self.changed.add(index)
+                records = records[size:]
+        return answers
+
+
+def test_a_fetch_asks_only_the_cores_that_have_new_records(node):
+    consumer, rounds = Consumer(node), 40
+
+    def hops_of(work):
+        before = metric(node, "corelog_core_hops_total")
+        for index in range(rounds):
+            work(index)
+        return (metric(node, "corelog_core_hops_total") - before) / rounds
+
+    def one_record(index):
+        produce(node, [index])
+        assert list(consumer.fetch()) == [index]
+
+    # A scrape and a periodic refresh ask every core once. Asking them in each fetch would take 30 hops.
+    assert hops_of(lambda _: consumer.fetch(wait_ms=1)) < 2
+    assert hops_of(one_record) < 5
+
+
+def test_a_session_gets_every_record_while_its_partitions_come_and_go(node, seed):
+    consumer, ends, paused = Consumer(node), dict.fromkeys(range(PARTITIONS), 0), set()
+    with ThreadPoolExecutor(1) as producer:
+        for _ in range(300):
+            resumed = set(seed.sample(sorted(paused), len(paused) // 2))
+            consumer.forgotten = set(seed.sample(range(PARTITIONS), seed.choice([0, 0, 3, 200]))) - paused
+            paused = (paused - resumed) | consumer.forgotten
+            consumer.changed = (consumer.changed | resumed) - paused
+            written = seed.sample(range(PARTITIONS), seed.choice([1, 5, 100]))
+            producing = producer.submit(produce, node, written)
+            for index in written:
+                ends[index] += 1
+            consumer.fetch(wait_ms=1)
+            while any(consumer.offsets[index] < end for index, end in ends.items() if index not in paused):
+                assert not paused & consumer.fetch(max_bytes=seed.choice([500, 1 << 20])).keys()
+            producing.result()
+
+
+def test_an_idle_partition_reports_deleted_records_and_a_deleted_topic(node):
+    consumer = Consumer(node)
+    produce(node, [7])
+    assert list(consumer.fetch()) == [7] and not consumer.fetch(wait_ms=1)
+    with Connection(node.address) as admin, ThreadPoolExecutor(1) as background:
+        admin.ask(21, 1, Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": 7, "Offset": 1}]}], TimeoutMs=30000)
+        assert consumer.fetch(wait_ms=0)[7]["LogStartOffset"] == 1
+        consumer.offsets[7], consumer.changed = 0, {7}
+        assert [consumer.fetch()[7]["ErrorCode"] for _ in range(2)] == [OFFSET_OUT_OF_RANGE] * 2
+        consumer.forgotten = {7}
+        waiting = background.submit(consumer.fetch)
+        wait_for(lambda: metric(node, "corelog_core_waiting_fetches") == 1, "the fetch waits", 30)
+        admin.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)
+        assert waiting.result()
+    assert [answer["ErrorCode"] for answer in consumer.fetch().values()] == [UNKNOWN_TOPIC] * (PARTITIONS - 1)
