@@ -65,6 +65,19 @@ fn a_log_found_at_start_is_not_trusted_until_the_leader_confirms_it() {
 }
 
 #[test]
+fn the_next_process_gives_up_committed_no_ops_but_no_other_change() {
+    let dir = TempDir::new().unwrap();
+    let mut log = filled(&dir, 3);
+    log.due_marker().unwrap()().unwrap();
+    log.append(&encoded(3, 2, &[NoOpRecord::default().into()]), Offset(4)).unwrap();
+    block_on_test(log.write(NOW)).unwrap();
+    assert!(log.due_marker().is_none());
+    drop(log);
+    let log = open(&dir);
+    assert!(log.check_truncation(end(3, 2)).is_ok() && log.check_truncation(end(7, 1)).is_err());
+}
+
+#[test]
 fn records_after_a_gap_are_dropped_on_disk_and_refused_from_the_leader() {
     let dir = TempDir::new().unwrap();
     let (log, later) = (filled(&dir, 1), encoded(5, 2, &[topic("x")]));
