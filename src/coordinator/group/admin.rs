@@ -219,7 +219,10 @@ impl Groups {
         if self.image.metadata_version() == 0 {
             return;
         }
-        let keys = self.offsets.keys_of_topics(|_, id| !id.is_zero() && self.image.topic_by_id(&id).is_none());
+        let keys = self.offsets.keys_of_topics(|name, id| match id.is_zero() {
+            true => self.config.is_member && self.image.topic_by_name(name).is_none(),
+            false => self.image.topic_by_id(&id).is_none(),
+        });
         if !keys.is_empty() {
             tracing::info!(offsets = keys.len(), "removing the committed offsets of deleted topics");
         }
@@ -260,8 +263,8 @@ fn tombstone_bytes(key: &Key) -> usize {
     key.group.len() + key.topic.len() + TOMBSTONE_OVERHEAD_BYTES
 }
 
-/// Cuts `items` into runs whose tombstones fit one append.
-fn appends_of<T>(mut items: &[T], bytes_of: impl Fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
+/// Cuts `items` into runs whose records fit one append.
+pub(super) fn appends_of<T>(mut items: &[T], bytes_of: impl Fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fitting = items.iter().take(TOMBSTONES_PER_APPEND).take_while(|item| {

@@ -38,6 +38,8 @@ pub struct GroupConfig {
     pub member_metadata_bytes_max: usize,
     /// Bytes of the topology of a streams group.
     pub topology_bytes_max: usize,
+    /// The broker is a member of a cluster, so topics can be deleted while no coordinator runs.
+    pub is_member: bool,
 }
 
 impl From<&crate::config::GroupConfig> for GroupConfig {
@@ -79,6 +81,7 @@ impl Default for GroupConfig {
             consumer: ConsumerConfig::default(),
             share: ShareGroups::default(),
             streams: StreamsConfig::default(),
+            is_member: false,
             members_max: 100_000,
             groups_max: 100_000,
             member_metadata_bytes_max: 4 << 20,

@@ -172,6 +172,9 @@ impl Groups {
         self.ids().iter().for_each(|id| self.settle(id));
         self.schedule_expiry(step.now);
         self.remove_offsets_of_unknown_topics(step);
+        if self.config.is_member {
+            self.add_topic_ids(step);
+        }
         if self.passed_over > 0 {
             tracing::warn!(records = self.passed_over, "skipped records of unsupported types in __consumer_offsets");
         }

@@ -231,7 +231,7 @@ impl Shard {
     fn group_numbers(&self) -> GroupConfig {
         let config = &self.shared.config;
         let share = ShareGroups::new(&config.share);
-        let mut numbers = GroupConfig { share, ..GroupConfig::from(&config.groups) };
+        let mut numbers = GroupConfig { share, is_member: self.is_member(), ..GroupConfig::from(&config.groups) };
         let live = self.live();
         numbers.consumer.assignment_interval_ms.default = live.settings.number("group.consumer.assignment.interval.ms");
         numbers.streams.assignment_interval_ms.default = live.settings.number("group.streams.assignment.interval.ms");

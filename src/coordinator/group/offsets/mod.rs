@@ -8,4 +8,5 @@ pub(super) mod expiry;
 pub(super) mod fetch;
 pub(super) mod offset_delete;
 pub(super) mod open_transactions;
+mod topic_ids;
 pub(super) mod transactions;
