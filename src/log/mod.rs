@@ -81,6 +81,7 @@ pub use error::{AppendError, FaultKind, ReadError, RecordFault, WriteError};
 pub use flush::FlushJob;
 pub use follower::FetchedBatches;
 pub use produced::check_produced;
+pub use producers::FirstSequence;
 pub use range::FileRange;
 pub use read::{Read, ReadLookup, ReadPlan};
 pub use recover::{Recovery, UnrecoveredLog};

@@ -114,6 +114,18 @@ pub struct CompletedTxn {
 pub struct Undo {
     producer: ProducerId,
     before: Option<ProducerEntry>,
+    /// The epoch and base sequence of a data batch.
+    sequence: Option<(ProducerEpoch, i32)>,
+}
+
+/// A producer's id and epoch, and the base sequence of the batch that made it known to a log.
+pub type FirstSequence = (ProducerId, ProducerEpoch, i32);
+
+impl Undo {
+    /// `Some` where the log forgets the producer with this batch.
+    pub fn first_sequence(&self) -> Option<FirstSequence> {
+        self.sequence.filter(|_| self.before.is_none()).map(|(epoch, sequence)| (self.producer, epoch, sequence))
+    }
 }
 
 /// The outcome of a check.
@@ -356,7 +368,7 @@ impl Producers {
             entry.txn_first_offset = Some(base);
             self.open.insert(base.0, producer.0);
         }
-        Undo { producer, before }
+        Undo { producer, before, sequence: Some((header.producer_epoch(), header.base_sequence())) }
     }
 
     /// Takes note of the marker at `offset`; gives the transaction it ended, if it had any records here.
@@ -379,7 +391,7 @@ impl Producers {
             self.ended.insert(first.0, offset.0);
             CompletedTxn { producer, first, last: offset, aborted: !marker.commit }
         });
-        (Undo { producer, before }, completed)
+        (Undo { producer, before, sequence: None }, completed)
     }
 
     /// Takes back an append; the newest goes first.

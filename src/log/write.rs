@@ -5,7 +5,7 @@ use super::core::Log;
 use super::error::WriteError;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::index::{OffsetEntry, TimeEntry};
-use super::producers::Undo;
+use super::producers::{FirstSequence, Undo};
 use super::segment::{BatchMeta, Segment, TxnIndexState};
 use super::txn_index::{self, AbortedTxn};
 use crate::base::{Offset, TimestampMs};
@@ -104,6 +104,8 @@ pub struct Written {
     pub more: bool,
     /// A segment was closed: a flush is due, in the background.
     pub rolled: bool,
+    /// The batches among those that are gone whose producers the log no longer knows.
+    pub lost_first_batches: Vec<FirstSequence>,
 }
 
 impl Log {
@@ -191,13 +193,14 @@ impl Log {
     pub fn complete_write(&mut self, job: WriteJob, result: Result<(), WriteError>) -> Written {
         self.writing = false;
         let rolled = job.roll.is_some();
+        let mut lost_first_batches = Vec::new();
         let failed = match result {
             Ok(()) => {
                 self.job_written(job);
                 None
             }
             Err(error) => {
-                self.roll_back(job);
+                lost_first_batches = self.roll_back(job);
                 match &error {
                     WriteError::Failed(_) => self.fail(),
                     WriteError::DiskFull(e) if errno::is_disk_full(e) => self.health.set_full(),
@@ -208,7 +211,7 @@ impl Log {
         };
         self.check_order();
         let rolled = rolled && failed.is_none();
-        Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled }
+        Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled, lost_first_batches }
     }
 
     fn job_written(&mut self, job: WriteJob) {
@@ -238,13 +241,14 @@ impl Log {
         self.hints.note(base, next, size);
     }
 
-    fn roll_back(&mut self, job: WriteJob) {
+    fn roll_back(&mut self, job: WriteJob) -> Vec<FirstSequence> {
         let queued = self.queue.drain(..).filter_map(|q| match q {
             Queued::Batch(batch) => batch.undo,
             Queued::Roll { .. } => None,
         });
         let mut undo = job.undo;
         undo.extend(queued);
+        let first_batches = undo.iter().filter_map(Undo::first_sequence).collect();
         for one in undo.into_iter().rev() {
             self.producers.undo(one);
         }
@@ -252,6 +256,7 @@ impl Log {
         self.reset_accepted();
         self.epochs.pull_back(self.written_offset());
         self.epochs_unwritten = true;
+        first_batches
     }
 }
 

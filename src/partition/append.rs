@@ -192,7 +192,9 @@ impl Partition {
                         );
                     }
                     self.state.borrow_mut().acks.fail_unwritten(written.end);
-                    self.update_isr(|isr| isr.log_rolled_back(written.end));
+                    if self.update_isr(|isr| isr.log_rolled_back(written.end)).is_some() {
+                        self.state.borrow_mut().lost_first_batches.extend(written.lost_first_batches);
+                    }
                 }
                 Some(WriteError::Failed(e)) => {
                     self.close(ErrorCode::KafkaStorageError);

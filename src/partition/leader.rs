@@ -3,6 +3,7 @@
 use super::state::Role;
 use super::{Fetched, Partition, ReadAsk, read};
 use crate::base::{BrokerId, ErrorCode, Instant, Offset};
+use crate::log::FirstSequence;
 use crate::record::BatchHeader;
 use crate::replication::{FollowerFetch, Isr};
 use std::time::Duration;
@@ -20,6 +21,11 @@ impl Partition {
         header.is_some_and(|it| {
             it.has_producer() && it.base_sequence() > 0 && state.log.producers().get(it.producer_id()).is_none()
         })
+    }
+
+    /// Producers' first batches that were accepted and could not be written, since the last call.
+    pub fn take_lost_first_batches(&self) -> Vec<FirstSequence> {
+        std::mem::take(&mut self.state.borrow_mut().lost_first_batches)
     }
 
     /// Looks at the ISR; `None` where this broker does not lead.

@@ -3,7 +3,7 @@
 use super::acks::Acks;
 use super::follower::LeaderOffsets;
 use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
-use crate::log::Log;
+use crate::log::{FirstSequence, Log};
 use crate::metadata::PartitionRegistration;
 use crate::replication::{Isr, LogCopy};
 use std::sync::Arc;
@@ -27,6 +27,8 @@ pub struct State {
     pub min_isr: i32,
     /// Producers waiting for their acknowledgement.
     pub acks: Acks,
+    /// Producers' first batches that this leader accepted and could not write. The next append takes them.
+    pub lost_first_batches: Vec<FirstSequence>,
     pub role: Role,
     /// When this node last became the leader.
     pub elected_at: Instant,
@@ -51,6 +53,7 @@ impl State {
             log,
             min_isr,
             acks: Acks::default(),
+            lost_first_batches: Vec::new(),
             role: Role::None,
             elected_at: Instant(0),
             truncating: false,

@@ -17,6 +17,10 @@ pub(in crate::shard) fn refusal(
     header: Option<BatchHeader>,
     now: Instant,
 ) -> Option<Appending> {
+    for (producer, epoch, sequence) in partition.take_lost_first_batches() {
+        let batch = FirstBatch { partition: partition.id, producer, epoch, sequence };
+        shard.replication.refused_batches.borrow_mut().refused(batch, now);
+    }
     let error = ErrorCode::NotLeaderOrFollower;
     if is_isolated(shard, partition, now) {
         note_outcome(shard, &partition.id, header, error, now);
