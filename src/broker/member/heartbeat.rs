@@ -6,7 +6,7 @@ use crate::base::{ErrorCode, Instant, Uuid};
 use crate::log::dir::LogDir;
 use crate::metadata::features::METADATA_VERSION_CORDONING;
 use crate::peer::PeerError;
-use crate::protocol::messages::BrokerHeartbeatRequest;
+use crate::protocol::messages::extended::BrokerHeartbeatRequest;
 use crate::ring::{clock, runtime};
 use crate::shard::{ControllerChannel, Ending};
 use futures_lite::future::or;
@@ -67,10 +67,11 @@ impl Sender {
                     broker_id: shard.shared.identity.node_id.0,
                     broker_epoch: epoch,
                     current_metadata_offset: self.member.facts().applied_offset.0,
-                    want_fence,
+                    want_fence: want_fence || self.member.is_blocked.get(),
                     want_shut_down,
                     offline_log_dirs,
                     cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
+                    log_ends: self.member.log_ends.take_answers(),
                 };
                 self.heartbeat(&request).await
             }
@@ -111,6 +112,7 @@ impl Sender {
             member.shard.renew_session(sent);
         }
         member.facts().last_heartbeat = Some(now);
+        member.log_ends.ask(response.wanted_log_ends);
         (self.reported_dirs, self.unreported_since) = (request.offline_log_dirs.len(), None);
         Ok(())
     }
