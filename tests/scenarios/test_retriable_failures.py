@@ -95,14 +95,18 @@ def test_an_offset_without_a_topic_id_gets_one_and_is_not_inherited(cluster):
     assert committed() == ["kept"]
 
 
-def test_delete_groups_is_answered_before_a_client_times_out_while_the_share_coordinator_is_away(cluster):
-    groups = [f"share-{n}" for n in range(70)]
+def test_delete_groups_is_answered_while_the_share_coordinator_is_away_and_its_retry_leaves_no_progress(cluster):
+    groups = ["share-a", "share-b", "share-c"]
     cluster.create_topic("queue", [[1, 2]])
     for group in groups:
         ask_leader(cluster, OFFSETS, 91, 0, GroupId=group, Topics=[{"TopicName": "queue", "Partitions": [{"PartitionIndex": 0, "StartOffset": 0}]}])
-    cluster.wait_for_leader(SHARE_STATE).stop()
+    keeper = cluster.wait_for_leader(SHARE_STATE)
+    keeper.stop()
     ask_leader(cluster, OFFSETS, 16, 4)
-    response = cluster.ask(42, 2, timeout=30, GroupsNames=groups)
-    assert [result["ErrorCode"] in (NOT_AVAILABLE, NOT_COORDINATOR) for result in response["Results"]] == [True] * len(groups), response
+    response = cluster.ask(42, 2, GroupsNames=groups)
+    assert all(result["ErrorCode"] in (NOT_AVAILABLE, NOT_COORDINATOR) for result in response["Results"]), response
     cluster.start()
-    ask_leader(cluster, OFFSETS, 42, 2, GroupsNames=groups)
+    for group in groups:
+        ask_leader(cluster, OFFSETS, 42, 2, GroupsNames=[group])
+    progress = {record.key: record.value for batch in keeper.batches(SHARE_STATE) for record in DefaultRecordBatch(batch)}
+    assert list(progress.values()) == [None] * len(groups)

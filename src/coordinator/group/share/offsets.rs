@@ -78,7 +78,10 @@ impl Groups {
         };
         let wanted = |topic: &Uuid| topics.as_ref().is_none_or(|topics| topics.contains(topic));
         let mut progress = share.tail.progress.clone();
-        let mut partitions = BTreeSet::new();
+        // An earlier deletion of these failed, and which partitions had progress is no longer known.
+        let unfinished = progress.deleting.keys().filter(|id| wanted(id)).filter_map(|id| self.image.topic_by_id(id));
+        let mut partitions: BTreeSet<_> =
+            unfinished.flat_map(|topic| topic.partitions.keys().map(|partition| (topic.id, *partition))).collect();
         for (topic, named) in progress.initialized.iter().chain(&progress.initializing) {
             if wanted(topic) {
                 partitions.extend(named.partitions.iter().map(|partition| (*topic, *partition)));
