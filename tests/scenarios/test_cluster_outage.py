@@ -1,15 +1,18 @@
 """Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/DURABILITY.md.
 
-A lost page cache is imitated by kill -9 and cutting the end off a segment."""
+Except on a loop device, a lost page cache is imitated by kill -9 and cutting the end off a segment."""
 
 import json
+import os
 import shutil
 
 import pytest
 from kafka import KafkaProducer
 
 from harness.cluster import CORELOG, wait_for
+from harness.loopfs import LoopFs
 from harness.observe import get, metric
+from harness.paths import SCRATCH
 
 pytestmark = pytest.mark.corelog
 NOT_ENOUGH_REPLICAS, NO_LEADER = 19, -1
@@ -24,7 +27,6 @@ def nodes(module_clusters):
 
 @pytest.fixture
 def cluster(nodes):
-    nodes[1].configure(corelog_shards=5)
     return nodes.start()
 
 
@@ -94,9 +96,9 @@ def test_an_outage_loses_only_what_every_replica_has_lost(make_cluster, has_elr)
         assert_holds(cluster, topic, written[topic][: max(counts)])
 
 
-def test_flushed_records_survive_on_one_disk_when_two_are_replaced_and_return_first(cluster):
-    topics = {"flushed": {}, "flushed-unclean": {"unclean_leader_election_enable": "true"}}
-    written = {topic: create(cluster, topic, min_insync_replicas=2, flush_messages=1, **more) for topic, more in topics.items()}
+def test_replaced_disks_that_return_first_wait_for_the_one_with_records(cluster):
+    topics = {"replaced": {}, "replaced-unclean": {"unclean_leader_election_enable": "true"}}
+    written = {topic: create(cluster, topic, min_insync_replicas=2, **more) for topic, more in topics.items()}
     kill(*cluster.nodes)
     cluster[100].start()
     for broker in cluster[2], cluster[3]:
@@ -109,6 +111,31 @@ def test_flushed_records_survive_on_one_disk_when_two_are_replaced_and_return_fi
     for topic in topics:
         assert_holds(cluster, topic, written[topic])
     assert awaited(cluster) == []
+
+
+@pytest.fixture
+def disk():
+    made = LoopFs(SCRATCH / f"outage-{os.getpid()}", "ext4", 300)
+    yield made
+    made.remove()
+
+
+@pytest.mark.loop_mount
+def test_flushed_records_survive_a_power_cut_on_one_followers_disk(disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **QUICK)
+    cluster[2].log_dirs = [disk.path / "data"]
+    cluster[2].format()
+    # The harness does not flush meta.properties.
+    disk.unmount()
+    disk.mount()
+    written = create(cluster.start(), "flushed", min_insync_replicas=2, flush_messages=1)
+    kill(*cluster.brokers)
+    disk.cut_power()
+    disk.unmount()
+    disk.mount()
+    for broker in cluster[1], cluster[3]:
+        replace_disk(broker)
+    assert_holds(cluster.start(), "flushed", written)
 
 
 def test_with_two_in_sync_replicas_one_lost_page_cache_loses_nothing(cluster):

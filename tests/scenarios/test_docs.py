@@ -68,6 +68,13 @@ def test_pages_named_in_code_and_paths_named_in_pages_exist():
     assert_none_missing(f"{file}: {name}" for file, name in named if not manual.resolves(name, ROOT / "README.md"))
 
 
+def test_each_row_of_the_durability_table_names_scenarios_that_exist():
+    table, tests = (re.findall(r"^\| (\d+) \|(.*)", part, re.MULTILINE) for part in (DOCS / "DURABILITY.md").read_text().split("## Tests"))
+    named = [(row, *name) for row, text in tests for name in re.findall(r"`(\w+\.py)::(\w+)`", text)]
+    assert table and {row for row, _ in table} == {row for row, *_ in named}
+    assert_none_missing(name for _, file, name in named if f"def {name}(" not in (ROOT / "tests" / "scenarios" / file).read_text())
+
+
 def test_the_index_lists_every_page():
     index = DOCS / "README.md"
     listed = {(DOCS / link.partition("#")[0]).resolve() for link in manual.links(index)}
