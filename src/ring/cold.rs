@@ -2,9 +2,6 @@
 //! making room for pages holds up the core. And it takes no place from what others read: uncached where the kernel and
 //! the file system can do that (`RWF_DONTCACHE`), else the pages are given up behind the reader, if they were not
 //! there before.
-//!
-//! The kernel reads ahead of such a reader, and those pages look cached. A `sendfile` of them would wait for the disk and start
-//! the next read-ahead, on the core and to the end of the file. So a file remembers which part of it was cold before that.
 
 use super::ahead::CHUNK_BYTES;
 use super::buffer::Buffer;
@@ -16,76 +13,11 @@ use bytes::Bytes;
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// The kernel's read-ahead stays within twice `read_ahead_kb`.
-const BEYOND_READ_AHEAD: u64 = 32 << 20;
 /// The page cache drops only whole folios, which have up to this size.
 const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
-/// The part of a file that was found not to be cached. One range is enough, because a log leaves the cache from its start.
-/// It only chooses between two correct ways to read, so races between cores do no harm.
-pub(super) struct ColdRange {
-    start: AtomicU64,
-    end: AtomicU64,
-    probed: AtomicBool,
-}
-
-impl ColdRange {
-    pub(super) fn new() -> Self {
-        Self { start: u64::MAX.into(), end: 0.into(), probed: false.into() }
-    }
-
-    fn get(&self) -> Range<u64> {
-        self.start.load(Relaxed)..self.end.load(Relaxed)
-    }
-
-    fn add(&self, range: Range<u64>) {
-        if !range.is_empty() {
-            self.start.fetch_min(range.start, Relaxed);
-            self.end.fetch_max(range.end, Relaxed);
-        }
-    }
-
-    pub(super) fn truncate(&self, len: u64) {
-        self.end.fetch_min(len, Relaxed);
-    }
-}
-
 impl File {
-    /// Whether a range can be sent from the page cache without touching the disk.
-    pub(crate) fn is_hot(&self, pos: u64, len: usize) -> bool {
-        !self.is_known_cold(pos) && self.is_resident(pos, len)
-    }
-
-    /// Whether `pos` lies in the part that was found not to be cached. Only the first call asks the kernel.
-    pub fn is_known_cold(&self, pos: u64) -> bool {
-        let cold = self.cold_range();
-        if !cold.probed.load(Relaxed) {
-            cold.probed.store(true, Relaxed);
-            // The pages at `pos` may have been read ahead before the file was reopened.
-            let far = (pos + BEYOND_READ_AHEAD).min(self.len().unwrap_or(0).saturating_sub(CHUNK_BYTES as u64));
-            if far > pos && !self.is_resident(far, CHUNK_BYTES) {
-                cold.add(pos..far);
-            }
-        }
-        cold.get().contains(&pos)
-    }
-
-    /// Extends the cold range from `pos` to the first cached chunk, as far as a read at `pos` can affect the file.
-    fn probe_ahead(&self, pos: u64) {
-        let (known, size) = (self.cold_range().get(), self.len().unwrap_or(0));
-        let mut end = if known.contains(&pos) { known.end } else { pos };
-        while end < size.min(pos + BEYOND_READ_AHEAD) {
-            let chunk = (size - end).min(CHUNK_BYTES as u64);
-            if self.is_resident(end, chunk as usize) {
-                break;
-            }
-            end += chunk;
-        }
-        self.cold_range().add(pos..end);
-    }
-
     /// Reads `len` bytes from `pos`, fewer only at the end of the file; see the module.
     pub(crate) async fn read_cold(&self, pos: u64, len: usize) -> io::Result<Bytes> {
         let mut buffer = Buffer::with_capacity(len);
@@ -102,11 +34,13 @@ impl File {
         let done = buffer.len();
         self.probe_ahead(pos);
         buffer = self.read_by_ring(&core, buffer, pos + done as u64, len - done, true, true).await?;
-        let cold = self.cold_range().get();
-        if !self.device().uncached_reads() && cold.contains(&pos) && !buffer.is_empty() {
+        if !self.device().uncached_reads() {
             // The folio that the read before ended in is wholly read only now.
-            let start = cold.start.max(pos / FOLIO_BYTES_MAX * FOLIO_BYTES_MAX);
-            self.give_up_pages(&core, start..cold.end.min(pos + buffer.len() as u64));
+            let read = pos / FOLIO_BYTES_MAX * FOLIO_BYTES_MAX..pos + buffer.len() as u64;
+            let cold = self.cold_chunks().run_around(pos, read);
+            if !cold.is_empty() {
+                self.give_up_pages(&core, cold);
+            }
         }
         Ok(buffer.freeze())
     }

@@ -16,6 +16,7 @@ mod backend;
 pub mod buffer;
 pub mod clock;
 mod cold;
+mod cold_chunks;
 pub mod copy;
 mod descriptor;
 mod doorbell;
@@ -49,6 +50,7 @@ pub mod terminal;
 mod timer;
 mod turns;
 mod uring;
+mod warm;
 
 pub use append::AppendPath;
 pub use backend::Backend;

@@ -64,6 +64,12 @@ impl Pool {
         POOL.get_or_init(|| Self { threads_max: Some(threads()), ..Self::default() })
     }
 
+    /// Nothing else queues behind consumers that wait for a disk.
+    fn for_reads() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        POOL.get_or_init(Self::default)
+    }
+
     /// For the file calls of the epoll backend. Appends and syncs must not queue behind recovery or name lookups.
     fn files() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
@@ -143,6 +149,7 @@ pub fn set_cores(cores: &[usize]) {
     Pool::background().lock().cores = cores.to_vec();
     Pool::for_patterns().lock().cores = cores.to_vec();
     Pool::for_requests().lock().cores = cores.to_vec();
+    Pool::for_reads().lock().cores = cores.to_vec();
     Pool::files().lock().cores = cores.to_vec();
 }
 
@@ -179,6 +186,11 @@ pub fn blocking_for_patterns<T: Send + 'static>(job: impl FnOnce() -> T + Send +
 /// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
 pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     run_on(Pool::for_requests(), job)
+}
+
+/// Runs `job`, which reads records into the page cache.
+pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(Pool::for_reads(), job)
 }
 
 fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {

@@ -16,6 +16,9 @@ use std::path::Path;
 
 const USUAL: Usual = Usual { rate: 500, connections: 4 };
 
+/// Positions and lengths. The page cache drops only whole folios, which have up to 2 MiB.
+const HOLES: [(i64, i64); 2] = [(2 << 20, 2 << 20), (20 << 20, 2 << 20)];
+
 /// Flags of `fetch`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Fetch {
@@ -39,6 +42,8 @@ pub struct Fetch {
 pub enum From {
     /// In the page cache.
     CatchUp,
+    /// In the page cache, except for two holes in each segment (local brokers only).
+    Holes,
     /// On disk: evicted from the page cache before each run (local brokers only) and read once.
     Cold,
 }
@@ -86,10 +91,10 @@ impl Work for Fetch {
         if bytes < batch.len() {
             return Err(io::Error::other(format!("a fetch of {} returned only {bytes} bytes", self.size)));
         }
-        if self.from == From::Cold {
+        if self.from != From::CatchUp {
             let data =
                 on.data.as_ref().ok_or_else(|| io::Error::other("cold reads need a broker that the bench starts"))?;
-            evict(data, &topic)?;
+            if self.from == From::Holes { evict_ranges(data, &topic, &HOLES)? } else { evict(data, &topic)? }
         }
         Ok(Ground { topics: vec![topic] })
     }
@@ -100,7 +105,7 @@ impl Work for Fetch {
         let (step, there) = (self.at_once(&batch), self.batches(&batch) * 4 / 5);
         let offsets: Vec<i64> = (0..there / step).map(|n| (n * step * records) as i64).collect();
         let length = match self.from {
-            From::CatchUp => pace.length,
+            From::CatchUp | From::Holes => pace.length,
             // Each once.
             From::Cold => Length::Requests((offsets.len() * pace.connections * 4 / 5).max(1) as u64),
         };
@@ -130,7 +135,7 @@ impl Work for Fetch {
 
     fn floor(&self) -> io::Result<Option<Floor>> {
         let pace = self.schedule.pace(USUAL, Share::WHOLE);
-        Ok((self.from == From::CatchUp).then(|| Floor {
+        Ok((self.from != From::Cold).then(|| Floor {
             connections: pace.connections,
             in_flight: pace.in_flight,
             length: pace.length,
@@ -140,7 +145,7 @@ impl Work for Fetch {
     }
 
     fn divides(&self) -> bool {
-        self.from == From::CatchUp
+        self.from != From::Cold
     }
 
     fn open_loop(&self) -> bool {
@@ -150,6 +155,11 @@ impl Work for Fetch {
 
 /// Puts the logs of a topic onto the disk and out of the page cache.
 pub fn evict(data: &Path, topic: &str) -> io::Result<()> {
+    evict_ranges(data, topic, &[(0, 0)])
+}
+
+/// A length of 0 reaches to the end of a file.
+fn evict_ranges(data: &Path, topic: &str, ranges: &[(i64, i64)]) -> io::Result<()> {
     for partition in std::fs::read_dir(data)? {
         let partition = partition?;
         if !partition.file_name().to_string_lossy().starts_with(topic) {
@@ -158,7 +168,9 @@ pub fn evict(data: &Path, topic: &str) -> io::Result<()> {
         for file in std::fs::read_dir(partition.path())? {
             let file = File::open(file?.path())?;
             file.sync_all()?;
-            nix::fcntl::posix_fadvise(&file, 0, 0, nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+            for &(position, len) in ranges {
+                nix::fcntl::posix_fadvise(&file, position, len, nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+            }
         }
     }
     Ok(())

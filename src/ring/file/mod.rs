@@ -4,7 +4,7 @@ mod read;
 mod write;
 
 use super::append::Device;
-use super::cold::ColdRange;
+use super::cold_chunks::ColdChunks;
 use super::descriptor::Descriptor;
 use super::errno;
 use super::file_identity::{FileIdentity, identity_of};
@@ -77,7 +77,7 @@ struct Inner {
     reserved_to: AtomicU64,
     /// See [`File::cuts`].
     cuts: AtomicU64,
-    cold: ColdRange,
+    cold: ColdChunks,
     /// For faults.
     #[cfg(test)]
     path: std::path::PathBuf,
@@ -91,7 +91,7 @@ impl Inner {
             device,
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
-            cold: ColdRange::new(),
+            cold: ColdChunks::default(),
             #[cfg(test)]
             path: path.to_owned(),
         }
@@ -138,7 +138,7 @@ impl File {
         &self.0.device
     }
 
-    pub(super) fn cold_range(&self) -> &ColdRange {
+    pub(super) fn cold_chunks(&self) -> &ColdChunks {
         &self.0.cold
     }
 

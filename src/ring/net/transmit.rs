@@ -64,12 +64,12 @@ struct Seen {
 }
 
 impl Seen {
-    /// How many of the `left` bytes from `position` on may be sent now; `None` where some are not in the page cache.
-    fn resident(&mut self, file: &File, position: u64, left: u64) -> Option<usize> {
+    /// How many of the `left` bytes from `position` on may be sent now; `None` where some have to bypass the page cache.
+    async fn resident(&mut self, file: &File, position: u64, left: u64) -> Option<usize> {
         let now = clock::mono();
         if position >= self.until || now.since(self.at) > SEEN_FOR {
             let chunk = left.min(CHUNK_BYTES as u64);
-            if !file.is_hot(position, chunk as usize) {
+            if !file.is_hot(position, chunk as usize) && !Box::pin(file.warm(position)).await {
                 return None;
             }
             *self = Self { until: position + chunk, at: now };
@@ -101,7 +101,7 @@ impl<'a> FileChunks<'a> {
         let cached = match left {
             0 => return Ok(None),
             1..SENDFILE_BYTES_MIN => Some(left as usize),
-            _ => self.seen.resident(file, position, left),
+            _ => self.seen.resident(file, position, left).await,
         };
         let read = if let Some(len) = cached.map(|len| len.min(cached_max)) {
             file.read_into(Buffer::with_capacity(len), position, len, ColdBytes::PassThrough).await.map(Buffer::freeze)
@@ -154,7 +154,7 @@ impl Stream {
     async fn send_file_pages(&self, file: &File, mut position: u64, mut left: u64) -> io::Result<()> {
         let mut seen = Seen::default();
         while left > 0 {
-            let Some(chunk) = seen.resident(file, position, left) else {
+            let Some(chunk) = seen.resident(file, position, left).await else {
                 let chunk = left.min(CHUNK_BYTES as u64) as usize;
                 let read = ahead::read(file, position, chunk, left > chunk as u64).await;
                 let bytes = read.map_err(|e| unreadable(file, &e))?;

@@ -1,11 +1,14 @@
 //! Limits on the process: open files, memory, threads.
 
 use super::quotas::Quotas;
-use crate::ring::sim;
+use crate::base::Instant;
+use crate::ring::{clock, sim};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use std::cell::Cell;
 use std::io;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The soft limit on open files.
 pub fn open_files() -> io::Result<u64> {
@@ -61,6 +64,21 @@ pub fn memory_bytes() -> u64 {
         let rlimits = [Resource::RLIMIT_DATA, Resource::RLIMIT_AS].map(|it| getrlimit(it).ok().map(|(soft, _)| soft));
         rlimits.into_iter().chain([Quotas::get().memory_bytes]).flatten().fold(machine, u64::min)
     })
+}
+
+/// The memory that the page cache can take before the kernel has to evict something, as of a moment ago.
+pub(crate) fn free_memory_bytes() -> u64 {
+    const VALID_FOR: Duration = Duration::from_millis(50);
+    thread_local!(static KNOWN: Cell<Option<(Instant, u64)>> = const { Cell::new(None) });
+    let now = clock::mono();
+    if let Some((_, bytes)) = KNOWN.get().filter(|(at, _)| now.since(*at) < VALID_FOR) {
+        return bytes;
+    }
+    // SAFETY: takes a plain number.
+    let machine = u64::try_from(unsafe { libc::sysconf(libc::_SC_AVPHYS_PAGES) }).unwrap_or(0) * page_bytes();
+    let bytes = Quotas::get().free_memory_bytes().map_or(machine, |group| group.min(machine));
+    KNOWN.set(Some((now, bytes)));
+    bytes
 }
 
 /// One part of [`memory_bytes`] divided by `parts`.

@@ -5,6 +5,9 @@ use crate::ring::sim;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+const MEMORY_LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+const MEMORY_USAGES: [&str; 2] = ["memory.current", "memory.usage_in_bytes"];
+
 /// The limits of the process's control groups. `None`: no limit below what the machine has.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Quotas {
@@ -26,6 +29,16 @@ impl Quotas {
         *QUOTAS.get_or_init(|| Self::of(&|path| std::fs::read_to_string(path).ok()))
     }
 
+    /// How far the control groups are from their memory limits, page cache included. `None` without a limit.
+    pub(super) fn free_memory_bytes(&self) -> Option<u64> {
+        static DIRS: OnceLock<Vec<PathBuf>> = OnceLock::new();
+        self.memory_bytes?;
+        let read = |path: &Path| std::fs::read_to_string(path).ok();
+        let text = |path: &str| read(Path::new(path)).unwrap_or_default();
+        let dirs = DIRS.get_or_init(|| group_dirs(&text("/proc/self/cgroup"), &text("/proc/self/mountinfo"), "memory"));
+        Some(free_memory_in(dirs, &read).unwrap_or(0))
+    }
+
     /// Out of the machine's files.
     pub fn of(read: &dyn Fn(&Path) -> Option<String>) -> Self {
         let text = |path: &str| read(Path::new(path)).unwrap_or_default();
@@ -35,12 +48,8 @@ impl Quotas {
             group_dirs(&groups, &mounts, controller).iter().filter_map(|dir| value(dir)).reduce(f64::min)
         };
         let number = |path: PathBuf| read(&path)?.trim().parse::<f64>().ok();
-        let memory = smallest("memory", &|dir| {
-            ["memory.max", "memory.high", "memory.limit_in_bytes"]
-                .iter()
-                .filter_map(|file| number(dir.join(file)))
-                .reduce(f64::min)
-        });
+        let memory =
+            smallest("memory", &|dir| MEMORY_LIMITS.iter().filter_map(|file| number(dir.join(file))).reduce(f64::min));
         let cpus = smallest("cpu", &|dir| match read(&dir.join("cpu.max")) {
             Some(text) => {
                 let (quota, period) = text.trim().split_once(' ')?;
@@ -76,6 +85,13 @@ impl std::fmt::Display for Quotas {
         let told = told.join(", ");
         f.write_str(if told.is_empty() { "all that the machine has" } else { &told })
     }
+}
+
+fn free_memory_in(dirs: &[PathBuf], read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let least = |dir: &Path, files: &[&str]| {
+        files.iter().filter_map(|file| read(&dir.join(file))?.trim().parse::<u64>().ok()).min()
+    };
+    dirs.iter().filter_map(|dir| Some(least(dir, &MEMORY_LIMITS)?.saturating_sub(least(dir, &MEMORY_USAGES)?))).min()
 }
 
 /// The directories in which a controller's limits of the process stand: that of its group, and those around it as far as
@@ -183,5 +199,20 @@ mod tests {
     #[test]
     fn a_machine_without_control_groups_has_no_quotas() {
         assert_eq!(quotas(&[]), Quotas::default());
+    }
+
+    #[test]
+    fn free_memory_is_that_of_the_fullest_group() {
+        let files = [
+            ("/a/memory.max", "1000"),
+            ("/a/memory.current", "900"),
+            ("/a/b/memory.max", "max"),
+            ("/a/b/memory.high", "500"),
+            ("/a/b/memory.current", "200"),
+        ];
+        let read =
+            |path: &Path| files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| format!("{text}\n"));
+        assert_eq!(free_memory_in(&["/a/b".into(), "/a".into()], &read), Some(100));
+        assert_eq!(free_memory_in(&["/a/b".into(), "/".into()], &read), Some(300));
     }
 }
