@@ -50,7 +50,20 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("coordinator", &["share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),
-    ("shard", &["security", "cluster", "maintenance", "placement", "replication", "coordination", "share", "repair"]),
+    (
+        "shard",
+        &[
+            "fetch_session",
+            "security",
+            "cluster",
+            "maintenance",
+            "placement",
+            "replication",
+            "coordination",
+            "share",
+            "repair",
+        ],
+    ),
 ];
 
 /// Modules that take time and randomness as arguments, and do no I/O.

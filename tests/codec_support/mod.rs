@@ -11,12 +11,17 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use schema::{Field, Message};
 
-/// All messages of the schema.
+/// All messages of the schema, with the fields that Kafka has.
 pub fn messages() -> Vec<Message> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/src/protocol/schema");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    files.iter().flat_map(|file| schema::parse(&std::fs::read_to_string(file).unwrap())).collect()
+    let mut messages: Vec<_> =
+        files.iter().flat_map(|file| schema::parse(&std::fs::read_to_string(file).unwrap())).collect();
+    for message in &mut messages {
+        message.split_off_extended();
+    }
+    messages
 }
 
 /// The seed of this run: `CORELOG_SEED`, or a new one; printed, so that a failure can be repeated.

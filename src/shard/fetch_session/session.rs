@@ -3,9 +3,9 @@
 //! A partition is *idle* while its client has read it to the end and it is watched for changes. A fetch reads only the others,
 //! the *pending* ones, so it costs what changed.
 
-use super::super::slots::Slot;
 use crate::base::state_budget::Charge;
 use crate::base::{IdMap, Instant, Offset, Uuid, footprint};
+use crate::shard::slots::Slot;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
