@@ -166,7 +166,9 @@ def test_a_leader_keeps_tombstones_for_a_replica_that_copies_slowly(cluster):
     write(cluster, "slow", round="first")
     write(cluster, "slow", round="second")
     compact_until(cluster, "slow", lambda: values(cluster[1], "slow", "round") == [b"second"])
-    assert values(cluster[1], "slow", "gone") == [None] and cluster.partitions("slow")[0].isr == {1, 2}
+    # The cleaner may be replacing the files.
+    wait_for(lambda: values(cluster[1], "slow", "gone") == [None], "the leader has kept the tombstone", 10)
+    assert cluster.partitions("slow")[0].isr == {1, 2}
     configure(cluster, BROKER, "", leader_replication_throttled_rate=1 << 30)
     cluster.wait_for_isr("slow", [1, 2, 3])
     compact_until(cluster, "slow", lambda: not values(cluster[1], "slow", "gone"))
