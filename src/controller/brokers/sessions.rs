@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
-    /// When each broker's session last ran out while it was unfenced.
+    /// When each broker's session ran out, if that is why it was last fenced.
     expired_at: BTreeMap<BrokerId, Instant>,
 }
 
@@ -117,6 +117,7 @@ impl Sessions {
         match state {
             State::Fenced | State::ShutDown if !broker.fenced => {
                 tracing::info!("fencing broker {} at its request", broker.id);
+                self.expired_at.remove(&broker.id);
                 draft.fence(&broker);
             }
             State::Unfenced if broker.fenced => {

@@ -192,17 +192,16 @@ impl PartitionChange<'_> {
     }
 
     /// Stores what unclean recovery needs to know about a replica that may have lost records. One that leaves the ELR
-    /// joins the last known ELR. The last member of an ISR stays, and the partition is marked
-    /// as recovering.
+    /// joins the last known ELR. The last member of an ISR stays, and the partition is marked as recovering.
     fn note_lost_records(&mut self) {
         let Some(broker) = self.lost_records.filter(|_| self.compares_logs()) else { return };
         let needs_elr = self.needs_elr();
-        let is_blind_guess = self.moved.is_some() && !self.reports_log_end(broker);
+        let is_unknown_new_log = self.moved.is_some() && !self.reports_log_end(broker);
         let (has_elr, current, target) = (self.has_elr(), self.current, &mut self.target);
         let was_complete = current.isr.contains(&broker) || current.elr.contains(&broker);
         if current.isr == [broker] && (!has_elr || target.isr == [broker]) {
             target.recovery = LeaderRecoveryState::Recovering;
-        } else if is_blind_guess {
+        } else if is_unknown_new_log {
             // As the last leader it would be elected with an empty log.
             target.last_known_elr.retain(|id| *id != broker);
         } else if was_complete && needs_elr && !target.last_known_elr.contains(&broker) {
@@ -227,7 +226,7 @@ impl PartitionChange<'_> {
         candidates.copied().find(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id))
     }
 
-    /// When no replica is known to be complete and its log cannot be compared, the last leader has most likely lost least.
+    /// When no replica is known to be complete, a last leader that cannot report its log has most likely lost least.
     fn unclean_leader(&self) -> Option<BrokerId> {
         let target = &self.target;
         let none_complete = self.uses_elr() && target.isr.is_empty() && target.elr.is_empty();

@@ -121,12 +121,12 @@ pub fn decide(replicas: &[Replica], allows_unclean: bool, waited: Duration, time
         Some(best) => unclean_patience(replica, best, timeouts),
         None => FOREVER,
     };
-    let awaited = |longer_than: Duration| -> Vec<BrokerId> {
-        replicas.iter().filter(|replica| patience(replica) > longer_than).map(|replica| replica.id).collect()
+    let awaited = |is_long: &dyn Fn(Duration) -> bool| -> Vec<BrokerId> {
+        replicas.iter().filter(|replica| is_long(patience(replica))).map(|replica| replica.id).collect()
     };
-    let blocking = awaited(FOREVER - Duration::from_secs(1));
+    let blocking = awaited(&|patience| patience == FOREVER);
     let Some(best) = best.filter(|_| blocking.is_empty()) else { return Verdict::Blocked(blocking) };
-    let awaited = awaited(waited);
+    let awaited = awaited(&|patience| patience > waited);
     if awaited.is_empty() { Verdict::Elect(best.id) } else { Verdict::Wait(awaited) }
 }
 
@@ -156,12 +156,14 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
     }
 }
 
-/// With `unclean.leader.election.enable`, absent replicas count only against one that an outage has left empty.
+/// With `unclean.leader.election.enable`, only an outage or an empty log is a reason to wait for a broker that is not live.
 fn unclean_patience(replica: &Replica, best: &Replica, timeouts: Timeouts) -> Duration {
-    let may_be_emptied = matches!(best.log, Log::Reported(_)) && !best.has_records();
+    let is_empty = matches!(best.log, Log::Reported(_)) && !best.has_records();
+    let failed_together = best.failed_in_outage == Some(true) && replica.failed_in_outage == Some(true);
     match replica.log {
-        Log::Asked | Log::Starting => timeouts.recovery,
-        Log::Away if may_be_emptied && best.failed_in_outage == Some(true) => timeouts.recovery,
+        Log::Asked => timeouts.recovery,
+        Log::Starting if is_empty || failed_together => timeouts.recovery,
+        Log::Away if is_empty && failed_together => timeouts.recovery,
         _ => Duration::ZERO,
     }
 }

@@ -25,6 +25,8 @@ pub const PARTITIONS_PER_STEP_MAX: usize = 5000;
 /// Timeouts are checked at this interval, which grows with the number of waiting partitions.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(100);
+/// A recovery that proceeds by itself must not suggest an unclean election.
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A partition with several replicas and no leader.
@@ -92,7 +94,8 @@ pub struct Recovery {
     /// How many partitions wait for each broker.
     awaited: BTreeMap<BrokerId, usize>,
     last_check: Instant,
-    last_warning: Option<(Instant, Vec<BrokerId>)>,
+    /// When to warn if `awaited` is still the same.
+    next_warning: (Instant, Vec<(BrokerId, usize)>),
 }
 
 impl Recovery {
@@ -240,10 +243,14 @@ impl Recovery {
     }
 
     fn warn(&mut self, now: Instant) {
-        let brokers: Vec<BrokerId> = self.awaited().map(|(broker, _)| broker).collect();
-        if self.last_warning.as_ref().is_some_and(|(at, last)| *last == brokers && now.since(*at) < WARNING_INTERVAL) {
+        let awaited: Vec<_> = self.awaited().collect();
+        if self.next_warning.1 != awaited {
+            self.next_warning = (now.plus(FIRST_WARNING_DELAY), awaited);
+        }
+        if now < self.next_warning.0 {
             return;
         }
+        self.next_warning.0 = now.plus(WARNING_INTERVAL);
         let mut waiting = self.partitions.iter().filter(|(_, partition)| !partition.awaited.is_empty());
         let Some((first, _)) = waiting.next() else { return };
         let name = self.seen.topic_by_id(&first.topic_id).map_or("", |topic| &topic.name);
@@ -253,9 +260,8 @@ impl Recovery {
              corelog leader-election --election-type unclean",
             waiting.count() + 1,
             first.partition,
-            brokers.iter().map(|broker| broker.0).collect::<Vec<_>>()
+            self.awaited().map(|(broker, _)| broker.0).collect::<Vec<_>>()
         );
-        self.last_warning = Some((now, brokers));
     }
 
     /// The brokers that partitions wait for, each with the number of these.

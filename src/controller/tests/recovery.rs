@@ -325,6 +325,25 @@ fn with_unclean_elections_enabled_the_best_live_log_wins() {
 }
 
 #[test]
+fn with_unclean_elections_enabled_a_fenced_broker_is_awaited_only_after_an_outage() {
+    let mut brokers = Brokers::after_outage(WITH_ELR);
+    brokers.cluster.set(TOPIC, "unclean.leader.election.enable", "true", true).unwrap();
+    brokers.cluster.set(TOPIC, MIN_ISR, "1", true).unwrap();
+    brokers.register(2, |_| {});
+    brokers.cluster.beat(2, |it| it.want_fence = true);
+    brokers.start(1, SHORT);
+    assert_eq!(brokers.leader(), -1);
+    brokers.serve(2, FULL);
+    assert_eq!(brokers.cluster.state(), "2 [2] []");
+
+    brokers.running.remove(&2);
+    brokers.pass(1);
+    brokers.cluster.beat(2, |it| it.want_fence = true);
+    brokers.pass(1);
+    assert_eq!(brokers.leader(), 1);
+}
+
+#[test]
 fn brokers_that_cannot_report_do_not_block_the_election() {
     let table: [(&[i32], [End; 3], i32); 6] = [
         (&[3], [FULL, FULL, FULL], 3),
