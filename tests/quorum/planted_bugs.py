@@ -50,6 +50,11 @@ BUGS = [
     ),
     ("a pre-vote is granted despite a live leader", "election.rs", "!self.has_live_leader()", "true"),
     ("a leader without a majority stays", "leader.rs", "self.has_lost_quorum()", "false"),
+    ("a leader whose disk stalls stays", "leader.rs", "self.stalls_at().is_some_and(|at| self.timer.is_due(at))", "false"),
+    ("moved voters are not found", "search.rs", "response.error.is_ok()", "false"),
+    ("a foreign log of the same epoch is followed", "conflict.rs", "ours.contradicts(theirs)", "false"),
+    ("a voter drops committed records for a foreign leader", "follower.rs", "end >= committed", "true"),
+    ("old voters ignore a recovered quorum", "conflict.rs", "is_recovered_since(self.log.end().epoch, self.election.epoch)", "false"),
 ]
 
 SWITCH = """

@@ -42,11 +42,15 @@ async fn delete_progress(ctx: &Rc<RequestContext>, groups: &mut Vec<Str>) -> Res
         pace.yield_if_due().await;
         groups.push(id.clone());
         let group: Arc<str> = Arc::from(&*id);
-        // Who is no share group, or has members, is told so when it is deleted.
         let kept: Partitioned = ask(ctx, &group, Request::ShareDelete(group.clone(), None)).await?;
-        let Ok(partitions) = kept else { continue };
-        let results = share_progress::delete(ctx, &group, partitions).await;
-        if let Some(error) = results.iter().find_map(|(_, result)| result.err()) {
+        let error = match kept {
+            Ok(partitions) => share_progress::delete(ctx, &group, partitions).await.iter().find_map(|(_, it)| it.err()),
+            // It may be a share group, whose progress would stay for ever.
+            Err(error @ (ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress)) => Some(error),
+            // Who is no share group, or has members, is told so when it is deleted.
+            Err(_) => None,
+        };
+        if let Some(error) = error {
             groups.pop();
             failed.push(DeletableGroupResult { group_id: id, error_code: error.code() });
         }
