@@ -82,7 +82,10 @@ def test_voters_find_each_other_at_new_addresses_whatever_is_at_the_old_ones(mak
     assert cluster.high_watermark("kept") == 1 and cluster.produce("kept", [b"after"]) == 0
 
 
-@pytest.mark.parametrize("foreign", ["shorter log", "longer log", "snapshot"])
+REFUSALS = {"shorter log": "committed up to offset", "longer log": "has other records", "snapshot": "no voter and no topic in common"}
+
+
+@pytest.mark.parametrize("foreign", REFUSALS)
 def test_the_others_go_on_when_a_voter_is_formatted_as_a_new_quorum_and_starts_first(make_cluster, foreign):
     cluster = start_dynamic(make_cluster(CORELOG, controllers=[CORELOG] * 3, **QUICK))
     first, *others = cluster.controllers
@@ -98,13 +101,16 @@ def test_the_others_go_on_when_a_voter_is_formatted_as_a_new_quorum_and_starts_f
     shutil.rmtree(first.data)
     if foreign == "snapshot":
         first.configure(metadata_log_max_record_bytes_between_snapshots=500, metadata_max_retention_bytes=1)
-    first.start(metadata_max_idle_interval_ms=0 if foreign == "shorter log" else 1)
-    # Both quorums are in their first epoch, unless a slow machine has caused an election.
-    wait_for(lambda: cluster.quorum()["HighWatermark"] > (0 if foreign == "shorter log" else end + 10), "the new quorum has grown")
+    first.start(metadata_max_idle_interval_ms=0)
+    while cluster.quorum()["HighWatermark"] < (0 if foreign == "shorter log" else end + 100):
+        change = {"Name": "log.retention.ms", "Value": str(10**9 + cluster.quorum()["HighWatermark"])}
+        response = cluster.ask_controller(first, 44, 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [change]}])
+        assert response["Responses"][0]["ErrorCode"] == 0
     for node in (others[0], cluster[1]):
         node.start(wait=False)
-        if cluster.quorum()["LeaderEpoch"] >= epoch:
-            wait_for(lambda: said(node, "formatted again"), f"node {node.id} refuses the new leader")
+        # Both quorums are in their first epoch, unless a slow machine has caused an election.
+        if epoch == 1:
+            wait_for(lambda: said(node, REFUSALS[foreign]), f"node {node.id} refuses the new leader")
     others[1].start()
     cluster[1].wait_until_serving()
     assert cluster.high_watermark("kept") == 1
@@ -219,13 +225,15 @@ def test_one_of_three_combined_nodes_goes_on_alone(make_cluster):
     for node in cluster.brokers:
         node.start(wait=False)
     cluster.quorum()
-    cluster.start().create_topic("kept", [[1, 2, 3], [3]])
-    assert [cluster.produce("kept", [b"before"], partition) for partition in (0, 1)] == [0, 0]
+    cluster.start()
+    for topic, replicas in {"kept": [1, 2, 3], "single": [3]}.items():
+        cluster.create_topic(topic, [replicas])
+        assert cluster.produce(topic, [b"before"]) == 0
     for node in cluster.brokers:
         node.kill()
     storage(survivor, "recover-quorum", "--execute")
     survivor.start()
-    assert cluster.high_watermark("kept", 1) == 1
+    assert cluster.high_watermark("single") == 1
     assert cluster.partitions("kept")[0].leader == -1, "the lost brokers may have more"
     # Step 7.
     assert ours("leader-election", "--bootstrap-server", cluster.address, "--election-type", "unclean", "--all-topic-partitions").code == 0
