@@ -47,6 +47,8 @@ pub struct Driver<H> {
     pause: Option<Duration>,
     caught_up: bool,
     snapshot: Option<runtime::Task<Result<SnapshotFile, StoreError>>>,
+    /// The last update of the disk marker.
+    marker: Option<runtime::Task<()>>,
 }
 
 impl<H: QuorumHost> Driver<H> {
@@ -63,6 +65,7 @@ impl<H: QuorumHost> Driver<H> {
             pause: None,
             caught_up: false,
             snapshot: None,
+            marker: None,
         };
         let closing = async || {
             host.until_closing().await;
@@ -74,6 +77,9 @@ impl<H: QuorumHost> Driver<H> {
             log = driver.perform_watched(action, log).await?;
         }
         driver.finish_snapshot(&mut log).await;
+        if let Some(task) = driver.marker.take() {
+            task.await;
+        }
         let epoch = driver.observer.epoch();
         runtime::blocking(move || log.close(epoch)).await.map_err(|error| error.to_string())
     }
@@ -229,11 +235,7 @@ impl<H: QuorumHost> Driver<H> {
             }
             written => written?,
         }
-        if let Some(job) = log.due_marker()
-            && let Err(error) = runtime::blocking(job).await
-        {
-            tracing::warn!("cannot note how far the metadata log is committed: {error}");
-        }
+        self.update_marker(log).await;
         if let Some(task) = &mut self.snapshot
             && let Some(outcome) = poll_once(task).await
         {
@@ -244,6 +246,22 @@ impl<H: QuorumHost> Driver<H> {
             self.snapshot = Some(runtime::spawn(runtime::blocking(move || job.run())));
         }
         Ok(())
+    }
+
+    /// Does not wait: a stalled log directory may occupy the blocking threads, and the broker must go on following.
+    async fn update_marker(&mut self, log: &mut ObservedLog) {
+        if let Some(task) = &mut self.marker
+            && poll_once(task).await.is_none()
+        {
+            return;
+        }
+        self.marker = log.due_marker().map(|job| {
+            runtime::spawn(async {
+                if let Err(error) = runtime::blocking(job).await {
+                    tracing::warn!("cannot note how far the metadata log is committed: {error}");
+                }
+            })
+        });
     }
 
     async fn finish_snapshot(&mut self, log: &mut ObservedLog) {

@@ -41,7 +41,10 @@ impl Replica {
             return;
         }
         let begins_at = self.leader_seen_at.plus(self.config.election_timeout / 2);
-        if !(self.is_voter() || self.may_stand()) || !(self.has_live_leader() || self.timer.is_due(begins_at)) {
+        // An observer that has taken a foreign leader's epoch cannot fetch until its probes have raised the voters' too.
+        let has_foreign_epoch = !self.foreign_leaders.is_empty();
+        let needs_voters = self.is_voter() || self.may_stand() || self.is_recovering() || has_foreign_epoch;
+        if !needs_voters || !(self.has_live_leader() || self.timer.is_due(begins_at)) {
             return;
         }
         for server in 0..self.config.bootstrap_servers.len() {
