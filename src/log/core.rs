@@ -67,6 +67,8 @@ pub struct Log {
 pub(super) struct Unsynced {
     /// The directory itself is new, and `partition.metadata` with it.
     pub created: bool,
+    /// `partition.metadata` cannot wait for the flush: see [`Log::sync_topic_id_before_first_write`].
+    pub topic_id_first: bool,
     /// Files were created or renamed in the partition's directory.
     pub dir: bool,
     /// The epoch file was written.

@@ -3,7 +3,7 @@
 use super::backup::BackupHold;
 use super::core::Log;
 use super::error::WriteError;
-use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
+use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use super::index::{OffsetEntry, TimeEntry};
 use super::producers::{FirstSequence, Undo};
 use super::segment::{BatchMeta, Segment, TxnIndexState};
@@ -73,6 +73,7 @@ struct Prelude {
     indexes: Vec<IndexWrite>,
     snapshot: Option<(PathBuf, Vec<u8>)>,
     epochs: Option<String>,
+    syncs_topic_id: bool,
 }
 
 /// Everything that was queued for one segment, to be written at once. Owns what it needs: the shard runs it without
@@ -109,6 +110,12 @@ pub struct Written {
 }
 
 impl Log {
+    /// For a member, as in Kafka. Its topic may be replaced while it is down, so it cannot adopt a log whose id a power
+    /// cut has taken, and would lose the records in it.
+    pub fn sync_topic_id_before_first_write(&mut self) {
+        self.unsynced.topic_id_first = self.unsynced.created;
+    }
+
     /// Takes what is queued, up to the next roll, as one job. `None` when nothing is queued or a job is out.
     pub fn take_write(&mut self) -> Option<WriteJob> {
         if self.writing || self.queue.is_empty() || self.backup_hold == BackupHold::SegmentsAndWrites {
@@ -186,7 +193,8 @@ impl Log {
         let epochs = unwritten.then(|| self.epochs.encode());
         self.unsynced.epochs |= epochs.is_some();
         let needed = open.is_some() || !indexes.is_empty() || snapshot.is_some() || epochs.is_some();
-        needed.then_some(Prelude { dir, open, indexes, snapshot, epochs })
+        let syncs_topic_id = self.unsynced.topic_id_first && job.position == 0;
+        (needed || syncs_topic_id).then_some(Prelude { dir, open, indexes, snapshot, epochs, syncs_topic_id })
     }
 
     /// Takes a job back. On success its batches are written and readable. On failure everything accepted behind them
@@ -321,6 +329,9 @@ impl WriteJob {
 impl Prelude {
     /// Blocking. The epoch file comes before the first batch of its epoch.
     fn perform(self) -> io::Result<Option<File>> {
+        if self.syncs_topic_id {
+            crate::ring::fs::sync_file(&self.dir.join(PARTITION_METADATA))?;
+        }
         for index in self.indexes {
             write_index(&index)?;
         }

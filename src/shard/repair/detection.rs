@@ -26,6 +26,7 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
     if !shard.is_member() {
         return;
     }
+    partition.with_log(|log| log.sync_topic_id_before_first_write());
     partition.report_damage_to(&shard.replication.suspect_logs);
     match loss {
         Some(Loss::All) if faults.get(&id).is_some() => {
