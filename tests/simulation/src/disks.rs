@@ -51,7 +51,7 @@ pub struct Full {
 /// Half of the time another writer takes whatever the broker frees.
 pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
     let machine = node.machine;
-    node.note_full(mount);
+    node.note_full();
     machine.fill_mount(mount, Some(free_bytes));
     count("disks filled");
     let take_all = async move {

@@ -165,22 +165,25 @@ impl Metadata {
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
         if is_unclean {
             assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
-            self.inspect_unclean_election(id, old, nodes);
+            // The last eligible replica may be dropped by the same record.
+            let was_needed = old.isr.len() + old.elr.len() <= 1;
+            assert!(was_needed || self.allows_unclean_elections, "nobody asked for an unclean election in {old:?}");
+        }
+        let is_damaged = |node: &Node| node.id == *leader && node.losses.was_damaged(&self.name_of(id));
+        if is_unclean || (is_election && nodes.iter().any(is_damaged)) {
+            self.excuse_loss(id, old, nodes, is_unclean && self.allows_unclean_elections);
         }
     }
 
-    /// Unless it is excused here, such an election must keep all committed records, like any other.
-    fn inspect_unclean_election(&mut self, id: TopicIdPartition, old: &PartitionRegistration, nodes: &[Node]) {
+    /// Unless it is excused here, an election must keep all committed records.
+    fn excuse_loss(&mut self, id: TopicIdPartition, old: &PartitionRegistration, nodes: &[Node], is_forced: bool) {
         let name = self.name_of(id);
         let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
-        if self.allows_unclean_elections || losses::has_lost_all_copies(nodes, &replicas, &name) {
+        if is_forced || losses::has_lost_all_copies(nodes, &replicas, &name) {
             tracing::info!("{name} may lose committed records");
-            count(if self.allows_unclean_elections { "losses excused: forced" } else { "losses excused: on no disk" });
+            count(if is_forced { "losses excused: forced" } else { "losses excused: on no disk" });
             self.lossy.insert(id);
         }
-        // The last eligible replica may be dropped by the same record.
-        let was_needed = old.isr.len() + old.elr.len() <= 1;
-        assert!(was_needed || self.allows_unclean_elections, "nobody asked for an unclean election in {old:?}");
     }
 
     /// What holds after every decision of a controller.
@@ -198,7 +201,7 @@ impl Metadata {
                 })
                 && match state.leader {
                     BrokerId::NONE => {
-                        state.isr.is_empty() && !state.elr.iter().any(|id| self.is_active(*id) && !is_lost(*id))
+                        !state.isr.iter().chain(&state.elr).any(|id| self.is_active(*id) && !is_lost(*id))
                     }
                     leader => state.isr.contains(&leader) && !is_lost(leader),
                 };

@@ -1,7 +1,7 @@
 //! One machine with a broker, a controller or both, and a look into its running process.
 
 use crate::losses::Losses;
-use crate::replica_log::{LOG_DIRS, METADATA_DIR};
+use crate::replica_log::{LOG_DIRS, METADATA_DIR, MOUNTS};
 use corelog::base::local::Event;
 use corelog::base::{BrokerId, Uuid};
 use corelog::config::Config;
@@ -55,7 +55,7 @@ struct Process {
     session: Cell<Option<broker::Session>>,
     /// Why it exited, if that is allowed and it has to be started again.
     allowed_exit: Cell<Option<&'static str>>,
-    /// The disk of the metadata log was full before it was ready.
+    /// One of its disks was full before it was ready.
     started_on_full_disk: Cell<bool>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
@@ -127,8 +127,8 @@ impl Node {
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
         process.allowed_exit.take();
-        let space = machine.with_disk(|| fs::free_and_total_bytes(Path::new(self.metadata_mount())));
-        process.started_on_full_disk.set(space.is_ok_and(|(free, total)| free < total));
+        let is_full = |mount: &&str| fs::free_and_total_bytes(Path::new(mount)).is_ok_and(|(free, total)| free < total);
+        process.started_on_full_disk.set(machine.with_disk(|| MOUNTS.iter().any(is_full)));
         process.asked_to_stop.set(false);
         if !machine.has_power() {
             self.forget_incarnations();
@@ -149,7 +149,7 @@ impl Node {
                     process.allowed_exit.set(Some("exits after a delayed registration"));
                 }
                 Err(failure) if failure.0.contains("No space left") && process.started_on_full_disk.get() => {
-                    process.allowed_exit.set(Some("starts that failed on a full metadata disk"));
+                    process.allowed_exit.set(Some("starts that failed on a full disk"));
                 }
                 Err(failure) if process.may_exit.get() => tracing::info!("node {id} exited: {failure}"),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
@@ -161,10 +161,10 @@ impl Node {
         self.process.allowed_exit.get()
     }
 
-    pub fn note_full(&self, mount: &str) {
+    pub fn note_full(&self) {
         self.has_had_disk_fault.set(true);
         let is_ready = self.process.handle.borrow().as_ref().is_some_and(|it| it.ready.load(Ordering::Relaxed));
-        self.process.started_on_full_disk.update(|was| was || (mount == self.metadata_mount() && !is_ready));
+        self.process.started_on_full_disk.update(|was| was || !is_ready);
     }
 
     /// Whether the power was ever cut, or the disk replaced.

@@ -22,21 +22,22 @@ pub async fn stop(node: &Node, crash: Option<Crash>) {
     }
 }
 
-async fn stop_all(cluster: &Cluster) {
+/// Machines that are `on_battery` are killed in place of a power cut.
+async fn stop_all(cluster: &Cluster, on_battery: impl Fn(&Node) -> bool) {
     let all = [None, Some(Crash::Kill), Some(Crash::PowerCut)];
     let ways = pick(&[&all[..1], &all[1..2], &all[2..], &all[2..], &all]);
     let spread_ms = pick(&[1, 1, 30, 600]);
     tracing::info!("FAULT Outage, {ways:?} within {spread_ms} ms");
-    let stop_soon = async |node| {
+    let stop_soon = async |node: &Node| {
         pause(0..spread_ms).await;
-        stop(node, pick(ways)).await;
+        stop(node, pick(ways).map(|crash| if on_battery(node) { Crash::Kill } else { crash })).await;
     };
     join_all(cluster.nodes.iter().map(stop_soon).map(Box::pin).collect()).await;
 }
 
 /// `loss` happens to one broker while all are down.
 pub async fn run(cluster: &Cluster, loss: Option<(&Node, Loss)>) {
-    stop_all(cluster).await;
+    stop_all(cluster, |_| false).await;
     count("outages");
     if let Some((node, loss)) = loss {
         disks::lose(cluster, node, loss);
@@ -60,7 +61,8 @@ pub async fn reformat_first(cluster: &Cluster) {
         cluster.start_again(active);
         pause(500..1500).await;
     }
-    stop_all(cluster).await;
+    // A broker does not flush its copy of the metadata, and without one it cannot tell the two quorums apart.
+    stop_all(cluster, |node| !node.is_controller).await;
     let committed_end = cluster.metadata().end_offset();
     let committed = |node: &Node| {
         let mut log = replica_log::read(node.machine, METADATA_PARTITION_DIR);
