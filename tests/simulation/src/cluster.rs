@@ -3,7 +3,7 @@
 use crate::coverage::count;
 use crate::history::History;
 use crate::losses;
-use crate::metadata::Metadata;
+use crate::metadata::{Excuse, Metadata};
 use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch, LOG_DIRS, METADATA_DIR};
@@ -210,11 +210,11 @@ impl Cluster {
         let (metadata, name) = (self.metadata(), partition_name(partition));
         let Some(state) = metadata.partition(TOPIC, partition) else { return };
         let history = &self.history.borrow().partitions[partition];
-        let last = match (metadata.is_durable(TOPIC, partition), metadata.allows_unclean_elections) {
-            (true, _) => history.last(),
-            (false, true) => None,
+        let last = match metadata.excuse(TOPIC, partition) {
+            None => history.last(),
+            Some(Excuse::Any) => None,
             // Some records were lost on all disks. That excuses no others.
-            (false, false) => {
+            Some(Excuse::OnNoDisk) => {
                 let surviving = state.replicas.iter().flat_map(|id| losses::surviving(self.node(*id), &name));
                 let is_committed = |batch: &Batch| history.committed.get(&batch.offset) == Some(batch);
                 surviving.map(|(batch, _)| batch).filter(is_committed).max_by_key(|batch| batch.offset)

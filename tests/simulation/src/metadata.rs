@@ -10,17 +10,28 @@ use corelog::metadata::loader::Loader;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog::record::{self, BatchView, Records};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+/// Which committed records a partition may have lost.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Excuse {
+    OnNoDisk,
+    Any,
+}
 
 #[derive(Default)]
 pub struct Metadata {
     /// An operator has asked for one.
     pub allows_unclean_elections: bool,
+    /// All replicas failed together, so an election has to wait also for those that left the ISR first.
+    pub compares_all_logs: bool,
     loader: Loader,
     /// Each batch by its end offset: epoch and checksum, and the image after it.
     batches: BTreeMap<i64, ((i32, u32), MetadataImage)>,
     /// Partitions whose leader need not have all committed records.
-    lossy: BTreeSet<TopicIdPartition>,
+    lossy: BTreeMap<TopicIdPartition, Excuse>,
+    /// The last ISR that could commit, where it has changed.
+    last_full_isr: BTreeMap<TopicIdPartition, Vec<BrokerId>>,
     leaders: BTreeMap<i32, BrokerId>,
 }
 
@@ -38,8 +49,12 @@ impl Metadata {
     }
 
     pub fn is_durable(&self, topic: &str, partition: usize) -> bool {
-        let id = |topic_id| TopicIdPartition { topic_id, partition: partition as i32 };
-        self.image().topic_by_name(topic).is_none_or(|topic| !self.lossy.contains(&id(topic.id)))
+        self.excuse(topic, partition).is_none()
+    }
+
+    pub fn excuse(&self, topic: &str, partition: usize) -> Option<Excuse> {
+        let topic_id = self.image().topic_by_name(topic)?.id;
+        self.lossy.get(&TopicIdPartition { topic_id, partition: partition as i32 }).copied()
     }
 
     /// The leader of the highest epoch.
@@ -163,6 +178,9 @@ impl Metadata {
             ("reassignments cancelled", old.is_reassigning() && !new.is_reassigning() && !is_completed),
         ];
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
+        if new.isr.len() >= MIN_ISR {
+            self.last_full_isr.insert(id, new.isr.clone());
+        }
         if is_unclean {
             assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
             // The last eligible replica may be dropped by the same record.
@@ -179,11 +197,22 @@ impl Metadata {
     fn excuse_loss(&mut self, id: TopicIdPartition, old: &PartitionRegistration, nodes: &[Node], is_forced: bool) {
         let name = self.name_of(id);
         let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
-        if is_forced || losses::has_lost_all_copies(nodes, &replicas, &name) {
-            tracing::info!("{name} may lose committed records");
-            count(if is_forced { "losses excused: forced" } else { "losses excused: on no disk" });
-            self.lossy.insert(id);
-        }
+        let was_in_isr = |node: &Node| self.last_full_isr.get(&id).is_none_or(|isr| isr.contains(&node.id));
+        let mut compared = replicas.clone();
+        compared.retain(|node| self.compares_all_logs || was_in_isr(node) || self.is_active(node.id));
+        let (excuse, counted_as) = if is_forced {
+            (Excuse::Any, "losses excused: forced")
+        } else if !losses::has_lost_all_copies(nodes, &compared, &name) {
+            return;
+        } else if compared.len() < replicas.len() {
+            (Excuse::Any, "losses excused: on no disk of the last ISR")
+        } else {
+            (Excuse::OnNoDisk, "losses excused: on no disk")
+        };
+        tracing::info!("{name}: {counted_as}");
+        count(counted_as);
+        let known = self.lossy.entry(id).or_insert(excuse);
+        *known = excuse.max(*known);
     }
 
     /// What holds after every decision of a controller.

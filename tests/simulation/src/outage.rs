@@ -26,6 +26,8 @@ pub async fn stop(node: &Node, crash: Option<Crash>) {
 async fn stop_all(cluster: &Cluster, on_battery: impl Fn(&Node) -> bool) {
     let all = [None, Some(Crash::Kill), Some(Crash::PowerCut)];
     let ways = pick(&[&all[..1], &all[1..2], &all[2..], &all[2..], &all]);
+    // A broker that is stopped cleanly leaves the ISR, also if the others have already crashed.
+    cluster.metadata().compares_all_logs &= ways.len() == 1;
     let spread_ms = pick(&[1, 1, 30, 600]);
     tracing::info!("FAULT Outage, {ways:?} within {spread_ms} ms");
     let stop_soon = async |node: &Node| {

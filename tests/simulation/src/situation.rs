@@ -127,10 +127,12 @@ async fn disk_loss(cluster: &Rc<Cluster>) {
 
 async fn all_nodes_down(cluster: &Rc<Cluster>) {
     let loss = (!one_in(4)).then(|| (choose_victim(cluster), Loss::choose()));
+    cluster.metadata().compares_all_logs = true;
     outage::run(cluster, loss).await;
     // The quorum has to be elected, and the old sessions have to expire.
     sleep(Duration::from_secs(2)).await;
     check_writable(cluster, "all nodes were started again").await;
+    cluster.metadata().compares_all_logs = false;
     count("writes after an outage");
 }
 

@@ -37,6 +37,8 @@ const RETRIABLE: &[ErrorCode] = &[
 pub struct Client {
     pub cluster: Rc<Cluster>,
     pub timeout_ms: i32,
+    /// Asks no broker with a disk fault for metadata, which may be out of date there.
+    avoids_bad_disks: bool,
     connections: BTreeMap<BrokerId, Connection>,
     /// Kept until an error, so a deposed leader goes on getting requests.
     topic: Option<metadata_response::MetadataResponseTopic>,
@@ -61,7 +63,13 @@ pub enum Coordinator {
 impl Client {
     pub fn new(cluster: &Rc<Cluster>) -> Self {
         let (cluster, timeout_ms) = (cluster.clone(), pick(&[1000, 2000, 5000]));
-        Self { cluster, timeout_ms, connections: BTreeMap::new(), topic: None, coordinator: None, correlation_id: 0 }
+        let (avoids_bad_disks, connections, topic, coordinator, correlation_id) = Default::default();
+        Self { cluster, timeout_ms, avoids_bad_disks, connections, topic, coordinator, correlation_id }
+    }
+
+    /// For checks with a deadline, in which at most one broker has a disk fault.
+    pub fn probe(cluster: &Rc<Cluster>) -> Self {
+        Self { timeout_ms: 1000, avoids_bad_disks: true, ..Self::new(cluster) }
     }
 
     pub fn history(&self, partition: usize) -> RefMut<'_, PartitionHistory> {
@@ -110,7 +118,9 @@ impl Client {
     }
 
     pub async fn send_to_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ErrorCode> {
-        self.send(self.cluster.any_broker().id, request).await
+        let brokers =
+            self.cluster.brokers().iter().filter(|it| !(self.avoids_bad_disks && it.has_had_disk_fault.get()));
+        self.send(pick(&Vec::from_iter(brokers.map(|broker| broker.id))), request).await
     }
 
     /// The internal topics have one partition, so all keys have the same coordinator.

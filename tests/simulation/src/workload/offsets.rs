@@ -19,9 +19,7 @@ pub async fn commit(mut client: Client) {
 
 /// Returns when one commit has been acknowledged.
 pub async fn commit_once(cluster: Rc<Cluster>) {
-    let mut client = Client::new(&cluster);
-    client.timeout_ms = 1000;
-    commit_to_new_group(&mut client).await;
+    commit_to_new_group(&mut Client::probe(&cluster)).await;
 }
 
 async fn commit_to_new_group(client: &mut Client) {

@@ -95,8 +95,7 @@ pub async fn write_to(cluster: &Rc<Cluster>, broker: BrokerId, partition: usize)
 
 /// Returns when one batch has been acknowledged with acks=all. Each attempt has a new one, so none is a duplicate.
 pub async fn write_once(cluster: Rc<Cluster>, partition: usize) {
-    let mut client = Client::new(&cluster);
-    client.timeout_ms = 1000;
+    let mut client = Client::probe(&cluster);
     let attempt = async |client: &mut Client| {
         send(client, partition, &NewBatch::new(BatchBuilder::new(Offset::ZERO)), ACKS_ALL).await
     };
