@@ -217,21 +217,18 @@ impl Metadata {
 
     /// What holds after every decision of a controller.
     fn check_partitions(&self, nodes: &[Node]) {
+        let has_had_fault =
+            |id: &BrokerId| nodes.iter().any(|it| it.id == *id && (it.has_had_disk_fault.get() || it.has_had_loss()));
         for (id, state) in self.image().partitions() {
             let is_lost = |id: BrokerId| state.directory_of(id) == Uuid::LOST;
             let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
                 && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
-                && nodes.iter().all(|node| {
-                    node.has_had_disk_fault.get()
-                        || node.has_had_loss()
-                        || !state.replicas.contains(&node.id)
-                        || !is_lost(node.id)
-                })
+                && state.replicas.iter().all(|id| !is_lost(*id) || has_had_fault(id))
                 && match state.leader {
-                    BrokerId::NONE => {
-                        !state.isr.iter().chain(&state.elr).any(|id| self.is_active(*id) && !is_lost(*id))
-                    }
+                    // A rebuilt replica joins the ISR while it is reported as lost. It may lead after its next report.
+                    BrokerId::NONE if !state.isr.is_empty() => state.isr.iter().all(has_had_fault),
+                    BrokerId::NONE => !state.elr.iter().any(|id| self.is_active(*id) && !is_lost(*id)),
                     leader => state.isr.contains(&leader) && !is_lost(leader),
                 };
             assert!(is_valid, "{} is in an invalid state: {state:?}", self.name_of(id));

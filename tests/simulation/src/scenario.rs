@@ -27,14 +27,14 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     let _following = runtime::spawn(follow_metadata(cluster.clone()));
     eventually(|| cluster.converged()).await;
     step("creating the topic", workload::create_topic(&cluster)).await;
+    if has_table {
+        step("creating the compacted topic", table::create(&cluster)).await;
+    }
     let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
     match situation {
         Situation::Isolation => isolation::check(&cluster, one_in(2)).await,
         Situation::Reformat => outage::reformat_first(&cluster).await,
         _ => {}
-    }
-    if has_table {
-        step("creating the compacted topic", table::create(&cluster)).await;
     }
     let clients = workload::start(&cluster, situation, has_table);
     let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
