@@ -8,7 +8,7 @@ use crate::record::legacy::is_legacy;
 use crate::record::{BatchError, BatchView};
 use crate::ring::errno;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,23 +16,37 @@ use std::time::Duration;
 /// One step of a verification reads so much, or one larger batch.
 const VERIFY_BYTES: u32 = 1 << 20;
 
-/// The logs of one core that may be damaged, each with one range of offsets.
+/// The logs of one core that may be damaged, in the order of their turns. A log has at most one single offset and one
+/// longer range in it.
 #[derive(Default)]
 pub struct SuspectLogs {
-    ranges: RefCell<BTreeMap<TopicIdPartition, Range<Offset>>>,
+    queue: RefCell<VecDeque<(TopicIdPartition, Range<Offset>)>>,
+    queued: RefCell<BTreeSet<(TopicIdPartition, bool)>>,
     added: Event,
 }
 
 impl SuspectLogs {
+    fn key(id: TopicIdPartition, offsets: &Range<Offset>) -> (TopicIdPartition, bool) {
+        (id, offsets.end.since(offsets.start) == 1)
+    }
+
+    fn add(&self, id: TopicIdPartition, offsets: Range<Offset>) {
+        if !offsets.is_empty() && self.queued.borrow_mut().insert(Self::key(id, &offsets)) {
+            self.queue.borrow_mut().push_back((id, offsets));
+            self.added.notify();
+        }
+    }
+
     /// Waits for a suspicion.
     pub async fn next(&self) -> (TopicIdPartition, Range<Offset>) {
         loop {
             let added = self.added.listen();
-            let first = self.ranges.borrow_mut().pop_first();
-            match first {
-                Some(first) => return first,
-                None => added.await,
+            let first = self.queue.borrow_mut().pop_front();
+            if let Some((id, offsets)) = first {
+                self.queued.borrow_mut().remove(&Self::key(id, &offsets));
+                return (id, offsets);
             }
+            added.await;
         }
     }
 }
@@ -76,8 +90,7 @@ impl Partition {
     /// Asks for a verification of these offsets.
     pub fn suspect(&self, offsets: Range<Offset>) {
         if let Some(suspects) = self.integrity.suspects.get() {
-            suspects.ranges.borrow_mut().entry(self.id).or_insert(offsets);
-            suspects.added.notify();
+            suspects.add(self.id, offsets);
         }
     }
 
@@ -148,4 +161,21 @@ fn check_batches(mut bytes: &[u8], mut next: Offset) -> Result<(Offset, bool), B
         bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
     }
     Ok((next, is_contiguous))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::Uuid;
+
+    #[test]
+    fn a_log_is_queued_once_for_an_offset_and_once_for_a_range() {
+        let (suspects, id) = (SuspectLogs::default(), |partition| TopicIdPartition { topic_id: Uuid::ONE, partition });
+        for (partition, start, end) in [(1, 0, 90), (1, 5, 6), (1, 7, 8), (1, 10, 90), (0, 3, 3), (0, 3, 4)] {
+            suspects.add(id(partition), Offset(start)..Offset(end));
+        }
+        let queued: Vec<_> =
+            suspects.queue.borrow().iter().map(|(id, offsets)| (id.partition, offsets.start.0)).collect();
+        assert_eq!(queued, [(1, 0), (1, 5), (0, 3)]);
+    }
 }

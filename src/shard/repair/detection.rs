@@ -81,7 +81,7 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
     true
 }
 
-/// Verifies what reads on this core suspect, one log at a time.
+/// Verifies what reads on this core suspect.
 pub async fn verify_suspects(shard: Rc<Shard>) {
     while !shard.is_stopping() {
         let (id, offsets) = shard.replication.suspect_logs.next().await;
@@ -92,26 +92,19 @@ pub async fn verify_suspects(shard: Rc<Shard>) {
     }
 }
 
-async fn verify(shard: &Shard, id: TopicIdPartition, offsets: Range<Offset>) {
-    let mut offset = offsets.start;
-    while let Some(partition) = shard.partition(&id).filter(|_| offset < offsets.end && !shard.is_stopping()) {
-        let name = &partition.name;
-        let was_compacted = || shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.cleaned(name).is_some());
-        let cause = match partition.verify(offset).await {
-            Verdict::Unknown => return,
-            Verdict::Intact(next) => {
-                offset = next;
-                drop(partition);
-                runtime::sleep(VERIFY_PAUSE).await;
-                continue;
-            }
-            Verdict::Gap(next) if !was_compacted() => format!("the records from offset {offset} to {next} are missing"),
-            Verdict::Gap(_) | Verdict::Compacted => return partition.accept_gaps(),
-            Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
-        };
-        if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {
-            set_fault(shard, id, name, ReplicaFault::Damaged, cause);
-        }
-        return;
+/// One step. The rest of a long range queues behind the other suspects.
+async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
+    let Some(partition) = shard.partition(&id) else { return };
+    let name = &partition.name;
+    let was_compacted = || shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.cleaned(name).is_some());
+    let cause = match partition.verify(offset).await {
+        Verdict::Unknown => return,
+        Verdict::Intact(next) => return partition.suspect(next..end),
+        Verdict::Gap(next) if !was_compacted() => format!("the records from offset {offset} to {next} are missing"),
+        Verdict::Gap(_) | Verdict::Compacted => return partition.accept_gaps(),
+        Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
+    };
+    if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {
+        set_fault(shard, id, name, ReplicaFault::Damaged, cause);
     }
 }
