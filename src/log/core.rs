@@ -67,6 +67,8 @@ pub struct Log {
 pub(super) struct Unsynced {
     /// The directory itself is new, and `partition.metadata` with it.
     pub created: bool,
+    /// `partition.metadata` cannot wait for the flush: see [`Log::sync_topic_id_before_first_write`].
+    pub topic_id_first: bool,
     /// Files were created or renamed in the partition's directory.
     pub dir: bool,
     /// The epoch file was written.
@@ -152,10 +154,10 @@ impl Log {
     }
 
     /// A write or fsync failed: nothing in the directory is acknowledged any more. A missing or malformed file says
-    /// nothing about the other logs.
+    /// nothing about the other logs, and neither does a lack of space.
     pub(super) fn fail(&mut self, error: &std::io::Error) {
         self.offline = true;
-        if !crate::ring::errno::is_of_one_file(error) {
+        if crate::ring::errno::is_of_disk(error) {
             self.health.fail();
         }
     }
