@@ -13,7 +13,7 @@ pub enum ReplicaFault {
     NoResources,
     /// The log cannot be opened for another reason.
     Unopened,
-    /// The log was closed because a file that it had to change is missing or malformed.
+    /// The log was closed because a file that it had to change is missing or malformed, or a truncation found no space.
     Closed,
     /// The log is open, but a segment is missing or corrupt.
     Damaged,
