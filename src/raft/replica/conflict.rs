@@ -1,8 +1,8 @@
 //! Leaders whose log contradicts committed records of this one: a voter was formatted again, or the quorum was recovered
 //! after the loss of its majority. The cluster id is the same, and epochs and offsets may be too (docs/RAFT.md).
 
-use super::{Action, BatchSummary, LeaderHint, LogPosition, Replica, ReplicaKey, Role};
-use crate::base::{BrokerId, LeaderEpoch, Offset, TimestampMs};
+use super::{Action, BatchSummary, LeaderHint, LogPosition, Replica, ReplicaKey, Response, Role};
+use crate::base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TimestampMs};
 
 /// `corelog storage recover-quorum` raises the epoch by this much, which elections never do.
 pub const RECOVERY_EPOCH_STEP: i32 = 1_000_000;
@@ -87,6 +87,13 @@ impl Replica {
     pub(super) fn names_foreign_leader(&self, hint: &LeaderHint) -> bool {
         let listed = |id: BrokerId| self.voters().by_id(id).map(|voter| voter.key);
         hint.id.is_some_and(|id| self.foreign_leaders.get(&id) == Some(&listed(id)))
+    }
+
+    /// Another node at a voter's address may belong to another quorum. It is believed only if that one has replaced ours.
+    pub(super) fn believes_leader_in(&self, response: &Response) -> bool {
+        let hint = &response.leader;
+        let leads_recovered_quorum = hint.id.is_some() && is_recovered_since(self.election.epoch, hint.epoch);
+        (response.error != ErrorCode::InvalidVoterKey || leads_recovered_quorum) && !self.names_foreign_leader(hint)
     }
 
     pub(super) fn forget_foreign_leaders(&mut self) {

@@ -271,8 +271,7 @@ impl Replica {
     fn on_response(&mut self, id: RequestId, mut response: Response) {
         let Some((channel, sent_at)) = self.outbox.complete(id) else { return };
         self.note_recovery_response(channel, sent_at, &response);
-        // Another node at a voter's address may belong to another quorum.
-        if response.error == ErrorCode::InvalidVoterKey || self.names_foreign_leader(&response.leader) {
+        if !self.believes_leader_in(&response) {
             response.leader = Response::bare(response.error).leader;
         }
         if self.observe(&response.leader) {
