@@ -122,9 +122,12 @@ fn check_single_fault(world: &mut World, leader: usize) {
     let (elections, cut) = (world.history.leader_count(), Duration::from_secs(6));
     let (is_dynamic, any) =
         (!voters[0].key.directory.is_zero(), voters[world.random.below(voters.len())].key.id.0 as usize);
+    // The address of a replaced disk is never updated, and old voters cannot hear of a recovery that they do not reach.
+    let is_listed_there = |voter: &Voter| voter.endpoints[0].port == world.nodes[any].port;
+    let is_reachable = !is_dynamic || voters.by_id(world.nodes[any].key().id).is_some_and(is_listed_there);
     let limit = match world.random.below(8) {
         4 if is_dynamic => return disasters::reformat_voter(world, any),
-        4 | 5 => return disasters::recover_quorum(world, any),
+        4 | 5 if is_reachable => return disasters::recover_quorum(world, any),
         6 => {
             world.change_addresses(leader);
             (0..world.nodes.len()).for_each(|node| world.start(node));
