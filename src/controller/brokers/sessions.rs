@@ -15,6 +15,8 @@ pub struct Sessions {
     by_broker: BTreeMap<BrokerId, Session>,
     /// When each broker's session ran out, if that is why it was last fenced.
     expired_at: BTreeMap<BrokerId, Instant>,
+    /// When each broker last left its ISRs at its own request.
+    left_at: BTreeMap<BrokerId, Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +49,7 @@ impl Sessions {
             shutdown_offset: None,
         };
         let by_broker = image.brokers().map(|broker| (broker.id, session(broker))).collect();
-        Self { timeout, by_broker, expired_at: BTreeMap::new() }
+        Self { timeout, by_broker, expired_at: BTreeMap::new(), left_at: BTreeMap::new() }
     }
 
     fn of(&self, broker: &BrokerRegistration) -> Option<&Session> {
@@ -69,10 +71,11 @@ impl Sessions {
     }
 
     /// Whether `id` fell silent at about the same time as the last of `brokers`, before a leader among them could
-    /// commit without it. `None` if this controller saw none of them fail.
+    /// commit without it, or left when that one was already silent. `None` if this controller saw none of them fail.
     pub fn expired_with_last_of(&self, id: BrokerId, brokers: &[BrokerId]) -> Option<bool> {
         let last = brokers.iter().filter_map(|id| self.expired_at.get(id)).max()?;
-        Some(self.expired_at.get(&id).is_some_and(|at| last.since(*at) < self.timeout * 2 / 3))
+        let has_left = self.left_at.get(&id).is_some_and(|at| at <= last && last.since(*at) <= self.timeout);
+        Some(has_left || self.expired_at.get(&id).is_some_and(|at| last.since(*at) < self.timeout * 2 / 3))
     }
 
     /// Does not count `pause` against any broker.
@@ -86,6 +89,7 @@ impl Sessions {
     pub fn expire(&mut self, draft: &mut Draft, now: Instant) {
         self.by_broker.retain(|id, _| draft.image().broker(*id).is_some());
         self.expired_at.retain(|id, _| self.by_broker.contains_key(id));
+        self.left_at.retain(|id, _| self.by_broker.contains_key(id));
         let expired = draft.image().live_brokers().filter(|broker| !self.is_alive(broker, now));
         let mut expired: Vec<_> = expired.cloned().collect();
         expired.sort_by_key(|broker| self.of(broker).map(|session| session.expires));
@@ -118,6 +122,7 @@ impl Sessions {
             State::Fenced | State::ShutDown if !broker.fenced => {
                 tracing::info!("fencing broker {} at its request", broker.id);
                 self.expired_at.remove(&broker.id);
+                self.left_at.extend(shutdown_offset.is_none().then_some((broker.id, now)));
                 draft.fence(&broker);
             }
             State::Unfenced if broker.fenced => {
@@ -127,6 +132,7 @@ impl Sessions {
             State::ControlledShutdown if shutdown_offset.is_none() => {
                 tracing::info!("broker {} begins a controlled shutdown", broker.id);
                 draft.begin_controlled_shutdown(&broker);
+                self.left_at.insert(broker.id, now);
                 shutdown_offset = Some(draft.next_offset().plus(-1));
             }
             _ => {}

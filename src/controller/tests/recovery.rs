@@ -190,6 +190,23 @@ fn a_replica_that_was_fenced_first_in_the_outage_is_awaited_until_the_timeout() 
 }
 
 #[test]
+fn a_replica_that_shut_down_is_awaited_only_if_the_others_were_already_silent() {
+    for (seconds_until_outage, is_awaited) in [(0, true), (2, false)] {
+        let mut brokers = Brokers::new(WITH_ELR, &[]);
+        brokers.pass(1);
+        brokers.cluster.beat(3, |it| it.want_shut_down = true);
+        brokers.running.remove(&3);
+        brokers.pass(seconds_until_outage);
+        brokers.crash(&[1, 2]);
+        brokers.start(1, SHORT);
+        brokers.start(2, SHORT);
+        assert_eq!(brokers.leader() == -1, is_awaited);
+        brokers.start(3, FULL);
+        assert_eq!(brokers.leader() == 3, is_awaited);
+    }
+}
+
+#[test]
 fn a_replica_that_failed_before_the_outage_is_awaited_only_by_empty_logs() {
     for version in [WITH_ELR, WITHOUT_ELR] {
         for end in [SHORT, EMPTY] {
