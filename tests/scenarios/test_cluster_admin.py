@@ -18,7 +18,8 @@ LOAD_IN_PROGRESS, INVALID_REQUEST, THROTTLED = 14, 42, 89
 def cluster(module_clusters):
     cluster = module_clusters(CORELOG, CORELOG, JAVA, racks="abc", controllers=[JAVA])
     cluster[100].configure(num_partitions=4)
-    cluster[2].configure(num_partitions=2, default_replication_factor=3)
+    # Each core has its own limit for connections on probation.
+    cluster[2].configure(num_partitions=2, default_replication_factor=3, corelog_shards=1)
     cluster.start().create_topic("t", [[1, 2, 3], [3, 1, 2]])
     return cluster
 

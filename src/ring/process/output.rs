@@ -245,6 +245,10 @@ mod tests {
         let count = 2 * QUEUED_BYTES_MAX / (100 + LINE_COST);
         for n in 0..count {
             output.push(format!("{n:099}\n").as_bytes());
+            if n == 0 {
+                // Otherwise the queue may overflow before the writing thread has started.
+                output.flush();
+            }
         }
         output.flush(); // returns although nobody reads
         let dropped = output.dropped.load(Ordering::Relaxed) as usize;
