@@ -2,7 +2,7 @@
 
 use super::Partition;
 use crate::base::local::Event;
-use crate::base::{Instant, Offset, TopicIdPartition};
+use crate::base::{Offset, TopicIdPartition};
 use crate::log::{Read, ReadError, ReadPlan};
 use crate::record::legacy::is_legacy;
 use crate::record::{BatchError, BatchView};
@@ -11,7 +11,6 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// One step of a verification reads so much, or one larger batch.
 const VERIFY_BYTES: u32 = 1 << 20;
@@ -71,8 +70,10 @@ pub(super) struct Integrity {
     /// Unset on a standalone node, which has no other copy.
     suspects: OnceCell<Rc<SuspectLogs>>,
     refuses_gaps: Cell<bool>,
-    /// The lowest offset of a follower that was behind at the last check, and in how many checks in a row.
-    slowest_follower: Cell<Option<(Offset, u32)>>,
+    /// Since the last period began.
+    lowest_read: Cell<Option<Offset>>,
+    /// That of the period before, and in how many periods in a row it was the same.
+    repeated_read: Cell<Option<(Offset, u32)>>,
 }
 
 impl Partition {
@@ -94,15 +95,18 @@ impl Partition {
         }
     }
 
-    /// The leader sends batches without reading them, so a wrong checksum shows only as a follower that fetches the same
-    /// offset again and again. To be called once per `interval`.
-    pub fn suspect_stuck_follower(&self, interval: Duration, now: Instant) {
-        let end = self.written_offset();
-        let slowest = self.with_isr(|isr| isr.slowest_fetch_offset(interval, now)).flatten().filter(|at| *at < end);
-        let before = self.integrity.slowest_follower.get();
-        let checks = before.filter(|(at, _)| Some(*at) == slowest).map_or(1, |(_, checks)| checks.saturating_add(1));
-        self.integrity.slowest_follower.set(slowest.map(|at| (at, checks)));
-        if let Some(at) = slowest.filter(|_| checks == 2) {
+    /// A read from `offset` has returned records.
+    pub(super) fn note_served(&self, offset: Offset) {
+        self.integrity.lowest_read.update(|lowest| Some(lowest.map_or(offset, |lowest| lowest.min(offset))));
+    }
+
+    /// Batches are sent without being read, so a wrong checksum shows only as a follower or consumer that fetches the same
+    /// offset again and again. To be called periodically.
+    pub fn suspect_stuck_reader(&self) {
+        let (lowest, before) = (self.integrity.lowest_read.take(), self.integrity.repeated_read.get());
+        let periods = before.filter(|(at, _)| Some(*at) == lowest).map_or(1, |(_, periods)| periods.saturating_add(1));
+        self.integrity.repeated_read.set(lowest.map(|at| (at, periods)));
+        if let Some(at) = lowest.filter(|_| periods == 2) {
             self.suspect(at..at.plus(1));
         }
     }

@@ -65,6 +65,7 @@ impl Partition {
                 self.suspect(ask.offset..ask.offset.plus(1));
                 return Fetched::failed(ErrorCode::KafkaStorageError);
             }
+            self.note_served(ask.offset);
             self.note_read(Place::Offset(ask.offset));
             self.with_log(|log| log.remember(&plan));
             let upto = Offset(fetched.last_stable_offset);

@@ -212,13 +212,6 @@ impl Isr {
         self.followers.iter().any(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
     }
 
-    /// The lowest offset that a follower has fetched from `within` this time.
-    pub fn slowest_fetch_offset(&self, within: Duration, now: Instant) -> Option<Offset> {
-        let recent =
-            self.followers.iter().filter(|it| it.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within));
-        recent.map(|follower| follower.log_end).min()
-    }
-
     /// The lowest log end offset among the followers that lack committed records and made progress `within` this time.
     pub fn catching_up_from(&self, within: Duration, now: Instant) -> Option<Offset> {
         let catching_up = self.followers.iter().filter(|it| it.progressed_at.is_some_and(|at| now.since(at) < within));

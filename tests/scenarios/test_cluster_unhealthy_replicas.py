@@ -68,15 +68,15 @@ def write(cluster, topic, value, partition=0, via=None):
 
 
 def read(cluster, topic):
-    """All values, as a consumer gets them: it retries after an error, and skips what the leader skips."""
+    """All values, as a consumer gets them: it retries after an error or a wrong checksum, and skips what the leader skips."""
     end, found = cluster.high_watermark(topic), {}
 
     def is_complete():
         partitions = [{"Partition": 0, "FetchOffset": max(found, default=-1) + 1, "PartitionMaxBytes": 1 << 20, "CurrentLeaderEpoch": -1}]
         response = cluster.ask(1, 11, cluster.wait_for_leader(topic), ReplicaId=-1, MaxBytes=1 << 20, SessionEpoch=-1, Topics=[{"Topic": topic, "Partitions": partitions}])
         batches = MemoryRecords(response["Responses"][0]["Partitions"][0]["Records"] or b"")
-        while batches.has_next():
-            found.update({record.offset: record.value for record in batches.next_batch()})
+        while batches.has_next() and (batch := batches.next_batch()).validate_crc():
+            found.update({record.offset: record.value for record in batch})
         return end - 1 in found
 
     wait_for(is_complete, lambda: f"{topic} is read up to {end}: {list(found)}", 60)
@@ -235,6 +235,12 @@ def test_a_wrong_checksum_that_stops_a_new_follower_moves_the_leadership(cluster
     cluster.reassign("flipped", [1, 2, 3])
     wait_for_repair(cluster, "flipped")
     assert not any(b"flipped" in batch for batch in cluster[1].batches("flipped"))
+
+
+def test_a_consumer_that_retries_a_batch_with_a_wrong_checksum_gets_it_from_another_replica(cluster):
+    overwrite(with_segments(cluster, "retried")[1], 200_000, b"flipped")
+    assert read(cluster, "retried") == RECORDS
+    wait_for_repair(cluster, "retried")
 
 
 @pytest.mark.parametrize("controller", [CORELOG, JAVA])

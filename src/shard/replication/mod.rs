@@ -142,7 +142,7 @@ impl Shard {
                 continue;
             }
             for partition in self.open_partitions() {
-                partition.suspect_stuck_follower(interval, now);
+                partition.suspect_stuck_reader();
                 if partition.remove_lagging_followers(lag_max, now) {
                     self.replication.isr_changes.submit(partition.id);
                 }
