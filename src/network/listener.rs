@@ -21,6 +21,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A connection that waits for a place asks again at the latest after this time.
@@ -162,6 +163,9 @@ impl Served {
         permit: Permit,
         probation: Option<Rc<Probation>>,
     ) {
+        if self.shard.shared.refuses_connections.load(Ordering::Relaxed) {
+            return;
+        }
         let shard = &self.shard;
         let Some(security_protocol) = shard.shared.config.listeners.protocol_of(name) else { return };
         let sasl = shard.shared.sasl.listener(name);

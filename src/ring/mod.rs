@@ -51,6 +51,7 @@ mod timer;
 mod turns;
 mod uring;
 mod warm;
+pub mod watchdog;
 
 pub use append::AppendPath;
 pub use backend::Backend;

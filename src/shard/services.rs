@@ -1,6 +1,7 @@
 //! What the cores share (read-only) and what single cores hold.
 
 use super::Job;
+use super::repair::ReplicaFaults;
 use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
 use crate::audit::AuditLog;
@@ -18,6 +19,7 @@ use crate::security::tls::TlsListeners;
 use crate::shard::placement::move_limits::MoveLimits;
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Who this node is. One value, also on a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +58,9 @@ pub struct SharedServices {
     /// The log dirs.
     pub log_dirs: Arc<crate::log::dirs::LogDirs>,
     /// The replicas that cannot do their job; empty on a standalone node.
-    pub replica_faults: super::repair::ReplicaFaults,
+    pub replica_faults: ReplicaFaults,
+    /// True on a member while a disk blocks it.
+    pub refuses_connections: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
     pub metadata_dir: Option<Arc<crate::log::dir::LogDir>>,
     /// The mailbox of this node's controller, if it has one.

@@ -146,19 +146,21 @@ def test_replicas_on_a_disk_that_does_not_flush_give_way_and_return(slow_disk, m
 
 
 @pytest.mark.loop_mount
-def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(disk, make_cluster):
+@pytest.mark.parametrize("core", [0, 1])
+def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(disk, make_cluster, core):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, **NEVER_LAGS)
     cluster[1].configure(corelog_shards=4)
     start_with_disk(cluster, disk).create_topic("frozen", [[1, 2]] * 4)
     for partition in range(4):
         write(cluster, "frozen", b"before", partition)
     # Partitions go round the cores from a place that the topic id gives. The first core sends the heartbeats.
-    on_second_core = (1 - (cluster.metadata("frozen")["Topics"][0]["TopicId"].int >> 96)) % 4
+    on_core = (core - (cluster.metadata("frozen")["Topics"][0]["TopicId"].int >> 96)) % 4
     run(["fsfreeze", "--freeze", disk.path])
     try:
-        data = [{"Name": "frozen", "PartitionData": [{"Index": on_second_core, "Records": cluster[1].batches("frozen")[0]}]}]
-        with pytest.raises(TimeoutError):
-            cluster.ask(0, 9, cluster[1], timeout=1, Acks=1, TimeoutMs=30000, TopicData=data)
+        data = [{"Name": "frozen", "PartitionData": [{"Index": on_core, "Records": cluster[1].batches("frozen")[0]}]}]
+        with pytest.raises(ConnectionResetError):
+            cluster.ask(0, 9, cluster[1], Acks=1, TimeoutMs=30000, TopicData=data)
+        wait_for(lambda: f"frozen-{on_core}/" in cluster[1].log.read_text(), "the log names the file", 30)
         wait_for(lambda: cluster.unfenced(cluster[2]) == {2}, "broker 1 is fenced", 60)
         for partition in range(4):
             write(cluster, "frozen", b"meanwhile", partition, via=cluster[2])

@@ -3,14 +3,17 @@
 //! Time is counted in checks, so a pause of the whole process is no stall.
 
 use super::Member;
-use crate::base::Offset;
+use crate::base::{BrokerId, Offset};
 use crate::log::dir::LogDir;
-use crate::metadata::MetadataDelta;
+use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::ring::runtime;
+use crate::ring::watchdog::{self, Watchdog};
 use crate::shard::{CONTROLLER, ShardIndex};
 use futures_lite::future::or;
 use std::cell::Cell;
+use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -57,6 +60,26 @@ impl Stall {
     }
 }
 
+/// What the first core shares with the watchdog's thread.
+#[derive(Debug, Default)]
+pub struct Blockage {
+    /// Another broker is active. The only one keeps serving what it can.
+    has_peers: AtomicBool,
+    wants_fence: AtomicBool,
+}
+
+impl Blockage {
+    /// True while a disk blocks another core or the publisher.
+    pub fn wants_fence(&self) -> bool {
+        self.wants_fence.load(Relaxed)
+    }
+
+    /// Takes note of the brokers in `image`.
+    pub fn follow(&self, image: &MetadataImage, node: BrokerId) {
+        self.has_peers.store(image.brokers().any(|broker| broker.id != node && broker.is_active()), Relaxed);
+    }
+}
+
 struct Watcher {
     member: Rc<Member>,
     /// So many checks make `corelog.log.dir.stall.timeout.ms`.
@@ -69,8 +92,8 @@ struct Watcher {
     published: (Offset, u64),
 }
 
-/// Runs until it is cancelled.
-pub async fn run(member: Rc<Member>) {
+/// Runs until it is cancelled. `ports` are those of the broker's listeners.
+pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
     let (shard, timeout) = (member.shard.clone(), member.config.log_dir_stall_timeout);
     let interval = (timeout / CHECKS_PER_TIMEOUT_MIN).min(INTERVAL_MAX);
     let others = (0..shard.shard_count()).map(ShardIndex).filter(|core| *core != CONTROLLER);
@@ -82,11 +105,33 @@ pub async fn run(member: Rc<Member>) {
         publisher: Stall::default(),
         published: (Offset(-1), 0),
     };
+    let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
     loop {
         watcher.check_dirs();
         watcher.check_broker();
         or(runtime::sleep(interval), shard.membership.log_dir_full.listen()).await;
     }
+}
+
+/// A blocked broker neither answers nor has current metadata. Its clients find the new leaders only if it sends them away.
+fn start_watchdog(member: &Member, interval: Duration, limit: u32, ports: Vec<u16>) -> Option<Watchdog> {
+    let (shared, blockage, mut was_blocked) = (member.shard.shared.clone(), member.blockage.clone(), false);
+    let on_look = move |blocked_file: Option<PathBuf>| {
+        if let Some(file) = blocked_file.as_ref().filter(|_| !was_blocked) {
+            tracing::error!(
+                file = %file.display(),
+                "a write has blocked its core for corelog.log.dir.stall.timeout.ms: the disk is stalled"
+            );
+        }
+        was_blocked = blocked_file.is_some();
+        let refuses = blockage.wants_fence() || (was_blocked && blockage.has_peers.load(Relaxed));
+        shared.refuses_connections.store(refuses, Relaxed);
+        if refuses {
+            watchdog::shut_down_connections(&ports);
+        }
+    };
+    let started = Watchdog::start(interval, limit, on_look);
+    started.inspect_err(|error| tracing::warn!(%error, "cannot start the thread that watches for blocked cores")).ok()
 }
 
 impl Watcher {
@@ -117,10 +162,9 @@ impl Watcher {
             (None, true) => Some("new metadata could not be applied".to_owned()),
             (None, false) => None,
         };
-        let (member, node) = (&self.member, self.member.shard.shared.identity.node_id);
-        let has_peers = || member.shard.borrow_image().brokers().any(|broker| broker.id != node && broker.is_active());
-        let cause = cause.filter(|_| has_peers());
-        if member.is_blocked.replace(cause.is_some()) == cause.is_some() {
+        let member = &self.member;
+        let cause = cause.filter(|_| member.blockage.has_peers.load(Relaxed));
+        if member.blockage.wants_fence.swap(cause.is_some(), Relaxed) == cause.is_some() {
             return;
         }
         match cause {

@@ -49,8 +49,7 @@ struct Member {
     changed: Event,
     /// The log directories that are full or stalled, or were a moment ago.
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
-    /// A disk blocks a core or the publisher, so the broker asks to be fenced.
-    is_blocked: Cell<bool>,
+    blockage: Arc<disks::Blockage>,
 }
 
 /// The tasks that the start has begun.
@@ -82,7 +81,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         closing: Cell::new(false),
         changed: Event::default(),
         unwritable_dirs: RefCell::default(),
-        is_blocked: Cell::new(false),
+        blockage: Arc::default(),
     });
     let mut tasks = Tasks::default();
     let ending = match member.start(startup, &mut tasks).await {
@@ -136,7 +135,8 @@ impl Member {
         let Some(()) = unless_ending(shard, directories::report(self)).await else { return Ok(()) };
         tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
         tasks.reporters.push(runtime::spawn(repairs.run(shard.clone())));
-        tasks.reporters.push(runtime::spawn(disks::run(self.clone())));
+        let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
+        tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
         for core in (0..shard.shard_count()).map(ShardIndex) {
             shard.post(core, Shard::start_replication);
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());

@@ -28,6 +28,7 @@ impl QuorumHost for Member {
     }
 
     fn committed(&self, image: &MetadataImage) {
+        self.blockage.follow(image, self.shard.shared.identity.node_id);
         self.committed.replace(Some(Arc::new(image.clone())));
         self.changed.notify();
     }

@@ -6,6 +6,7 @@ use crate::ring::descriptor::Descriptor;
 use crate::ring::errno;
 use crate::ring::process::limits;
 use crate::ring::reactor::{Core, FileCall, Keep, SendParts};
+use crate::ring::watchdog;
 use bytes::Bytes;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -49,10 +50,12 @@ impl File {
                 _ => {
                     let vectors = SendParts::new(parts);
                     let waits = self.0.device.is_watched(begun).then(limits::thread_waits);
-                    if self.0.device.reserves_blocks {
-                        self.reserve_ahead(pos, vectors.len());
-                    }
-                    let result = self.plain_write(&vectors, pos);
+                    let result = watchdog::watched(self.fd(), || {
+                        if self.0.device.reserves_blocks {
+                            self.reserve_ahead(pos, vectors.len());
+                        }
+                        self.plain_write(&vectors, pos)
+                    });
                     let waited = || waits.map(|before| limits::thread_waits() != before);
                     self.0.device.plain_write_took(begun, crate::ring::clock::mono(), waited);
                     (result, vectors)
