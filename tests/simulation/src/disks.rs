@@ -57,10 +57,18 @@ pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
     let take_all = async move {
         loop {
             pause(100..600).await;
-            machine.fill_mount(mount, Some(0));
+            // The disk may have been replaced.
+            if is_limited(machine, mount) {
+                machine.fill_mount(mount, Some(0));
+            }
         }
     };
     Full { machine, mount, _other_writer: one_in(2).then(|| spawn(take_all)) }
+}
+
+/// Whether the mount was filled, and has not got room again.
+pub fn is_limited(machine: Machine, mount: &str) -> bool {
+    machine.with_disk(|| fs::free_and_total_bytes(Path::new(mount))).is_ok_and(|(free, total)| free < total)
 }
 
 impl Drop for Full {

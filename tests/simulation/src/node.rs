@@ -1,5 +1,6 @@
 //! One machine with a broker, a controller or both, and a look into its running process.
 
+use crate::disks;
 use crate::losses::Losses;
 use crate::replica_log::{LOG_DIRS, METADATA_DIR, MOUNTS};
 use corelog::base::local::Event;
@@ -8,7 +9,7 @@ use corelog::config::Config;
 use corelog::metadata::{features, store};
 use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
-use corelog::ring::{clock, fs, runtime};
+use corelog::ring::{clock, runtime};
 use corelog::shard::{Ending, Shard};
 use corelog::{broker, storage};
 use std::cell::{Cell, RefCell};
@@ -127,8 +128,7 @@ impl Node {
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
         process.allowed_exit.take();
-        let is_full = |mount: &&str| fs::free_and_total_bytes(Path::new(mount)).is_ok_and(|(free, total)| free < total);
-        process.started_on_full_disk.set(machine.with_disk(|| MOUNTS.iter().any(is_full)));
+        process.started_on_full_disk.set(MOUNTS.iter().any(|mount| disks::is_limited(machine, mount)));
         process.asked_to_stop.set(false);
         if !machine.has_power() {
             self.forget_incarnations();
