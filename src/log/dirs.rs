@@ -53,6 +53,8 @@ pub struct LogDirs {
     missing: Mutex<HashSet<TopicIdPartition>>,
     /// What logs lack that are about to be served.
     pub(super) losses: Mutex<HashMap<TopicIdPartition, Loss>>,
+    /// See [`Self::mark_damaged_logs`].
+    pub(super) marks_damage: AtomicBool,
     /// See [`Self::opened_or_deleted`].
     pub(super) opened_or_deleted: AtomicU64,
 }
@@ -89,6 +91,7 @@ impl LogDirs {
             crash_ends: Mutex::default(),
             missing: Mutex::default(),
             losses: Mutex::default(),
+            marks_damage: AtomicBool::new(false),
             opened_or_deleted: AtomicU64::new(0),
         })
     }
@@ -237,6 +240,8 @@ impl LogDirs {
         if !dir.health().has_failed() && fs::exists(&path) {
             match read_partition_metadata(&path) {
                 Ok(found) if found == Some(id.topic_id) => return self.delete(partition),
+                // Its creation has failed, as on a full disk.
+                Ok(None) if fs::read_dir(&path)?.iter().all(|entry| entry.len == 0) => return self.delete(partition),
                 // Opening the next log of this name deals with it.
                 Ok(_) => return Ok(None),
                 Err(_) => set_aside(dir, &path, partition, None)?,

@@ -8,9 +8,15 @@ use super::files::{LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_par
 use super::found::Found;
 use super::names;
 use crate::base::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::ring::file::{File, OpenMode};
 use crate::ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+/// An empty file in a member's log that lacks a segment. Recovery removes the evidence, and a restart may come before the
+/// log is rebuilt.
+const DAMAGE_MARKER: &str = "corelog-damaged";
 
 /// What a log lacks when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +27,8 @@ pub enum Loss {
     End(Offset),
     /// The segment that held this offset.
     Segment(Offset),
+    /// A segment, as an earlier start has found.
+    Marked,
 }
 
 impl std::fmt::Display for Loss {
@@ -29,6 +37,7 @@ impl std::fmt::Display for Loss {
             Self::All => f.write_str("the log starts empty"),
             Self::End(offset) => write!(f, "the log ends before offset {offset}, which it had reached"),
             Self::Segment(offset) => write!(f, "the segment with offset {offset} is missing"),
+            Self::Marked => f.write_str("an earlier start found a segment missing"),
         }
     }
 }
@@ -38,6 +47,7 @@ impl std::fmt::Display for Loss {
 pub(super) struct Expected {
     end: Offset,
     missing_segment: Option<Offset>,
+    is_marked: bool,
 }
 
 impl Expected {
@@ -55,12 +65,8 @@ impl Expected {
         Self {
             end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
             missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
+            is_marked: fs::exists(&path.join(DAMAGE_MARKER)),
         }
-    }
-
-    fn loss(self, log: &Log) -> Option<Loss> {
-        let end = (log.end_offset() < self.end).then_some(Loss::End(self.end));
-        end.or(self.missing_segment.filter(|base| *base < log.end_offset()).map(Loss::Segment))
     }
 }
 
@@ -82,9 +88,28 @@ impl LogDirs {
     }
 
     pub(super) fn compare_with_expected(&self, id: TopicIdPartition, log: &Log, expected: Expected) {
-        if let Some(loss) = expected.loss(log) {
+        let end = (log.end_offset() < expected.end).then_some(Loss::End(expected.end));
+        let segment = expected.missing_segment.filter(|base| *base < log.end_offset()).map(Loss::Segment);
+        if segment.is_some() && self.marks_damage.load(Ordering::Relaxed) {
+            let created =
+                File::open(&log.dir().join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(log.dir()));
+            if let Err(error) = created {
+                tracing::warn!(dir = %log.dir().display(), %error, "cannot mark the log as damaged; a restart may forget it");
+            }
+        }
+        if let Some(loss) = end.or(segment).or(expected.is_marked.then_some(Loss::Marked)) {
             self.note_loss(id, loss);
         }
+    }
+
+    /// For a member, before it opens its logs: other replicas may have what they lack.
+    pub fn mark_damaged_logs(&self) {
+        self.marks_damage.store(true, Ordering::Relaxed);
+    }
+
+    /// A damaged log is served as it is, so the next start has nothing to repair. Blocking.
+    pub fn unmark_damaged(&self, name: &TopicPartition) -> io::Result<()> {
+        self.of_partition(name).map_or(Ok(()), |dir| fs::remove_file(&log_path(dir, name).join(DAMAGE_MARKER)))
     }
 
     /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.

@@ -44,6 +44,7 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     check_several_dirs(config.log_dirs.len(), image)?;
     let node = BrokerId(config.node.node_id);
     let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
+    dirs.mark_damaged_logs();
     note_lost_logs(image, node, dirs);
     let mut on_disk = dirs.on_disk();
     on_disk.sort();

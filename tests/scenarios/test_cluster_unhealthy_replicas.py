@@ -223,6 +223,17 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(make_clu
     assert metric(cluster[1], "corelog_replica_rebuilds_total") == 6
 
 
+def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(cluster):
+    segments = with_segments(cluster, "remembered", min_insync_replicas=2)
+    for id in (3, 2, 1):
+        cluster[id].stop()
+    remove(segments[0])
+    cluster[1].start().restart()
+    assert [it["fault"] for it in health(cluster[1])["replica_faults"]] == ["damaged"]
+    wait_for_repair(cluster.start(), "remembered")
+    assert read(cluster, "remembered") == RECORDS
+
+
 def test_a_leader_whose_partition_directory_is_deleted_stays_up_and_is_rebuilt(cluster):
     shutil.rmtree(with_segments(cluster, "deleted")[0].parent)
     # The second record needs a new segment.

@@ -40,7 +40,12 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
             return discard(shard, id, name).await;
         }
         (Repair::Close, Some(partition)) => close(shard, partition).await,
-        (Repair::ServeDamaged, Some(partition)) => partition.accept_gaps(),
+        (Repair::ServeDamaged, Some(partition)) => {
+            partition.accept_gaps();
+            let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
+            // A marker that stays costs one needless repair.
+            drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+        }
         (Repair::Release, Some(_)) => release(shard, id, name),
         (Repair::Finish, Some(partition)) if partition.leads().is_none() && partition.follower_lag() != Some(0) => {}
         (Repair::Finish | Repair::Reopen, Some(_)) => clear_fault(shard, id, name),
