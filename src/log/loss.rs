@@ -107,7 +107,7 @@ impl LogDirs {
         self.marks_damage.store(true, Ordering::Relaxed);
     }
 
-    /// A damaged log is served as it is, so the next start has nothing to repair. Blocking.
+    /// No other replica exists, so the next start has nothing to repair. Blocking.
     pub fn unmark_damaged(&self, name: &TopicPartition) -> io::Result<()> {
         self.of_partition(name).map_or(Ok(()), |dir| fs::remove_file(&log_path(dir, name).join(DAMAGE_MARKER)))
     }

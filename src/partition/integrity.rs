@@ -70,6 +70,8 @@ pub(super) struct Integrity {
     /// Unset on a standalone node, which has no other copy.
     suspects: OnceCell<Rc<SuspectLogs>>,
     refuses_gaps: Cell<bool>,
+    /// The log may start later than it should.
+    pub(super) hides_log_start: Cell<bool>,
     /// Since the last period began.
     lowest_read: Cell<Option<Offset>>,
     /// That of the period before, and in how many periods in a row it was the same.
@@ -86,6 +88,11 @@ impl Partition {
     /// Lets reads skip missing offsets, as in Kafka.
     pub fn accept_gaps(&self) {
         self.integrity.refuses_gaps.set(false);
+    }
+
+    /// Keeps followers from deleting the records that this log has lost at its start.
+    pub fn hide_log_start_from_followers(&self) {
+        self.integrity.hides_log_start.set(true);
     }
 
     /// Asks for a verification of these offsets.
@@ -146,8 +153,9 @@ impl Partition {
             Err(error) => Verdict::Damaged(error.to_string()),
             Ok((_, true)) if self.is_refused_gap(offset, &plan) => Verdict::Gap(plan.segment),
             Ok((_, false)) if self.is_refused_gap(offset, &plan) => Verdict::Compacted,
-            Ok((next, _)) if next > offset => Verdict::Intact(next),
-            Ok(_) => Verdict::Unknown,
+            Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
+            Ok(_) if is_legacy(&bytes) => Verdict::Unknown,
+            Ok(_) => Verdict::Damaged("the segment ends inside a batch".into()),
         })
     }
 }

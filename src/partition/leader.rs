@@ -62,6 +62,9 @@ impl Partition {
     pub async fn read_for_follower(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
         let max_bytes = ask.max_bytes;
         let mut fetched = self.read(ask, at_least_one).await;
+        if self.integrity.hides_log_start.get() {
+            fetched.log_start_offset = fetched.log_start_offset.min(0);
+        }
         if let Some(range) = fetched.records.as_mut().filter(|range| range.len == max_bytes) {
             range.len = range.len_without_large_partial_batch().await.unwrap_or(range.len);
         }

@@ -33,6 +33,8 @@ pub trait QuorumHost {
     fn leader_changed(&self, leader: Result<&Node, &str>);
     /// Committed metadata. The first image reaches the leader's high watermark; later ones never go back.
     fn committed(&self, image: &MetadataImage);
+    /// The disk holds up the observer, or no longer does.
+    fn set_stalled(&self, _is_stalled: bool) {}
     /// Completes when the observer has to stop.
     fn until_closing(&self) -> impl Future<Output = ()>;
     /// For the jitter of back-offs.
@@ -126,8 +128,10 @@ impl<H: QuorumHost> Driver<H> {
             let why = format!("the disk of the metadata log {} has stalled", dir.display());
             tracing::error!("{why}: this broker sends no heartbeats until it follows the metadata again");
             host.leader_changed(Err(&why));
+            host.set_stalled(true);
             work.await
         };
+        host.set_stalled(false);
         self.leader = None;
         outcome
     }

@@ -8,6 +8,7 @@ use crate::log::dir::LogDir;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::ring::runtime;
 use crate::ring::watchdog::{self, Watchdog};
+use crate::shard::replication::has_session_expired;
 use crate::shard::{CONTROLLER, ShardIndex};
 use futures_lite::future::or;
 use std::cell::Cell;
@@ -157,7 +158,9 @@ impl Watcher {
     /// A write blocks its core while it waits for a frozen file system. Such a core serves none of its partitions, and keeps
     /// all cores from following the metadata.
     fn check_broker(&mut self) {
-        let cause = match (self.blocked_core(), self.is_publisher_blocked()) {
+        let shard = &self.member.shard;
+        let is_left_behind = self.member.is_metadata_stalled.get() && has_session_expired(shard, shard.now().mono);
+        let cause = match (self.blocked_core(), self.is_publisher_blocked() || is_left_behind) {
             (Some(core), _) => Some(format!("core {} has not responded", core.0)),
             (None, true) => Some("new metadata could not be applied".to_owned()),
             (None, false) => None,
@@ -167,10 +170,11 @@ impl Watcher {
         if member.blockage.wants_fence.swap(cause.is_some(), Relaxed) == cause.is_some() {
             return;
         }
+        member.shard.shared.refuses_connections.store(cause.is_some(), Relaxed);
         match cause {
             Some(cause) => tracing::error!(
-                "{cause} within corelog.log.dir.stall.timeout.ms, probably because a disk is stalled; asking the \
-                 controller to fence this broker"
+                "{cause} for too long, probably because of a disk; asking the controller to fence this broker, and \
+                 refusing connections"
             ),
             None => tracing::info!("the broker is no longer blocked; asking the controller to unfence it"),
         }

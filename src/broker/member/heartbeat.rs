@@ -60,8 +60,10 @@ impl Sender {
             self.unreported_since.get_or_insert_with(clock::mono);
         }
         let (shard, deadline) = (&self.member.shard, clock::mono().plus(self.timeout()));
-        if shard.shared.controller.is_some() && before(deadline, shard.controller_facts()).await.is_none() {
-            return Err(RequestError::OwnControllerStalled);
+        if shard.shared.controller.is_some() {
+            let facts = before(deadline, shard.controller_facts()).await;
+            self.member.is_metadata_stalled.set(facts.is_none());
+            facts.ok_or(RequestError::OwnControllerStalled)?;
         }
         match request {
             Request::Register { previous_epoch } => self.register(previous_epoch).await,

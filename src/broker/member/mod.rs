@@ -49,6 +49,8 @@ struct Member {
     changed: Event,
     /// The log directories that are full or stalled, or were a moment ago.
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
+    /// This node's own disk or controller keeps it from following the metadata.
+    is_metadata_stalled: Cell<bool>,
     blockage: Arc<disks::Blockage>,
 }
 
@@ -81,6 +83,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         closing: Cell::new(false),
         changed: Event::default(),
         unwritable_dirs: RefCell::default(),
+        is_metadata_stalled: Cell::new(false),
         blockage: Arc::default(),
     });
     let mut tasks = Tasks::default();

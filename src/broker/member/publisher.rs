@@ -33,6 +33,10 @@ impl QuorumHost for Member {
         self.changed.notify();
     }
 
+    fn set_stalled(&self, is_stalled: bool) {
+        self.is_metadata_stalled.set(is_stalled);
+    }
+
     async fn until_closing(&self) {
         self.until(|| self.closing.get().then_some(())).await;
     }

@@ -12,6 +12,8 @@ use bytes::Bytes;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+const DEFAULT_MAX_MESSAGE_BYTES: usize = 1_048_588;
+
 /// How much of a partition one read of loading takes.
 const LOAD_BYTES: u32 = 1 << 20;
 /// A failed write shortens the log without firing its watches, so a waiting load also looks at this interval.
@@ -91,7 +93,8 @@ impl CoordinatorLog for PartitionLog {
 
     fn batch_bytes_max(&self) -> usize {
         let bytes = self.partition.upgrade().map(|partition| partition.with_log(|log| log.config().max_message_bytes));
-        bytes.map_or(0, |bytes| bytes as usize)
+        // Without the partition an append fails with a retriable error, which no limit must forestall.
+        bytes.map_or(DEFAULT_MAX_MESSAGE_BYTES, |bytes| bytes as usize)
     }
 
     fn file_of(&self, offset: Offset) -> String {

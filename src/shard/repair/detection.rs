@@ -39,7 +39,10 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
         }
         Some(Loss::End(end)) if partition.end_offset() >= end => clear_fault(shard, id, name),
         Some(loss @ (Loss::All | Loss::End(_))) => set_fault(shard, id, name, ReplicaFault::Incomplete, loss),
-        Some(loss @ (Loss::Segment(_) | Loss::Marked)) => set_fault(shard, id, name, ReplicaFault::Damaged, loss),
+        Some(loss @ (Loss::Segment(_) | Loss::Marked)) => {
+            partition.hide_log_start_from_followers();
+            set_fault(shard, id, name, ReplicaFault::Damaged, loss);
+        }
         None => clear_fault(shard, id, name),
     }
 }

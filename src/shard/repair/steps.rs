@@ -42,9 +42,11 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
         (Repair::Close, Some(partition)) => close(shard, partition).await,
         (Repair::ServeDamaged, Some(partition)) => {
             partition.accept_gaps();
-            let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-            // A marker that stays costs one needless repair.
-            drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+            if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
+                let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
+                // If this fails, the next start reports the fault again.
+                drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+            }
         }
         (Repair::Release, Some(_)) => release(shard, id, name),
         (Repair::Finish, Some(partition)) if partition.leads().is_none() && partition.follower_lag() != Some(0) => {}

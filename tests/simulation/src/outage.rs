@@ -63,8 +63,8 @@ pub async fn reformat_first(cluster: &Cluster) {
         cluster.start_again(active);
         pause(500..1500).await;
     }
-    // A broker does not flush its copy of the metadata, and without one it cannot tell the two quorums apart.
-    stop_all(cluster, |node| !node.is_controller).await;
+    // A power cut takes a broker's copy of the metadata, and the last seconds of what a voter knows to be committed.
+    stop_all(cluster, |_| true).await;
     let committed_end = cluster.metadata().end_offset();
     let committed = |node: &Node| {
         let mut log = replica_log::read(node.machine, METADATA_PARTITION_DIR);
