@@ -1,8 +1,8 @@
 //! Finding damage in an open log. Reads only raise a suspicion, which a task of the core then verifies.
 
-use super::Partition;
+use super::{Fetched, Partition};
 use crate::base::local::Event;
-use crate::base::{Offset, TopicIdPartition};
+use crate::base::{ErrorCode, Offset, TopicIdPartition};
 use crate::log::{Read, ReadError, ReadPlan};
 use crate::record::legacy::is_legacy;
 use crate::record::{BatchError, BatchView};
@@ -71,7 +71,7 @@ pub(super) struct Integrity {
     suspects: OnceCell<Rc<SuspectLogs>>,
     refuses_gaps: Cell<bool>,
     /// The log may start later than it should.
-    pub(super) hides_log_start: Cell<bool>,
+    hides_log_start: Cell<bool>,
     /// Since the last period began.
     lowest_read: Cell<Option<Offset>>,
     /// That of the period before, and in how many periods in a row it was the same.
@@ -93,6 +93,19 @@ impl Partition {
     /// Keeps followers from deleting the records that this log has lost at its start.
     pub fn hide_log_start_from_followers(&self) {
         self.integrity.hides_log_start.set(true);
+    }
+
+    /// For a follower's fetch from `offset`. One that is behind the lost records waits until another replica leads, or
+    /// until gaps are accepted.
+    pub(super) fn hide_lost_start(&self, offset: Offset, fetched: &mut Fetched) {
+        if !self.integrity.hides_log_start.get() {
+            return;
+        }
+        fetched.log_start_offset = fetched.log_start_offset.min(0);
+        let is_behind = fetched.error == ErrorCode::OffsetOutOfRange && offset < self.start_offset();
+        if is_behind && self.integrity.refuses_gaps.get() {
+            fetched.error = ErrorCode::KafkaStorageError;
+        }
     }
 
     /// Asks for a verification of these offsets.

@@ -60,11 +60,9 @@ impl Partition {
 
     /// Reads for a follower. A large batch that the limit cuts off is left out: it would be sent twice.
     pub async fn read_for_follower(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
-        let max_bytes = ask.max_bytes;
+        let (max_bytes, offset) = (ask.max_bytes, ask.offset);
         let mut fetched = self.read(ask, at_least_one).await;
-        if self.integrity.hides_log_start.get() {
-            fetched.log_start_offset = fetched.log_start_offset.min(0);
-        }
+        self.hide_lost_start(offset, &mut fetched);
         if let Some(range) = fetched.records.as_mut().filter(|range| range.len == max_bytes) {
             range.len = range.len_without_large_partial_batch().await.unwrap_or(range.len);
         }
