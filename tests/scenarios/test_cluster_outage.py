@@ -5,6 +5,7 @@ Except on a loop device, a lost page cache is imitated by kill -9 and cutting th
 import json
 import os
 import shutil
+import time
 
 import pytest
 from kafka import KafkaProducer
@@ -158,6 +159,13 @@ def test_with_two_in_sync_replicas_one_lost_page_cache_loses_nothing(cluster):
     assert_holds(cluster, "two", written)
 
 
+def wait_for_a_new_heartbeat(broker):
+    """Waits for two responses: the first may belong to a heartbeat that was sent before this call."""
+    for _ in range(2):
+        since = time.monotonic()
+        wait_for(lambda: time.monotonic() - since > metric(broker, "corelog_member_heartbeat_age_seconds"), "a heartbeat response", 30)
+
+
 def shrink_isr_to_the_leader(cluster, *topics):
     """Afterwards broker 2 lacks two records, and broker 3 one."""
     for stopped in 2, 3:
@@ -172,6 +180,8 @@ def test_a_single_in_sync_replica_loses_what_it_alone_had_and_no_more(cluster):
     for topic in topics:
         create(cluster, topic, min_insync_replicas=1)
     written = shrink_isr_to_the_leader(cluster, *topics)
+    # Otherwise the controller cannot tell that the leader outlived its followers, and waits for their logs.
+    wait_for_a_new_heartbeat(cluster[1])
     cluster[1].kill()
     lose_page_cache(cluster[1], "one-cut", RECORDS + 1)
     shutil.rmtree(cluster[1].partition_dir("one-emptied"))
