@@ -26,8 +26,8 @@ const HOLD_MAX: u32 = 16;
 /// After so many good checks a fault is no relapse.
 const RELAPSE_WITHIN: u32 = 60;
 
-/// Whether a directory's replicas give way. Every change costs a metadata record per replica, so a disk that stays nearly
-/// full must not change it every second.
+/// Whether a directory's replicas go offline. Every change costs a metadata record per replica, so a disk that stays
+/// nearly full must not change it every second.
 #[derive(Debug)]
 struct Withdrawal {
     is_withdrawn: bool,

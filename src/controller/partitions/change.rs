@@ -36,7 +36,7 @@ pub struct PartitionChange<'a> {
     pub election: Election,
     /// A replica that is in another directory now.
     pub moved: Option<(BrokerId, Uuid)>,
-    /// Whom unclean recovery has chosen. It leads unless a complete replica can.
+    /// The replica that unclean recovery chose. It becomes leader unless a complete replica can.
     pub best_log: Option<BrokerId>,
     excluded: Option<BrokerId>,
     lost_records: Option<BrokerId>,

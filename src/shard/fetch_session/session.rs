@@ -44,7 +44,7 @@ pub struct Cached {
     pub last_fetched_epoch: i32,
     /// A follower's log start offset.
     pub log_start_offset: i64,
-    /// Last high watermark told; -1 when none.
+    /// The last high watermark sent; -1 if none was.
     pub told_high_watermark: i64,
     /// Last log start offset told; -1 when none.
     pub told_log_start: i64,
