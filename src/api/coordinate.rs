@@ -36,7 +36,7 @@ pub fn ask<T: TryFrom<Answer>>(
     let refused = nameless.then_some(ErrorCode::InvalidGroupId);
     let partition = partition_of::<Groups>(ctx, group);
     if let Some(id) = partition.filter(|_| is_from_member(&request)) {
-        ctx.connection.traffic.member_request(ctx.shard.owner_of(&id));
+        ctx.connection.traffic.member_request(ctx.shard.index, ctx.shard.owner_of(&id));
     }
     let asked = ask_partition::<Groups>(ctx, partition, request, refused);
     async move { T::try_from(asked.await?).map_err(|_| Close::Stopping) }

@@ -153,13 +153,10 @@ impl RequestContext {
         }
     }
 
-    /// Waits so that the request's ordered work can still follow: no later request of the connection starts meanwhile,
-    /// and no partition is moving between cores afterwards.
+    /// Waits so that the request's ordered work can still follow: no later request of the connection starts meanwhile.
     async fn before_handler<T>(&self, wait: impl Future<Output = T>) -> T {
         self.connection.holds_up.set(true);
-        let outcome = wait.await;
-        self.shard.until_gate_is_open().await;
-        outcome
+        wait.await
     }
 
     /// The cluster would not recover if a controller refused its brokers' largest requests, or made them wait for clients.

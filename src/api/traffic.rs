@@ -1,18 +1,17 @@
-//! Whose partitions a connection reads and writes: the core where it had better be served.
+//! Counts which cores a connection's requests use, to find the core that should serve it.
 
-use crate::base::TopicIdPartition;
 use crate::router::Item;
 use crate::shard::fetch_session::NO_SESSION;
-use crate::shard::placement::affinity::CONNECTION_MOVE_THRESHOLD;
+use crate::shard::placement::affinity::{CoreUsage, REQUESTS_PER_DECISION};
 use crate::shard::{Shard, ShardIndex};
 use std::cell::Cell;
 
-/// What one connection's latest requests of records (produce, fetch) asked for.
+/// One connection's requests since the last decision.
 #[derive(Default)]
 pub struct Traffic {
-    owner: Cell<Option<ShardIndex>>,
+    usage: Cell<CoreUsage>,
     requests: Cell<u32>,
-    fetches: Cell<bool>,
+    is_producing: Cell<bool>,
     session: Cell<i32>,
     has_records: Cell<bool>,
 }
@@ -20,63 +19,64 @@ pub struct Traffic {
 impl Traffic {
     /// A produce request for the partitions of `items`.
     pub fn produces<T>(&self, shard: &Shard, items: &[Item<T>]) {
-        self.asks(shard, items.iter().map(|item| &item.id));
+        self.is_producing.set(true);
+        self.uses_partitions(shard, items);
     }
 
     /// A fetch for the partitions of `items` in the fetch session `session`, if it has one.
     pub fn fetches<T>(&self, shard: &Shard, items: &[Item<T>], session: i32) {
+        self.is_producing.set(false);
         self.session.set(session);
-        self.asks(shard, items.iter().map(|item| &item.id));
-        self.fetches.set(true);
+        self.uses_partitions(shard, items);
     }
 
     /// A follower's fetch for partitions of these cores. Its session does not move along: it opens a new one.
-    pub fn follower_fetches(&self, owners: impl Iterator<Item = ShardIndex>) {
-        self.asks_of(owners);
-        self.fetches.set(true);
+    pub fn follower_fetches(&self, here: ShardIndex, owners: impl Iterator<Item = ShardIndex>) {
+        self.is_producing.set(false);
+        self.uses(here, owners);
     }
 
     /// A group member's request to its coordinator on core `owner`. Most clients have a connection only for these, and seconds
     /// lie between two heartbeats, so a few are enough to move it. Where records share the connection, they alone decide.
-    pub fn member_request(&self, owner: ShardIndex) {
-        if self.has_records.get() {
-            return;
-        }
-        let before = if self.owner.replace(Some(owner)) == Some(owner) { self.requests.get() } else { 0 };
-        self.requests.set(before.saturating_add(CONNECTION_MOVE_THRESHOLD / 2));
-        // A JoinGroup may wait as long as a fetch.
-        self.fetches.set(true);
-    }
-
-    fn asks<'a>(&self, shard: &Shard, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
-        if shard.shard_count() > 1 {
-            self.asks_of(partitions.map(|partition| shard.owner_of(partition)));
+    pub fn member_request(&self, here: ShardIndex, owner: ShardIndex) {
+        self.is_producing.set(false);
+        if !self.has_records.get() {
+            self.count(here, [owner].into_iter(), REQUESTS_PER_DECISION / 2);
         }
     }
 
-    /// A request for partitions of these cores. What asks for none says nothing.
-    fn asks_of(&self, mut owners: impl Iterator<Item = ShardIndex>) {
-        let Some(first) = owners.next() else { return };
+    fn uses_partitions<T>(&self, shard: &Shard, items: &[Item<T>]) {
+        if shard.shard_count() > 1 && !items.is_empty() {
+            self.uses(shard.index, items.iter().map(|item| shard.owner_of(&item.id)));
+        }
+    }
+
+    fn uses(&self, here: ShardIndex, owners: impl Iterator<Item = ShardIndex>) {
         if !self.has_records.replace(true) {
-            self.owner.set(None);
+            self.usage.take();
+            self.requests.take();
         }
-        let sole = owners.all(|owner| owner == first).then_some(first);
-        if self.owner.replace(sole) == sole && sole.is_some() {
-            self.requests.set(self.requests.get().saturating_add(1));
-        } else {
-            self.requests.set(u32::from(sole.is_some()));
-            self.fetches.set(false);
-        }
+        self.count(here, owners, 1);
     }
 
-    /// The core that alone owned all partitions of the latest requests, and how many these were.
-    pub fn owner(&self) -> Option<(ShardIndex, u32)> {
-        self.owner.get().map(|owner| (owner, self.requests.get()))
+    fn count(&self, here: ShardIndex, owners: impl Iterator<Item = ShardIndex>, requests: u32) {
+        let mut usage = self.usage.get();
+        owners.for_each(|owner| usage.add(owner, here));
+        self.usage.set(usage);
+        self.requests.update(|before| before.saturating_add(requests));
     }
 
-    /// True where the latest requests, as far as [`Self::owner`] counts them, only write.
-    pub fn only_writes(&self) -> bool {
-        !self.fetches.get()
+    /// The usage once there were enough requests for a decision. The count then begins anew.
+    pub fn take_usage(&self) -> Option<CoreUsage> {
+        (self.requests.get() >= REQUESTS_PER_DECISION).then(|| {
+            self.requests.take();
+            self.usage.take()
+        })
+    }
+
+    /// True where the latest of these requests was a produce request.
+    pub fn is_producing(&self) -> bool {
+        self.is_producing.get()
     }
 
     /// The fetch session that it uses.
@@ -94,24 +94,23 @@ impl Traffic {
 mod tests {
     use super::*;
 
-    fn asks(traffic: &Traffic, owners: &[usize]) {
-        traffic.asks_of(owners.iter().map(|owner| ShardIndex(*owner)));
-    }
+    const HERE: ShardIndex = ShardIndex(0);
+    const THERE: ShardIndex = ShardIndex(1);
 
     #[test]
-    fn requests_of_one_core_are_counted_until_another_is_asked() {
+    fn a_decision_is_due_after_enough_requests_and_only_records_count_once_there_are_any() {
         let traffic = Traffic::default();
-        assert_eq!(traffic.owner(), None);
-        asks(&traffic, &[1, 1, 1]);
-        asks(&traffic, &[1]);
-        assert_eq!(traffic.owner(), Some((ShardIndex(1), 2)));
-        asks(&traffic, &[]);
-        assert_eq!(traffic.owner(), Some((ShardIndex(1), 2)), "asked for nothing");
-        asks(&traffic, &[1, 0]);
-        assert_eq!(traffic.owner(), None);
-        asks(&traffic, &[0]);
-        asks(&traffic, &[2]);
-        assert_eq!(traffic.owner(), Some((ShardIndex(2), 1)));
+        (0..2).for_each(|_| traffic.member_request(HERE, THERE));
+        assert!(traffic.take_usage().is_some() && traffic.take_usage().is_none());
+        traffic.member_request(HERE, THERE);
+        let mut expected = CoreUsage::default();
+        for _ in 0..REQUESTS_PER_DECISION {
+            assert_eq!(traffic.take_usage(), None);
+            traffic.uses(HERE, [HERE].into_iter());
+            traffic.member_request(HERE, THERE);
+            expected.add(HERE, HERE);
+        }
+        assert_eq!(traffic.take_usage(), Some(expected));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::ring::mailbox::{self, Receiver, Sender};
 use crate::ring::process::quotas::Quotas;
 use crate::ring::process::{Signals, limits};
 use crate::ring::{clock, probe, process, runtime};
+use crate::shard::placement::balancer;
 use crate::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, open_files_budget};
 use crate::storage;
 use std::rc::Rc;
@@ -242,6 +243,7 @@ fn start_cores(
             let shard = Shard::new(ShardIndex(index), shared, senders, Arc::new(MetadataImage::default()));
             runtime::spawn(shard.clone().serve_mailbox(mailbox)).detach();
             runtime::spawn(shard.clone().flush_dirty()).detach();
+            balancer::start(&shard);
             runtime::spawn_background(shard.clone().expire_producers()).detach();
             runtime::spawn_background(shard.clone().enforce_retention()).detach();
             match first {

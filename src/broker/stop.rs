@@ -4,6 +4,7 @@
 use crate::base::local::join_all;
 use crate::log::dirs::LogDirs;
 use crate::ring::runtime;
+use crate::shard::placement::relocation;
 use crate::shard::{Shard, ShardIndex};
 use std::rc::Rc;
 
@@ -17,7 +18,7 @@ pub async fn stop_serving(shard: &Rc<Shard>) {
     for core in cores(shard) {
         let _ = shard.call(core, |shard| async move { shard.stop_serving() }).await;
     }
-    shard.until_relocation_ends().await;
+    relocation::until_finished(shard).await;
     tell_served(shard).await;
 }
 

@@ -12,7 +12,7 @@ use crate::protocol::ApiKey;
 use crate::ring::clock;
 use crate::ring::net::FetchPath;
 use crate::ring::runtime;
-use crate::shard::placement::affinity::{CONNECTION_MOVE_THRESHOLD, CoreAffinity};
+use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::{Shard, ShardIndex};
 use crate::transport::frame::{Assembler, SIZE_BYTES, Step};
 use crate::transport::{DetachedTransport, Transport};
@@ -56,8 +56,8 @@ pub struct Connection {
     last_progress: Cell<Instant>,
     /// The part of its memory account that is for unsent responses.
     unsent_charged: Cell<usize>,
-    /// After so many requests for one core's partitions a better place is looked for.
-    look_again_at: Cell<u32>,
+    /// The core that it goes to when nothing is in flight.
+    destination: Cell<Option<ShardIndex>>,
 }
 
 /// Why nothing more is read.
@@ -74,9 +74,9 @@ impl Connection {
     /// Wraps an accepted socket.
     pub fn new(stream: Transport, info: ConnectionInfo, stay: CoreAffinity, now: Instant) -> Rc<Self> {
         let (info, pending) = (Rc::new(info), Pending::default());
-        let look_again_at = Cell::new(CONNECTION_MOVE_THRESHOLD);
+        let destination = Cell::new(None);
         let (last_active, last_progress, unsent_charged) = (Cell::new(now), Cell::new(now), Cell::new(0));
-        Rc::new(Self { info, stream, stay, pending, last_active, last_progress, unsent_charged, look_again_at })
+        Rc::new(Self { info, stream, stay, pending, last_active, last_progress, unsent_charged, destination })
     }
 
     /// Since when it has held memory without completing a request.
@@ -163,29 +163,16 @@ impl Connection {
 
     /// The core that had better serve it, looked for now and then.
     fn better_place(&self, shard: &Shard) -> Option<ShardIndex> {
-        let (owner, requests) = self.info.traffic.owner()?;
-        let look_at = self.look_again_at.get();
-        if requests < look_at {
-            if requests + CONNECTION_MOVE_THRESHOLD < look_at {
-                // They are counted anew, being for another core's partitions.
-                self.look_again_at.set(CONNECTION_MOVE_THRESHOLD);
-            }
-            return None;
+        if let Some(usage) = self.info.traffic.take_usage().filter(|_| shard.shared.config.move_connections) {
+            self.destination.set(self.stay.next(usage, clock::mono(), |core| runtime::load_of(core.0)));
         }
         // What is to be done here at its end binds it to this core.
-        if !shard.shared.config.move_connections || !self.info.ending.is_empty() {
-            return None;
-        }
-        let to = self.stay.next(owner, requests, |core| runtime::load_of(core.0));
-        // One that waits for its answers is asked again soon.
-        let pause = if to.is_some() { 1 } else { CONNECTION_MOVE_THRESHOLD };
-        self.look_again_at.set(requests.saturating_add(pause));
-        to
+        self.destination.get().filter(|_| self.info.ending.is_empty())
     }
 
     /// Whether it may leave now: nothing is in flight. Fetches may wait long for their answers, writes do not.
     async fn may_leave(&self) -> bool {
-        if !self.pending.is_idle() && self.info.traffic.only_writes() {
+        if !self.pending.is_idle() && self.info.traffic.is_producing() {
             self.pending.until_idle().await;
         }
         self.pending.is_idle() && self.info.throttle.remaining().is_none()
@@ -243,7 +230,7 @@ impl Connection {
                 continue;
             }
             let (api_key, _) = api::peek(&frame).map_err(|e| e.to_string())?;
-            if !self.may_start(shard, api_key, &mut assembler).await {
+            if !self.may_start(api_key, &mut assembler).await {
                 return Ok(End::Closed);
             }
             if let Some(sasl) = &sasl
@@ -267,9 +254,8 @@ impl Connection {
         }
     }
 
-    /// Waits until a request of this API may begin, and none has to wait for a partition that changes its core. False
-    /// where the connection ends first.
-    async fn may_start(&self, shard: &Shard, api_key: i16, assembler: &mut Assembler) -> bool {
+    /// Waits until a request of this API may begin. False where the connection ends first.
+    async fn may_start(&self, api_key: i16, assembler: &mut Assembler) -> bool {
         loop {
             let begins = self.pending.may_begin_now(api_key)
                 || future::or(self.pending.may_begin(api_key), self.abandoned(api_key, assembler)).await;
@@ -277,10 +263,7 @@ impl Connection {
                 self.pause(left).await;
                 continue;
             }
-            if !begins || shard.is_gate_open() {
-                return begins;
-            }
-            shard.until_gate_is_open().await;
+            return begins;
         }
     }
 

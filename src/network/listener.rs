@@ -250,7 +250,7 @@ impl Served {
             open.set(open.get() - 1);
             connections.ended(open.get());
             if let Some((to, detached)) = left {
-                let moved = Moved::leaving(&shard, &connection.info, detached, stay.at(to), permit);
+                let moved = Moved::leaving(&shard, &connection.info, detached, stay.at(to, shard.now().mono), permit);
                 moving::send(&ways, to, moved);
             }
         })

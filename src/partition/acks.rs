@@ -8,6 +8,14 @@ use std::collections::VecDeque;
 /// What a waiting producer is told.
 pub type AckResult = Result<(), ErrorCode>;
 
+/// What a producer waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingAck {
+    pub(super) required: Offset,
+    pub(super) acks: RequiredAcks,
+    pub(super) deadline: Instant,
+}
+
 struct Waiting {
     required: Offset,
     deadline: Instant,
@@ -63,6 +71,13 @@ impl Acks {
             *waiting = kept;
             failed.into_iter().for_each(|w| w.answer.send(Err(error)));
         }
+    }
+
+    /// Everyone who waits, with the way to answer them.
+    pub fn into_pending(self) -> Vec<(PendingAck, Sender<AckResult>)> {
+        let pending = |acks| move |Waiting { required, deadline, answer }| (PendingAck { required, acks, deadline }, answer);
+        let written = self.written.into_iter().map(pending(RequiredAcks::Leader));
+        written.chain(self.committed.into_iter().map(pending(RequiredAcks::All))).collect()
     }
 
     /// True when nobody waits.

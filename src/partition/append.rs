@@ -246,7 +246,7 @@ fn is_zstd(records: &[u8]) -> bool {
     BatchHeader::of(records).is_some_and(|header| header.attributes() & 0x07 == Compression::Zstd as i16)
 }
 
-fn wait(
+pub(super) fn wait(
     state: &mut State,
     required: crate::base::Offset,
     deadline: Instant,

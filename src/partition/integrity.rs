@@ -36,6 +36,11 @@ impl SuspectLogs {
         }
     }
 
+    /// Whether the log of `id` waits for a verification.
+    pub fn contains(&self, id: &TopicIdPartition) -> bool {
+        self.queued.borrow().range((*id, false)..=(*id, true)).next().is_some()
+    }
+
     /// Waits for a suspicion.
     pub async fn next(&self) -> (TopicIdPartition, Range<Offset>) {
         loop {
@@ -69,6 +74,18 @@ pub enum Verdict {
 pub(super) struct Integrity {
     /// Unset on a standalone node, which has no other copy.
     suspects: OnceCell<Rc<SuspectLogs>>,
+    pub(super) state: IntegrityState,
+}
+
+impl Integrity {
+    pub(super) fn with(state: IntegrityState) -> Self {
+        Self { suspects: OnceCell::new(), state }
+    }
+}
+
+/// The part that goes along to another core.
+#[derive(Default)]
+pub(super) struct IntegrityState {
     refuses_gaps: Cell<bool>,
     /// The log may start later than it should.
     hides_log_start: Cell<bool>,
@@ -81,29 +98,34 @@ pub(super) struct Integrity {
 impl Partition {
     /// From now on reads report what looks like damage, and do not skip a missing segment.
     pub fn report_damage_to(&self, suspects: &Rc<SuspectLogs>) {
+        self.set_suspect_logs(suspects);
+        self.integrity.state.refuses_gaps.set(true);
+    }
+
+    /// Sets where reads report what looks like damage.
+    pub fn set_suspect_logs(&self, suspects: &Rc<SuspectLogs>) {
         self.integrity.suspects.get_or_init(|| suspects.clone());
-        self.integrity.refuses_gaps.set(true);
     }
 
     /// Lets reads skip missing offsets, as in Kafka.
     pub fn accept_gaps(&self) {
-        self.integrity.refuses_gaps.set(false);
+        self.integrity.state.refuses_gaps.set(false);
     }
 
     /// Keeps followers from deleting the records that this log has lost at its start.
     pub fn hide_log_start_from_followers(&self) {
-        self.integrity.hides_log_start.set(true);
+        self.integrity.state.hides_log_start.set(true);
     }
 
     /// For a follower's fetch from `offset`. One that is behind the lost records waits until another replica leads, or
     /// until gaps are accepted.
     pub(super) fn hide_lost_start(&self, offset: Offset, fetched: &mut Fetched) {
-        if !self.integrity.hides_log_start.get() {
+        if !self.integrity.state.hides_log_start.get() {
             return;
         }
         fetched.log_start_offset = fetched.log_start_offset.min(0);
         let is_behind = fetched.error == ErrorCode::OffsetOutOfRange && offset < self.start_offset();
-        if is_behind && self.integrity.refuses_gaps.get() {
+        if is_behind && self.integrity.state.refuses_gaps.get() {
             fetched.error = ErrorCode::KafkaStorageError;
         }
     }
@@ -117,15 +139,15 @@ impl Partition {
 
     /// A read from `offset` has returned records.
     pub(super) fn note_served(&self, offset: Offset) {
-        self.integrity.lowest_read.update(|lowest| Some(lowest.map_or(offset, |lowest| lowest.min(offset))));
+        self.integrity.state.lowest_read.update(|lowest| Some(lowest.map_or(offset, |lowest| lowest.min(offset))));
     }
 
     /// Batches are sent without being read, so a wrong checksum shows only as a follower or consumer that fetches the same
     /// offset again and again. To be called periodically.
     pub fn suspect_stuck_reader(&self) {
-        let (lowest, before) = (self.integrity.lowest_read.take(), self.integrity.repeated_read.get());
+        let (lowest, before) = (self.integrity.state.lowest_read.take(), self.integrity.state.repeated_read.get());
         let periods = before.filter(|(at, _)| Some(*at) == lowest).map_or(1, |(_, periods)| periods.saturating_add(1));
-        self.integrity.repeated_read.set(lowest.map(|at| (at, periods)));
+        self.integrity.state.repeated_read.set(lowest.map(|at| (at, periods)));
         if let Some(at) = lowest.filter(|_| periods == 2) {
             self.suspect(at..at.plus(1));
         }
@@ -133,7 +155,7 @@ impl Partition {
 
     /// True where a read from `offset` would skip the end of a segment in a log that is not compacted.
     pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
-        plan.segment > offset && self.integrity.refuses_gaps.get() && !self.with_log(|log| log.config().compact)
+        plan.segment > offset && self.integrity.state.refuses_gaps.get() && !self.with_log(|log| log.config().compact)
     }
 
     /// Reads the batches from `offset` on and checks them.

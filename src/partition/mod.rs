@@ -12,7 +12,6 @@
 mod acks;
 mod append;
 mod ask;
-mod askers;
 mod checks;
 mod clean;
 mod compacted;
@@ -30,13 +29,13 @@ mod state;
 mod swap;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod unreadable;
 mod watch;
 
-pub use acks::AckResult;
+pub use acks::{AckResult, PendingAck};
 pub use append::Appending;
 pub use ask::{AppendAsk, AppendOutcome, ConsumerAsk, Fetched, ReadAsk, Reader, RequiredAcks};
-pub use askers::Askers;
 pub use checks::{CheckStep, QueuedAppend};
 pub use counts::Counts;
 pub use error::append_code;
@@ -44,6 +43,7 @@ pub use facts::{FollowerFacts, PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
 pub use integrity::{SuspectLogs, Verdict};
 pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
+pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
 
 use crate::base::local::Event;
@@ -66,8 +66,8 @@ pub struct Partition {
     pub write_watches: Watches,
     /// What was produced to it since it was opened.
     pub counts: Counts,
-    /// Whose connections ask it.
-    pub askers: Askers,
+    /// Its appends and reads since the core last reported its load.
+    pub traffic: Cell<u32>,
     state: RefCell<State>,
     checks: checks::Checks,
     writing: Cell<bool>,
@@ -93,21 +93,20 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Takes over an open log; [`apply`](Self::apply) gives it a role. `counts` go on, where it was open on another core.
-    pub fn new(
-        id: TopicIdPartition,
-        name: TopicPartition,
-        log: Log,
-        min_isr: i32,
-        (counts, askers): (Counts, Askers),
-    ) -> Self {
+    /// Takes over an open log; [`apply`](Self::apply) gives it a role.
+    pub fn new(id: TopicIdPartition, name: TopicPartition, log: Log, min_isr: i32) -> Self {
+        let counts = Counts::new(log.end_offset());
+        Self::with_state(id, name, RefCell::new(State::new(log, min_isr)), counts)
+    }
+
+    fn with_state(id: TopicIdPartition, name: TopicPartition, state: RefCell<State>, counts: Counts) -> Self {
         Self {
             counts,
-            askers,
+            traffic: Cell::new(0),
             id,
             name,
             watches: Watches::default(),
-            state: RefCell::new(State::new(log, min_isr)),
+            state,
             checks: checks::Checks::default(),
             writing: Cell::new(false),
             dirty: Cell::new(false),
@@ -235,19 +234,6 @@ impl Partition {
     /// Answers REQUEST_TIMED_OUT to producers whose time is over.
     pub fn expire_acks(&self, now: Instant) {
         self.state.borrow_mut().acks.expire(now);
-    }
-
-    /// True when nothing is under way and nobody waits for an acknowledgement: all that was accepted is committed.
-    pub fn is_at_rest(&self) -> bool {
-        let state = self.state.borrow();
-        let busy = self.dirty.get() || self.writing.get() || self.held.get() || self.flushing.get();
-        let committed = state.high_watermark == state.log.end_offset() && state.acks.is_empty();
-        !busy && committed && !self.has_queued_appends() && state.log.is_idle() && !state.log.is_offline()
-    }
-
-    /// For another core the log and what was counted; and who waits for something to read.
-    pub fn into_parts(self) -> (Log, Counts, Watches) {
-        (self.state.into_inner().log, self.counts, self.watches)
     }
 
     /// The log, at the partition's end.

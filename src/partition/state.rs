@@ -18,7 +18,7 @@ pub enum Role {
 }
 
 /// Owned by the partition's shard.
-pub struct State {
+pub struct State<A = Acks> {
     /// The partition's log.
     pub log: Log,
     /// Raised by [`advance`](Self::advance) only, lowered by truncation only.
@@ -26,7 +26,7 @@ pub struct State {
     /// `min.insync.replicas` of the topic.
     pub min_isr: i32,
     /// Producers waiting for their acknowledgement.
-    pub acks: Acks,
+    pub acks: A,
     /// Producers' first batches that this leader accepted and could not write. The next append takes them.
     pub lost_first_batches: Vec<FirstSequence>,
     pub role: Role,
@@ -42,6 +42,28 @@ pub struct State {
     /// Decides whether this follower may append such batches.
     pub copy: LogCopy,
     registration: Option<Arc<PartitionRegistration>>,
+}
+
+impl<A> State<A> {
+    /// The waiting producers are the only part that cannot go to another core.
+    pub fn replace_acks<B>(self, acks: B) -> (State<B>, A) {
+        let state = State {
+            log: self.log,
+            high_watermark: self.high_watermark,
+            min_isr: self.min_isr,
+            acks,
+            lost_first_batches: self.lost_first_batches,
+            role: self.role,
+            elected_at: self.elected_at,
+            truncating: self.truncating,
+            truncations: self.truncations,
+            deferred: self.deferred,
+            has_gaps: self.has_gaps,
+            copy: self.copy,
+            registration: self.registration,
+        };
+        (state, self.acks)
+    }
 }
 
 impl State {

@@ -77,6 +77,20 @@ impl RefusedBatches {
         }
     }
 
+    /// Removes and returns the entries of the partitions that go to another core.
+    pub fn split_off(&mut self, leaves: impl Fn(&TopicIdPartition) -> bool) -> Self {
+        let split = |entries: &mut Generation| entries.extract_if(|(id, _), _| leaves(id)).collect();
+        Self { current: split(&mut self.current), previous: split(&mut self.previous), ..*self }
+    }
+
+    /// Adds what another core has split off.
+    pub fn append(&mut self, other: Self, now: Instant) {
+        for (key, refused) in other.previous.into_iter().chain(other.current) {
+            self.expire(now);
+            self.current.insert(key, refused);
+        }
+    }
+
     /// Drops the entries that are too old or too many.
     pub fn expire(&mut self, now: Instant) {
         if self.current.len() >= ENTRIES_MAX || now.since(self.current_since) >= GENERATION {
@@ -95,6 +109,15 @@ mod tests {
     fn batch(producer: i64, epoch: i16, sequence: i32) -> FirstBatch {
         let partition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
         FirstBatch { partition, producer: ProducerId(producer), epoch: ProducerEpoch(epoch), sequence }
+    }
+
+    #[test]
+    fn a_refusal_goes_along_with_its_partition() {
+        let (mut old, mut new) = (RefusedBatches::default(), RefusedBatches::default());
+        old.refused(batch(1, 0, 0), NOW);
+        assert!(old.split_off(|_| false).is_empty());
+        new.append(old.split_off(|_| true), NOW);
+        assert!(old.is_empty() && new.overtakes(batch(1, 0, 5), NOW));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(crate) struct Packing {
 
 /// One core's load, written by itself.
 #[derive(Default)]
-struct Load {
+pub(super) struct Load {
     /// Nanoseconds of CPU time per second.
     value: AtomicU64,
     /// When it last said so.
@@ -50,7 +50,7 @@ struct Load {
 
 impl Load {
     /// The core has used the CPU for `spent` nanoseconds since it began.
-    fn note(&self, spent: u64, now: Instant) {
+    pub(super) fn note(&self, spent: u64, now: Instant) {
         let before = Instant(self.at.swap(now.0, Ordering::Relaxed));
         let used = spent.saturating_sub(self.spent.swap(spent, Ordering::Relaxed));
         let passed = now.since(before).as_secs_f64();
@@ -64,7 +64,7 @@ impl Load {
     }
 
     /// The part of a CPU it uses. A core that has said nothing for long sleeps.
-    fn at(&self, now: Instant) -> f64 {
+    pub(super) fn at(&self, now: Instant) -> f64 {
         let silent = now.since(Instant(self.at.load(Ordering::Relaxed)));
         if silent >= ASLEEP_AFTER { 0.0 } else { self.value.load(Ordering::Relaxed) as f64 / 1e9 }
     }

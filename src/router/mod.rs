@@ -58,7 +58,7 @@ where
 }
 
 /// Asks every item's owner and puts the answers into `answers`, under the items' slots. What is there stays where a core
-/// went away before it answered.
+/// went away before it answered. Waits first while one of the partitions moves between cores.
 pub async fn ask_into<T, R, F, Fut>(shard: &Rc<Shard>, items: Vec<Item<T>>, answers: &mut [Option<R>], work: F)
 where
     T: Send + 'static,
@@ -71,6 +71,7 @@ where
             *place = Some(answer);
         }
     };
+    shard.locations().until_settled(items.iter().map(|item| item.id)).await;
     if items.iter().all(|item| shard.owner_of(&item.id) == shard.index) {
         return work(shard.clone(), items).await.into_iter().for_each(|(slot, answer)| put(slot, answer));
     }

@@ -36,7 +36,6 @@ impl Shard {
             }
         }
         self.open(&image, gained).await;
-        let gone = delta.deleted_topics().map(|(id, _)| id).collect::<Vec<_>>();
         let version = self.transaction_version();
         self.take_quotas(&image);
         *self.image.borrow_mut() = image;
@@ -52,7 +51,6 @@ impl Shard {
         self.reconfigure(delta, resettled).await;
         removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
         removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
-        self.forget_locations(&gone);
         self.follow_leadership();
         self.tell_coordinators(delta);
         self.image_taken.notify();

@@ -89,7 +89,8 @@ pub struct Shard {
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
     offline: RefCell<HashSet<TopicIdPartition>>,
-    placement: placement::Placement,
+    /// Where partitions and logs are, and their moves.
+    pub placement: placement::Placement,
     maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
@@ -135,6 +136,7 @@ impl Shard {
             index,
             shared,
             stats: ShardStats::default(),
+            placement: placement::Placement::new(peers.len()),
             peers,
             calls: calls::Calls::default(),
             cluster: cluster::Cluster::default(),
@@ -144,7 +146,6 @@ impl Shard {
             live: RefCell::new(Arc::new(live)),
             partitions: RefCell::default(),
             offline: RefCell::default(),
-            placement: placement::Placement::default(),
             maintenance: maintenance::Maintenance::default(),
             replication: replication::Replication::default(),
             waits: waits::Waits::default(),

@@ -7,10 +7,9 @@ use crate::log::Log;
 use crate::log::dir::LogDir;
 use crate::log::dirs::{LogDirs, Wanted};
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
-use crate::partition::{Askers, Counts, Partition};
+use crate::partition::Partition;
 use crate::replication::ReplicaFault;
 use crate::ring::{errno, runtime};
-use crate::shard::placement::affinity::PARTITION_MOVE_THRESHOLD;
 use crate::storage::member::{TIERED_CAUSE, is_tiered};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -105,21 +104,8 @@ impl Shard {
         Wanted { id: *id, name: name.clone(), directory, config: self.log_config(settings) }
     }
 
-    fn insert(&self, gained: Gained, settings: &TopicConfig, log: Log) {
-        let counts = Counts::new(log.end_offset());
-        let partition = self.insert_counted(gained, settings, log, (counts, Askers::new(0, PARTITION_MOVE_THRESHOLD)));
-        self.maintenance.without_space.borrow_mut().remove(&partition.id);
-        repair::note_opened(self, &partition);
-    }
-
-    fn insert_counted(
-        &self,
-        (id, name, registration): Gained,
-        settings: &TopicConfig,
-        log: Log,
-        counts: (Counts, Askers),
-    ) -> Rc<Partition> {
-        let partition = Rc::new(Partition::new(id, name, log, settings.min_insync_replicas, counts));
+    fn insert(&self, (id, name, registration): Gained, settings: &TopicConfig, log: Log) {
+        let partition = Rc::new(Partition::new(id, name, log, settings.min_insync_replicas));
         let dir = self.shared.log_dirs.of_partition(&partition.name);
         if let Some(dir) = dir {
             // The log may be shorter than at its last compaction, and what it appends next is not compacted.
@@ -133,22 +119,8 @@ impl Shard {
         self.apply_registration(&partition, registration);
         self.offline.borrow_mut().remove(&id);
         self.partitions.borrow_mut().insert(id, partition.clone());
-        partition
-    }
-
-    /// Takes a partition that was open on another core. `None` where the image does not know it.
-    pub(super) fn insert_moved(
-        &self,
-        id: TopicIdPartition,
-        log: Log,
-        counts: (Counts, Askers),
-    ) -> Option<Rc<Partition>> {
-        let image = self.image();
-        let topic = image.topic_by_id(&id.topic_id)?;
-        let registration = topic.partition(id.partition)?.clone();
-        let settings = self.topic_config(&image, &topic.name);
-        let name = TopicPartition::new(topic.name.clone(), id.partition);
-        Some(self.insert_counted((id, name, registration), &settings, log, counts))
+        self.maintenance.without_space.borrow_mut().remove(&id);
+        repair::note_opened(self, &partition);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The partitions of this core, as handlers reach them.
 
 use super::replication::admission;
-use super::{Shard, ShardIndex};
+use super::Shard;
 use crate::base::{ErrorCode, Instant, Now, TopicIdPartition};
 use crate::log::{AppendOrigin, Verification};
 use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition};
@@ -28,8 +28,8 @@ impl Shard {
         }
     }
 
-    /// The ordered step of a client's produce, which came over a connection of core `from`.
-    pub fn append(self: &Rc<Self>, id: &TopicIdPartition, ask: AppendAsk, from: ShardIndex, now: Now) -> Appending {
+    /// The ordered step of a client's produce.
+    pub fn append(self: &Rc<Self>, id: &TopicIdPartition, ask: AppendAsk, now: Now) -> Appending {
         let header = BatchHeader::of(&ask.records).copied();
         let refuse = |error| {
             admission::note_outcome(self, id, header, error, now.mono);
@@ -45,8 +45,8 @@ impl Shard {
         {
             return refused;
         }
-        self.note_asked(&partition, from);
         let bytes = ask.records.len();
+        self.placement.meter.record(&partition, bytes);
         let appending = partition.append(ask, now);
         if !appending.is_queued() {
             admission::note_outcome(self, id, header, appending.error(), now.mono);
@@ -115,6 +115,7 @@ impl Shard {
             return Appending::failed(AppendOutcome::failed(self.why_absent(id)));
         };
         let bytes = batch.len();
+        self.placement.meter.record(&partition, bytes);
         let appending = partition.append_internal(batch, terms, deadline, self.now());
         self.count_append(&partition, &appending, bytes);
         if appending.is_accepted() {

@@ -49,6 +49,13 @@ pub struct Waits {
     pub(super) fetch_watches: FetchWatches,
 }
 
+impl Waits {
+    /// On an owner: the fetch of that core with that number has no partitions here any more.
+    pub(super) fn remove_watch(&self, key: (ShardIndex, u64)) {
+        self.watches.borrow_mut().remove(&key);
+    }
+}
+
 impl Shard {
     /// Begins to wait: a number under which owners report changes.
     pub fn begin_wait(&self) -> (u64, Rc<FetchWait>) {

@@ -26,7 +26,7 @@ const OF_CORE: &[OfCore] = &[
     (
         "corelog_partitions_moved_total",
         Kind::Counter,
-        "Partitions moved to the core that serves their clients' connections.",
+        "Partitions moved to this core as the load changed.",
         |c| c.partitions_moved,
     ),
     (

@@ -23,7 +23,7 @@ use crate::record::BatchHeader;
 use crate::record::header::MAGIC_V2;
 use crate::router::{self, Item};
 use crate::security::acl::{Operation, ResourceType};
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::Shard;
 use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -226,9 +226,11 @@ pub(super) async fn append(
     mut outcomes: Vec<Option<AppendOutcome>>,
 ) -> Vec<AppendOutcome> {
     ctx.connection.traffic.produces(&ctx.shard, &items);
-    let from = ctx.shard.index;
-    let append = move |owner, items| append_here(owner, items, from);
-    router::ask_into(&ctx.shard, items, &mut outcomes, append).await;
+    if ctx.shard.locations().is_any_moving(items.iter().map(|item| item.id)) {
+        // The router waits for the move, and later requests must not overtake this one.
+        ctx.connection.holds_up.set(true);
+    }
+    router::ask_into(&ctx.shard, items, &mut outcomes, append_here).await;
     let gone = || AppendOutcome::failed(ErrorCode::NotLeaderOrFollower);
     outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(gone)).collect()
 }
@@ -270,13 +272,13 @@ fn find<'a>(
 }
 
 /// On the owner: the ordered step for all items at once, then the wait for each.
-async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>, from: ShardIndex) -> Vec<(usize, AppendOutcome)> {
+async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usize, AppendOutcome)> {
     let now = shard.now();
     // The order of a partition's batches forbids a yield, so what exceeds the time slice is queued.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
     let begin = |mut item: Item<AppendAsk>| {
         item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
-        (item.slot, item.id, shard.append(&item.id, item.ask, from, now))
+        (item.slot, item.id, shard.append(&item.id, item.ask, now))
     };
     let begun: Vec<_> = items.into_iter().map(begin).collect();
     let mut outcomes = Vec::with_capacity(begun.len());

@@ -48,8 +48,6 @@ impl Transaction {
         let mut outcomes = produce::append(ctx, items, outcomes).await;
         if outcomes.iter().any(|outcome| outcome.guard.is_some()) {
             let verified = self.verify(ctx, &partitions, &mut outcomes).await;
-            // A partition may have changed its core while the coordinator was asked.
-            ctx.shard.until_gate_is_open().await;
             outcomes = produce::append(ctx, verified, outcomes.into_iter().map(Some).collect()).await;
         }
         if !is_open && raises_epochs(ctx) {

@@ -152,7 +152,7 @@ fn lag(summary: Summary, end: Option<i64>) -> i64 {
 }
 
 async fn local_end(ctx: &RequestContext, id: TopicIdPartition) -> Option<i64> {
-    ctx.shard.until_gate_is_open().await;
+    ctx.shard.locations().until_settled([id].into_iter()).await;
     let end = ctx.shard.call(ctx.shard.owner_of(&id), move |owner| async move {
         let partition: Rc<_> = owner.partition(&id)?;
         let ask = OffsetAsk { timestamp: LATEST, current_leader_epoch: LeaderEpoch::UNKNOWN, reader: Reader::Consumer };

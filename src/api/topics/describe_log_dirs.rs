@@ -28,9 +28,11 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         let of_topic = wanted.get_or_insert_default().entry(topic.topic.to_string()).or_default();
         of_topic.extend(&topic.partitions);
     }
+    let held = shard.locations().hold().await;
     let cores = (0..shard.shard_count()).map(ShardIndex);
     let asked = cores.map(|core| shard.call(core, |owner| async move { owner.logs_in_dirs() }));
     let logs: Vec<LogInDir> = join_all(asked.collect()).await.into_iter().flatten().flatten().collect();
+    drop(held);
     let dirs = &shard.shared.log_dirs;
     // Where the metadata cannot say it, nobody is told (`isCordonedLogDirsSupported`).
     let knows_cordons = shard.image().metadata_version() >= CORDONS_VERSION;

@@ -44,7 +44,6 @@ pub async fn handle(
     // A partition may have any number of producers, and be named any number of times.
     let counts = router::ask(&ctx.shard, items.clone(), slots, count_here).await;
     ctx.charge_memory(counts.into_iter().flatten().sum::<usize>() * PRODUCER_BYTES).await?;
-    ctx.shard.until_gate_is_open().await;
     let answers = router::ask(&ctx.shard, items, slots, describe_here).await;
     for (place, answer) in topics.iter_mut().flat_map(|t| &mut t.partitions).zip(answers) {
         if let Some(answer) = answer {

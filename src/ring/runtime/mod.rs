@@ -5,6 +5,7 @@ mod task;
 mod threads;
 
 use super::reactor::Core;
+use super::sim;
 use super::timer::Sleep;
 use crate::base::Instant;
 use std::time::Duration;
@@ -29,7 +30,15 @@ pub fn sleep_until(at: Instant) -> Sleep {
 /// The part of a CPU that core `index` of [`run_cores`] used in the last fifth of a second, as it told last. `None` where
 /// there is only one core, or no such one.
 pub fn load_of(index: usize) -> Option<f64> {
+    if sim::is_active() {
+        return sim::load_of(index);
+    }
     Core::try_with(|core| core.load_of(index)).flatten()
+}
+
+/// The CPU time that the calling core has used.
+pub fn cpu_time() -> Duration {
+    Duration::from_nanos(if sim::is_active() { sim::cpu_nanos() } else { super::clock::cpu_of_this_thread() })
 }
 
 #[cfg(test)]

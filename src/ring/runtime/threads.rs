@@ -71,7 +71,7 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     if sim::is_active() {
         let start = |index| {
             let make = make.clone();
-            CoreThread::Simulated(sim::spawn_core(async move { make(index).await }))
+            CoreThread::Simulated(sim::spawn_core((index, cores.len()), async move { make(index).await }))
         };
         return Ok(Cores((0..cores.len()).map(start).collect()));
     }

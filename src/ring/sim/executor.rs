@@ -4,9 +4,11 @@
 use super::machine::Process;
 use super::{Socket, world};
 use crate::base::{Instant, local};
+use crate::ring::packing::Load;
 use futures_lite::future::BoxedLocal;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -36,6 +38,10 @@ struct Core {
     process: Process,
     runnable: VecDeque<usize>,
     has_turn: bool,
+    /// The cores that were started together with it.
+    siblings: Range<usize>,
+    cpu_nanos: u64,
+    load: Load,
 }
 
 struct Slot {
@@ -116,6 +122,22 @@ fn turn(core: usize) {
         let Some(task) = executor.borrow_mut().cores[core].runnable.pop_front() else { return };
         poll(task);
     }
+    let (world, core) = (world(), &mut executor.borrow_mut().cores[core]);
+    core.cpu_nanos += runnable as u64 * world.poll_cost.get().as_nanos() as u64;
+    core.load.note(core.cpu_nanos, world.now.get());
+}
+
+/// The CPU time of the calling core: see [`super::set_poll_cost`].
+pub fn cpu_nanos() -> u64 {
+    let executor = world().executor.borrow();
+    executor.cores[executor.tasks[executor.current].core].cpu_nanos
+}
+
+/// See [`crate::ring::runtime::load_of`].
+pub fn load_of(index: usize) -> Option<f64> {
+    let executor = world().executor.borrow();
+    let core = executor.cores[executor.tasks[executor.current].core].siblings.clone().nth(index)?;
+    Some(executor.cores.get(core)?.load.at(world().now.get()))
 }
 
 fn poll(task: usize) {
@@ -148,13 +170,14 @@ fn insert(core: usize, background: bool, future: BoxedLocal<()>) -> usize {
 pub(super) fn spawn_thread(process: Process, future: impl Future<Output = ()> + 'static) {
     let mut executor = world().executor.borrow_mut();
     let core = executor.cores.len();
-    executor.cores.push(Core { process, runnable: VecDeque::new(), has_turn: false });
+    let (runnable, load) = (VecDeque::new(), Load::default());
+    executor.cores.push(Core { process, runnable, has_turn: false, siblings: core..core, cpu_nanos: 0, load });
     drop(executor);
     wake(insert(core, false, Box::pin(future)));
 }
 
-/// Runs `future` on a new core of the calling process.
-pub fn spawn_core<T: 'static>(future: impl Future<Output = T> + 'static) -> local::Receiver<T> {
+/// Runs `future` on a new core of the calling process, the one with `index` among `count` that start in a row.
+pub fn spawn_core<T: 'static>((index, count): (usize, usize), future: impl Future<Output = T> + 'static) -> local::Receiver<T> {
     let (sender, result) = local::oneshot();
     let process = Process::current();
     let ended = process.add_core();
@@ -162,6 +185,9 @@ pub fn spawn_core<T: 'static>(future: impl Future<Output = T> + 'static) -> loca
         sender.send(future.await);
         ended.send(());
     });
+    let cores = &mut world().executor.borrow_mut().cores;
+    let first = cores.len() - 1 - index;
+    cores[first + index].siblings = first..first + count;
     result
 }
 

@@ -16,7 +16,7 @@ mod network;
 mod tests;
 
 pub(super) use disk::{Disk, File, disk};
-pub(super) use executor::{Task, spawn, spawn_background, spawn_blocking, spawn_core};
+pub(super) use executor::{Task, cpu_nanos, load_of, spawn, spawn_background, spawn_blocking, spawn_core};
 pub(super) use machine::stop_signal;
 pub use machine::{Crash, Machine, cores_ended};
 pub(super) use mount::finish_blocking;
@@ -52,6 +52,7 @@ pub(super) struct World {
     random: Cell<u64>,
     trace: Cell<u64>,
     hiccups: Cell<Hiccups>,
+    poll_cost: Cell<Duration>,
     /// The latest end of a stall among the mounts that the current blocking job has used.
     job_stalled_until: Cell<Instant>,
     executor: RefCell<executor::Executor>,
@@ -137,6 +138,11 @@ pub fn elapsed() -> Duration {
 /// Sets the hiccups of all machines from now on.
 pub fn set_hiccups(hiccups: Hiccups) {
     world().hiccups.set(hiccups);
+}
+
+/// Sets the CPU time that cores count for each poll of a task from now on. It decides their load, but delays nothing.
+pub fn set_poll_cost(cost: Duration) {
+    world().poll_cost.set(cost);
 }
 
 /// The seed's next number below `bound`.

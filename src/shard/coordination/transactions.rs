@@ -87,7 +87,6 @@ impl Shard {
 
     /// Writes what a coordinator decided to all partitions of the transaction. Those that are gone have no marker.
     async fn write_transaction_markers(self: &Rc<Self>, work: &MarkerWork) -> Vec<(TopicPartition, ErrorCode)> {
-        self.until_gate_is_open().await;
         let image = self.image();
         let mut results = Vec::new();
         let mut asked = Vec::new();
@@ -112,6 +111,7 @@ impl Shard {
             raised: bumps_epochs(work.version),
         };
         let sent = self.send_markers(work, remote);
+        self.locations().until_settled(asked.iter().map(|(_, id)| *id)).await;
         results.extend(self.end_transaction_in(end, asked).await);
         results.extend(sent.await);
         results

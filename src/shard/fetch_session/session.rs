@@ -45,9 +45,9 @@ pub struct Cached {
     /// A follower's log start offset.
     pub log_start_offset: i64,
     /// The last high watermark sent; -1 if none was.
-    pub told_high_watermark: i64,
-    /// Last log start offset told; -1 when none.
-    pub told_log_start: i64,
+    pub sent_high_watermark: i64,
+    /// The last log start offset sent; -1 if none was.
+    pub sent_log_start: i64,
 }
 
 /// A partition that a fetch has to read.
@@ -158,13 +158,13 @@ impl Session {
     pub(super) fn update(&mut self, key: &Key, asked: &Cached) -> bool {
         let Some(&slot) = self.slots.get(key) else { return false };
         self.change(slot, |entry| {
-            let Cached { told_high_watermark, told_log_start, current_leader_epoch, last_fetched_epoch, .. } =
+            let Cached { sent_high_watermark, sent_log_start, current_leader_epoch, last_fetched_epoch, .. } =
                 entry.cached;
             // Only a read checks the epochs, and the last fetched one against the offset.
             let is_checked = asked.current_leader_epoch == current_leader_epoch
                 && last_fetched_epoch.max(asked.last_fetched_epoch) < 0;
             entry.idle_at = entry.idle_at.filter(|_| is_checked);
-            entry.cached = Cached { told_high_watermark, told_log_start, ..*asked };
+            entry.cached = Cached { sent_high_watermark, sent_log_start, ..*asked };
         });
         true
     }
@@ -231,10 +231,10 @@ impl Session {
         self.next_order += u64::from(has_data);
         let note = |entry: &mut Entry| {
             let cached = &mut entry.cached;
-            let has_moved = cached.told_high_watermark != high_watermark || cached.told_log_start != log_start;
+            let has_moved = cached.sent_high_watermark != high_watermark || cached.sent_log_start != log_start;
             // An error is told again until it is gone.
-            cached.told_high_watermark = if is_urgent { -1 } else { high_watermark };
-            cached.told_log_start = log_start;
+            cached.sent_high_watermark = if is_urgent { -1 } else { high_watermark };
+            cached.sent_log_start = log_start;
             (entry.is_watched, entry.idle_at) = (answer.is_watched, answer.idle_at.filter(|_| !is_urgent));
             entry.order = if has_data { last } else { entry.order };
             has_moved || has_data || is_urgent

@@ -12,8 +12,8 @@ fn asked(offset: i64) -> Cached {
         current_leader_epoch: -1,
         last_fetched_epoch: -1,
         log_start_offset: -1,
-        told_high_watermark: -1,
-        told_log_start: -1,
+        sent_high_watermark: -1,
+        sent_log_start: -1,
     }
 }
 

@@ -130,7 +130,7 @@ impl Shard {
 
     /// Starts the sweep of producers' deadlines, unless it runs. It ends when nobody waits, so an
     /// idle broker has no timer.
-    fn sweep_acks(self: &Rc<Self>) {
+    pub(in crate::shard) fn sweep_acks(self: &Rc<Self>) {
         if self.maintenance.sweeping.replace(true) {
             return;
         }

@@ -38,6 +38,11 @@ impl OpenFiles {
         }
     }
 
+    /// Drops the entries of partitions that have left this core, each of which keeps an allocation.
+    pub(in crate::shard) fn forget_closed(&self) {
+        self.holders.borrow_mut().retain(|partition| partition.strong_count() > 0);
+    }
+
     /// Goes round, at most twice, until `enough`: who was used since the hand came by last time is passed over.
     fn close_idle(&self, enough: impl Fn() -> bool) {
         let mut steps = self.holders.borrow().len() * 2;

@@ -56,6 +56,7 @@ impl Shard {
                 let appended = self.take_partition_data(fetcher, &partition, data);
                 if appended > 0 {
                     bytes += appended;
+                    self.placement.meter.record(&partition, appended);
                     self.write_begins().await;
                     self.write(partition.clone()).await;
                     writing.extend(partition.fetch_position().is_none().then_some(id));

@@ -9,6 +9,7 @@ use crate::base::{BrokerId, ErrorCode, Instant, TopicIdPartition};
 use crate::config::ReplicaSelector;
 use crate::partition::{Fetched, Partition, ReadAsk, Reader, Watch};
 use crate::replication::{FetchPosition, FollowerFetch};
+use crate::shard::placement::locations::Owners;
 use crate::shard::{Shard, ShardIndex};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -109,6 +110,18 @@ impl Entries {
         }
     }
 
+    /// Removes the entries for which `has_left` holds, and returns those that the follower still fetches.
+    fn take_moved(&mut self, has_left: impl Fn(&TopicIdPartition) -> bool) -> Vec<PartitionUpdate> {
+        let mut moved = Vec::new();
+        self.slots.retain(|id, slot| {
+            let has_left = has_left(id);
+            let fetch = has_left.then(|| self.by_slot.remove(slot)?.fetch).flatten();
+            moved.extend(fetch.map(|_| PartitionUpdate { id: *id, fetch }));
+            !has_left
+        });
+        moved
+    }
+
     fn take_changes(&mut self, watch: &Watch, refresh: bool) {
         for changed in watch.take_changed() {
             if let Some(entry) = self.set_pending(changed / 2) {
@@ -137,6 +150,13 @@ impl Sessions {
         self.0.borrow_mut().remove(&key);
     }
 
+    /// Takes the partitions out of a session that `owners` place on another core than `here`. Also says whether any are left.
+    pub(super) fn take_moved(&self, key: SessionKey, owners: &Owners, here: ShardIndex) -> (Vec<PartitionUpdate>, bool) {
+        let sessions = self.0.borrow();
+        let Some(mut entries) = sessions.get(&key).map(|it| it.entries.borrow_mut()) else { return (Vec::new(), false) };
+        (entries.take_moved(|id| owners.of(id) != here), !entries.slots.is_empty())
+    }
+
     /// New metadata may have brought what waiting fetches asked for.
     pub(super) fn retry_pending(&self) {
         for session in self.0.borrow().values().filter(|session| !session.entries.borrow().pending.is_empty()) {
@@ -160,8 +180,8 @@ impl Shard {
             let entries_max = self.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
             for update in updates {
                 let id = update.id;
-                if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || self.partition(&id).is_some()
-                {
+                let is_known = || self.partition(&id).is_some() || self.has_moved_away(&id);
+                if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || is_known() {
                     entries.update(update);
                 } else if update.fetch.is_some() {
                     result.results.push((id, self.absent_for_follower(&id)));
@@ -204,6 +224,10 @@ impl Shard {
                     partition.watches.add(watch, slot * 2 + 1);
                 }
                 self.read_entry(&partition, entry, position, (max_bytes.min(left), served.is_empty()), round).await
+            } else if self.has_moved_away(&entry.id) {
+                // The session's core takes it to the new owner when the move ends.
+                entries.pending.push(slot);
+                continue;
             } else {
                 self.absent_for_follower(&entry.id)
             };
@@ -249,6 +273,7 @@ impl Shard {
         let fetched = partition.read_for_follower(ask, at_least_one && !throttled).await;
         if fetched.records.is_some() {
             self.record_replicated(Side::Leader, &entry.id, fetched.len() as usize);
+            self.placement.meter.record(partition, fetched.len() as usize);
             self.holds_files(partition);
             self.repair_damaged_indexes(partition);
         }

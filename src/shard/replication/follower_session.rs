@@ -9,11 +9,13 @@ use crate::base::local::join_all;
 use crate::base::{Instant, TopicIdPartition};
 use crate::partition::Fetched;
 use crate::ring::runtime;
+use crate::shard::placement::locations::Owners;
 use crate::shard::waits::FetchWait;
 use crate::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often within `replica.lag.time.max.ms` the progress of idle partitions is recorded.
@@ -36,6 +38,8 @@ pub struct FollowerSession {
     key: SessionKey,
     wait: Rc<FetchWait>,
     owners: BTreeMap<ShardIndex, Owner>,
+    /// By which its partitions were given to `owners`. Behind the core's after a move, until the next round.
+    placed_by: Arc<Owners>,
     refreshed_at: Option<Instant>,
 }
 
@@ -44,19 +48,56 @@ impl FollowerSession {
     pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
         let (number, wait) = shard.begin_wait();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
-        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, refreshed_at: None }
+        let placed_by = shard.locations().owners();
+        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
     }
 
     /// Adds, changes or removes a partition with the next fetch.
     pub fn update(&mut self, update: PartitionUpdate) {
-        let owner = self.owners.entry(self.shard.owner_of(&update.id)).or_default();
+        let owner = self.owners.entry(self.placed_by.of(&update.id)).or_default();
         owner.updates.push(update);
         owner.due = true;
     }
 
-    /// The cores that own its partitions.
-    pub fn owners(&self) -> impl Iterator<Item = ShardIndex> {
-        self.owners.keys().copied()
+    /// The owner of each partition that the request updates, or else each owner once.
+    pub fn cores_in_use(&self) -> impl Iterator<Item = ShardIndex> {
+        let least = usize::from(self.owners.values().all(|owner| owner.updates.is_empty()));
+        self.owners.iter().flat_map(move |(core, owner)| std::iter::repeat_n(*core, owner.updates.len().max(least)))
+    }
+
+    /// Gives the partitions that have changed their core to their new owners.
+    async fn follow_moves(&mut self) {
+        self.placed_by = self.shard.locations().owners();
+        let calls = self.owners.keys().map(|core| {
+            let (key, placed_by) = (self.key, self.placed_by.clone());
+            self.shard.call(*core, move |owner| {
+                std::future::ready(owner.replication.sessions.take_moved(key, &placed_by, owner.index))
+            })
+        });
+        let answers = join_all(calls.collect()).await;
+        let (mut updates, mut unsent) = (Vec::new(), Vec::new());
+        for ((core, owner), answer) in std::mem::take(&mut self.owners).into_iter().zip(answers) {
+            let (moved, has_more) = answer.unwrap_or_default();
+            updates.extend(moved);
+            unsent.extend(owner.updates);
+            if has_more {
+                self.owners.insert(core, Owner { updates: Vec::new(), due: owner.due });
+            } else {
+                self.leave(core);
+            }
+        }
+        // The request's own updates are the newer ones.
+        updates.into_iter().chain(unsent).for_each(|update| self.update(update));
+    }
+
+    fn leave(&self, owner: ShardIndex) {
+        let key = self.key;
+        let leave = move |shard: &Rc<Shard>| {
+            shard.replication.sessions.remove(key);
+            shard.waits.remove_watch(key);
+        };
+        // At once on this core: the next round may bring other partitions, and would come before a job in the mailbox.
+        if owner == self.shard.index { leave(&self.shard) } else { self.shard.post(owner, leave) }
     }
 
     /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
@@ -69,7 +110,12 @@ impl FollowerSession {
         let mut results = BTreeMap::new();
         let mut changed = self.wait.take_changed();
         let mut expired = request.deadline <= request.received;
+        let shard = self.shard.clone();
         loop {
+            let moved = shard.locations().next_change();
+            if !shard.locations().is_current(&self.placed_by) {
+                Box::pin(self.follow_moves()).await;
+            }
             self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));
             let cores = self.owners.values().filter(|owner| owner.due).count().max(1) as u32;
             let round = Round { request, epoch: self.epoch, refresh, max_bytes: request.max_bytes / cores };
@@ -78,13 +124,13 @@ impl FollowerSession {
             if urgent || expired || bytes >= request.min_bytes {
                 return results;
             }
-            let timeout = async {
-                runtime::sleep_until(request.deadline).await;
+            let moved_or_expired = async {
+                or(moved, runtime::sleep_until(request.deadline)).await;
                 Vec::new()
             };
-            changed = or(self.wait.changed(), timeout).await;
+            changed = or(self.wait.changed(), moved_or_expired).await;
             // One more round at the end brings the newest high watermarks.
-            (refresh, expired) = (false, changed.is_empty() || self.shard.now().mono >= request.deadline);
+            (refresh, expired) = (false, self.shard.now().mono >= request.deadline);
         }
     }
 
@@ -118,10 +164,7 @@ impl FollowerSession {
 
 impl Drop for FollowerSession {
     fn drop(&mut self) {
-        let (key, owners) = (self.key, self.owners().collect::<Vec<_>>());
-        self.shard.end_wait(key.1, &owners);
-        for owner in owners {
-            self.shard.post(owner, move |shard| shard.replication.sessions.remove(key));
-        }
+        self.shard.end_wait(self.key.1, &[]);
+        self.owners.keys().for_each(|owner| self.leave(*owner));
     }
 }

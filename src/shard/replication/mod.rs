@@ -41,7 +41,7 @@ pub struct Replication {
     sessions: follower_reads::Sessions,
     isr_changes: alter_partition::IsrChanges,
     throttles: throttles::Throttles,
-    refused_batches: RefCell<RefusedBatches>,
+    pub(super) refused_batches: RefCell<RefusedBatches>,
     /// The last renewal of the session whose expiry was logged.
     isolation_logged: Cell<Option<Instant>>,
 }

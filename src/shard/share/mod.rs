@@ -26,7 +26,7 @@ use crate::partition::Partition;
 use queue::Queue;
 use session::{SessionId, ShareSessions};
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -44,6 +44,11 @@ impl ShareQueues {
     /// No queue yet on core `index`; `sessions` are the slots of all cores.
     pub fn new(index: ShardIndex, sessions: Arc<Slots>, budget: Budget) -> Self {
         Self { queues: RefCell::default(), sessions: RefCell::new(ShareSessions::new(index, sessions, budget)) }
+    }
+
+    /// The partitions of this core that share groups read.
+    pub(super) fn partitions(&self) -> BTreeSet<TopicIdPartition> {
+        self.queues.borrow().values().map(|queue| queue.id()).collect()
     }
 }
 
@@ -98,11 +103,6 @@ impl Shard {
     pub fn share_settings(&self, group: &str) -> ShareGroupSettings {
         let own = self.image().config(ResourceType::Group, group);
         self.shared.config.share.for_group(&own)
-    }
-
-    /// Whether a share group reads a partition of this core.
-    pub(super) fn has_share_queue(&self, id: &TopicIdPartition) -> bool {
-        self.share_queues.queues.borrow().values().any(|queue| queue.id() == *id)
     }
 
     /// The queue of `key`, begun where there is none.

@@ -36,6 +36,7 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("group.consumer.heartbeat.interval.ms", &["300"]),
     ("group.consumer.assignment.interval.ms", &["0", "1000"]),
     ("metadata.log.dir", &[LOG_DIRS[0], METADATA_DIR]),
+    ("corelog.move.pause.max.ms", &["4", "100", "100"]),
     ("log.index.interval.bytes", &["256", "4096"]),
     ("log.segment.delete.delay.ms", &["500", "60000"]),
     ("log.flush.offset.checkpoint.interval.ms", &["2000", "60000"]),

@@ -31,6 +31,8 @@ pub const REQUIRED: &[&str] = &[
     "replicas away for longer than delete.retention.ms",
     "replicas reported as lost",
     "replicas reported as well again",
+    "samples after connections changed their core",
+    "samples after partitions changed their core",
     "topics deleted",
     "transactions aborted",
     "transactions committed",

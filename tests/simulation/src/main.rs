@@ -7,6 +7,7 @@ mod disks;
 mod faults;
 mod history;
 mod isolation;
+mod load;
 mod losses;
 mod metadata;
 mod node;

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::table;
-use crate::{coverage, faults, isolation, node, outage, workload};
+use crate::{coverage, faults, isolation, load, node, outage, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -36,6 +36,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         Situation::Reformat => outage::reformat_first(&cluster).await,
         _ => {}
     }
+    let _varying = runtime::spawn(load::vary(cluster.clone()));
     let clients = workload::start(&cluster, situation, has_table);
     let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
     let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };

@@ -21,7 +21,7 @@ pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: Broker
         Err(error) => return respond::failed(ctx, error),
     };
     let named = update(ctx, &mut session, &request);
-    ctx.connection.traffic.follower_fetches(session.owners());
+    ctx.connection.traffic.follower_fetches(ctx.shard.index, session.cores_in_use());
     let super::Limits { min_bytes, max_bytes, deadline } = limits(ctx, &request, FetchAllowance::Unlimited);
     let request = FollowerRequest { replica, broker_epoch, min_bytes, max_bytes, received: ctx.now.mono, deadline };
     let mut results = session.fetch(request).await;

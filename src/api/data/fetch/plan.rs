@@ -282,8 +282,8 @@ fn asked(request: &FetchRequest, by_id: bool) -> Vec<(Key, Cached)> {
                 current_leader_epoch: p.current_leader_epoch,
                 last_fetched_epoch: p.last_fetched_epoch,
                 log_start_offset: p.log_start_offset,
-                told_high_watermark: -1,
-                told_log_start: -1,
+                sent_high_watermark: -1,
+                sent_log_start: -1,
             };
             asked.push((key, cached));
         }

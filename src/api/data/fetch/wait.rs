@@ -11,7 +11,7 @@ use crate::partition::{ConsumerAsk, Fetched, Watch};
 use crate::ring::runtime;
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
-use crate::shard::{CallFuture, Shard, ShardIndex};
+use crate::shard::{CallFuture, Shard};
 use futures_lite::future;
 use std::rc::Rc;
 
@@ -85,6 +85,7 @@ async fn read(
     let shard = &ctx.shard;
     loop {
         let items = plan.reads(due.as_deref(), watch.as_deref_mut());
+        shard.locations().until_settled(items.iter().map(|item| item.id)).await;
         if items.iter().any(|item| item.ask.is_first) {
             plan.note_traffic(ctx, &items);
         }
@@ -96,7 +97,6 @@ async fn read(
         if moved.is_empty() {
             return;
         }
-        shard.until_gate_is_open().await;
         due = Some(moved);
     }
 }
@@ -110,7 +110,7 @@ async fn round(
 ) -> Vec<(usize, Option<Fetched>)> {
     let (home, local) = (shard.index, watch.as_ref().map(|watch| watch.local().clone()));
     if items.iter().all(|item| shard.owner_of(&item.id) == home) {
-        return read_here(shard, items, home, local, max_bytes).await;
+        return read_here(shard, items, local, max_bytes).await;
     }
     let call = |Share { owner, items }: Share<PartitionRead>| {
         let id = watch.as_mut().filter(|_| owner != home).map(|watch| watch.id_for(shard, owner));
@@ -118,11 +118,11 @@ async fn round(
         match local {
             Some(local) => {
                 let shard = shard.clone();
-                CallFuture::Here(Box::pin(async move { read_here(&shard, items, home, Some(local), max_bytes).await }))
+                CallFuture::Here(Box::pin(async move { read_here(&shard, items, Some(local), max_bytes).await }))
             }
             None => shard.call(owner, move |owner| {
                 let watch = id.map(|id| id.on(&owner));
-                async move { read_here(&owner, items, home, watch, max_bytes).await }
+                async move { read_here(&owner, items, watch, max_bytes).await }
             }),
         }
     };
@@ -134,7 +134,6 @@ async fn round(
 async fn read_here(
     shard: &Rc<Shard>,
     items: Vec<Item<PartitionRead>>,
-    home: ShardIndex,
     watch: Option<Rc<Watch>>,
     max_bytes: u32,
 ) -> Vec<(usize, Option<Fetched>)> {
@@ -151,15 +150,13 @@ async fn read_here(
             answers.push((index, (!shard.has_moved_away(&id)).then(absent)));
             continue;
         };
-        if read.is_first {
-            shard.note_asked(&partition, home);
-        }
         if let Some((watch, slot)) = watch.as_ref().zip(read.watch_as) {
             partition.watches.add(watch, slot);
         }
         let mut ask = read.ask;
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
+        shard.placement.meter.record(&partition, fetched.len() as usize);
         shard.holds_files(&partition);
         shard.repair_damaged_indexes(&partition);
         if shard.files_are_scarce() {

@@ -79,7 +79,7 @@ async fn round(
             break;
         }
         // While the owners before were asked a partition may have moved.
-        shard.until_gate_is_open().await;
+        shard.locations().until_settled(share.items.iter().map(|item| item.id)).await;
         if share.items.iter().any(|item| shard.owner_of(&item.id) != share.owner) {
             return Round { answers, is_whole: false };
         }

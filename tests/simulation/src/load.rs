@@ -1,0 +1,27 @@
+//! Varies the load of the cores, so that partitions and connections keep changing their cores during the faults.
+
+use crate::cluster::Cluster;
+use crate::coverage;
+use crate::random::{pause, pick};
+use corelog::ring::sim;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A core with clients polls some thousand times per second, so these range from idle to saturated.
+const POLL_COSTS_US: &[u64] = &[0, 0, 50, 200, 1000];
+
+/// Runs until it is cancelled.
+pub async fn vary(cluster: Rc<Cluster>) {
+    loop {
+        sim::set_poll_cost(Duration::from_micros(pick(POLL_COSTS_US)));
+        pause(200..3000).await;
+        for shard in cluster.nodes.iter().filter(|node| node.machine.is_running()).filter_map(|it| it.broker_shard()) {
+            if shard.stats.connections_moved.get() > 0 {
+                coverage::count("samples after connections changed their core");
+            }
+            if shard.stats.partitions_moved.get() > 0 {
+                coverage::count("samples after partitions changed their core");
+            }
+        }
+    }
+}
