@@ -60,6 +60,10 @@ impl Epochs {
         true
     }
 
+    pub(super) fn prefetch(&self) {
+        self.entries.last().into_iter().for_each(crate::ring::prefetch::value);
+    }
+
     /// The epoch of the record at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|e| e.start <= offset);

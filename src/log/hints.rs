@@ -4,6 +4,7 @@ use super::index::Page;
 use super::walk::BatchPlace;
 use crate::base::Offset;
 use crate::ring::file::File;
+use crate::ring::prefetch;
 use std::collections::VecDeque;
 
 /// Enough for the last few writes and a handful of readers.
@@ -54,6 +55,12 @@ impl Hints {
     /// A read of `segment` stopped in front of `batch`.
     pub(super) fn note_batch(&mut self, segment: Offset, batch: BatchPlace) {
         push_bounded(&mut self.batches, (segment, batch));
+    }
+
+    pub(super) fn prefetch(&self) {
+        let (older, newer) = self.places.as_slices();
+        prefetch::value(older);
+        prefetch::value(newer);
     }
 
     pub(super) fn position(&self, segment: Offset, offset: Offset) -> Option<u32> {

@@ -44,6 +44,10 @@ impl Suspects {
         self.0.any.store(!bases.is_empty(), Ordering::Relaxed);
     }
 
+    pub(super) fn prefetch(&self) {
+        crate::ring::prefetch::value(&self.0.any);
+    }
+
     fn any(&self) -> bool {
         self.0.any.load(Ordering::Relaxed)
     }

@@ -42,6 +42,7 @@ pub mod loss;
 pub mod mend;
 pub mod names;
 mod open;
+mod prefetch;
 mod produced;
 pub mod producers;
 pub mod progress;

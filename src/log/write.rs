@@ -51,6 +51,7 @@ pub struct QueuedBatch {
 /// A segment to close and one to open, before the data is written.
 #[derive(Debug)]
 struct Roll {
+    dir: Arc<Path>,
     base: Offset,
     created: TimestampMs,
     snapshot: Vec<u8>,
@@ -80,9 +81,9 @@ struct Prelude {
 /// holding the log, and must give it back to [`Log::complete_write`] whatever became of it.
 #[derive(Debug)]
 pub struct WriteJob {
-    dir: Arc<Path>,
-    prelude: Option<Prelude>,
-    roll: Option<Roll>,
+    /// Boxed, like `roll`: most jobs have neither, and a job is moved several times.
+    prelude: Option<Box<Prelude>>,
+    roll: Option<Box<Roll>>,
     file: Option<File>,
     position: u64,
     parts: Vec<Bytes>,
@@ -123,7 +124,9 @@ impl Log {
         }
         let roll = match self.queue.front() {
             Some(Queued::Roll { .. }) => match self.queue.pop_front() {
-                Some(Queued::Roll { base, snapshot, created }) => Some(Roll { base, created, snapshot }),
+                Some(Queued::Roll { base, snapshot, created }) => {
+                    Some(Box::new(Roll { dir: self.dir.clone(), base, created, snapshot }))
+                }
                 _ => None,
             },
             _ => None,
@@ -140,7 +143,6 @@ impl Log {
             aborted.extend(batch.aborted);
         }
         let mut job = WriteJob {
-            dir: self.dir.clone(),
             prelude: None,
             file: None,
             position: 0,
@@ -157,44 +159,45 @@ impl Log {
     }
 
     /// Decides where the job writes and what must be done before.
-    fn prepare(&mut self, job: &mut WriteJob) -> Option<Prelude> {
-        let dir = self.dir.clone();
+    fn prepare(&mut self, job: &mut WriteJob) -> Option<Box<Prelude>> {
+        let (dir, last) = (&self.dir, self.segments.len() - 1);
         let rolling = job.roll.is_some();
-        let active = self.active_mut();
+        let active = &mut self.segments[last];
         if rolling {
             active.finish_time_index();
         }
         let mut indexes = Vec::new();
         if rolling || active.offset_index.page_due() || active.time_index.page_due() {
             job.index_bytes = (active.offset_index.tail().len(), active.time_index.tail().len());
-            indexes = index_writes(active, &dir, rolling);
+            indexes = index_writes(active, dir, rolling);
         }
         if !job.aborted.is_empty() {
             let (base, entries) = job.roll.as_ref().map_or((active.base, active.txn_entries()), |roll| (roll.base, 0));
             indexes.push(IndexWrite {
-                path: FileKind::TxnIndex.path(&dir, base),
+                path: FileKind::TxnIndex.path(dir, base),
                 at: u64::from(entries) * txn_index::ENTRY_LEN as u64,
                 bytes: txn_index::encode(&job.aborted),
             });
         }
         let open = match &job.roll {
-            Some(roll) => Some((FileKind::Log.path(&dir, roll.base), OpenMode::Create)),
+            Some(roll) => Some((FileKind::Log.path(dir, roll.base), OpenMode::Create)),
             None => {
                 job.position = u64::from(active.written.size);
                 job.file.clone_from(&active.file);
                 // Creating a segment that was deleted by hand would leave a hole in place of its records.
                 let mode = if job.position == 0 { OpenMode::Create } else { OpenMode::ReadWrite };
-                job.file.is_none().then(|| (active.path(&dir), mode))
+                job.file.is_none().then(|| (active.path(dir), mode))
             }
         };
         let snapshot =
-            job.roll.as_mut().map(|r| (FileKind::Snapshot.path(&dir, r.base), std::mem::take(&mut r.snapshot)));
+            job.roll.as_mut().map(|r| (FileKind::Snapshot.path(dir, r.base), std::mem::take(&mut r.snapshot)));
         let unwritten = std::mem::take(&mut self.epochs_unwritten) | std::mem::take(&mut self.epoch_begun);
         let epochs = unwritten.then(|| self.epochs.encode());
         self.unsynced.epochs |= epochs.is_some();
         let needed = open.is_some() || !indexes.is_empty() || snapshot.is_some() || epochs.is_some();
         let syncs_topic_id = self.unsynced.topic_id_first && job.position == 0;
-        (needed || syncs_topic_id).then_some(Prelude { dir, open, indexes, snapshot, epochs, syncs_topic_id })
+        (needed || syncs_topic_id)
+            .then(|| Box::new(Prelude { dir: dir.clone(), open, indexes, snapshot, epochs, syncs_topic_id }))
     }
 
     /// Takes a job back. On success its batches are written and readable. On failure everything accepted behind them
@@ -292,7 +295,7 @@ impl WriteJob {
         match result {
             Ok(()) => Ok(()),
             Err(error) if errno::is_disk_full(&error) || errno::is_out_of_descriptors(&error) => {
-                match self.cut_torn_tail().await {
+                match Box::pin(self.cut_torn_tail()).await {
                     Ok(()) => Err(WriteError::DiskFull(error)),
                     Err(again) => Err(WriteError::Failed(again)),
                 }
@@ -303,7 +306,7 @@ impl WriteJob {
 
     async fn write(&mut self) -> io::Result<()> {
         if let Some(prelude) = self.prelude.take() {
-            if let Some(file) = runtime::blocking(move || prelude.perform()).await? {
+            if let Some(file) = runtime::blocking(move || Prelude::perform(*prelude)).await? {
                 self.file = Some(file);
             }
         }
@@ -313,7 +316,7 @@ impl WriteJob {
 
     async fn cut_torn_tail(&self) -> io::Result<()> {
         let (file, position) = (self.file.clone(), self.position);
-        let begun = self.roll.as_ref().map(|roll| (self.dir.clone(), roll.base));
+        let begun = self.roll.as_ref().map(|roll| (roll.dir.clone(), roll.base));
         runtime::blocking(move || match begun {
             // What is accepted next may still go to the segment before: a file of a segment that never began would
             // cut that one off at the next start.

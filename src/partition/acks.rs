@@ -3,6 +3,7 @@
 use super::RequiredAcks;
 use crate::base::local::{self, Receiver, Sender};
 use crate::base::{ErrorCode, Instant, Offset};
+use crate::ring::prefetch;
 use std::collections::VecDeque;
 
 /// What a waiting producer is told.
@@ -73,9 +74,15 @@ impl Acks {
         }
     }
 
+    pub fn prefetch(&self) {
+        prefetch::next_slot(self.written.as_slices().0);
+        prefetch::next_slot(self.committed.as_slices().0);
+    }
+
     /// Everyone who waits, with the way to answer them.
     pub fn into_pending(self) -> Vec<(PendingAck, Sender<AckResult>)> {
-        let pending = |acks| move |Waiting { required, deadline, answer }| (PendingAck { required, acks, deadline }, answer);
+        let pending =
+            |acks| move |Waiting { required, deadline, answer }| (PendingAck { required, acks, deadline }, answer);
         let written = self.written.into_iter().map(pending(RequiredAcks::Leader));
         written.chain(self.committed.into_iter().map(pending(RequiredAcks::All))).collect()
     }

@@ -23,6 +23,7 @@ mod follower;
 mod integrity;
 mod leader;
 mod lookup;
+mod prefetch;
 mod read;
 mod retain;
 mod state;
@@ -43,6 +44,7 @@ pub use facts::{FollowerFacts, PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
 pub use integrity::{SuspectLogs, Verdict};
 pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
+pub use prefetch::{PREFETCHED_MAX, prefetch_for_append};
 pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
 

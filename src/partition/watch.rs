@@ -4,6 +4,8 @@ use crate::base::local::Event;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
+const KEPT_CAPACITY_MAX: usize = 8;
+
 /// A fetch's ear on the partitions of one core.
 pub struct Watch {
     changed: RefCell<Vec<usize>>,
@@ -76,12 +78,20 @@ impl Watches {
 
     /// Something a fetch may wait for happened: tells and forgets all watches.
     pub fn fire(&self) {
-        let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-        for (watch, slot) in waiting {
+        let mut waiting = self.waiting.take();
+        for (watch, slot) in waiting.drain(..) {
             if let Some(watch) = watch.upgrade() {
                 watch.fire(slot);
             }
         }
+        // The same readers come back, so a small allocation is kept for them.
+        if waiting.capacity() <= KEPT_CAPACITY_MAX && self.is_empty() {
+            self.waiting.replace(waiting);
+        }
+    }
+
+    pub(super) fn prefetch(&self) {
+        crate::ring::prefetch::value(self.waiting.borrow().as_slice());
     }
 
     /// How many entries are held, dead ones included.

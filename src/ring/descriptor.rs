@@ -3,7 +3,7 @@
 use super::file::OpenMode;
 use super::retry::while_out_of_descriptors;
 use super::sim;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::{fs, io};
 
@@ -24,7 +24,11 @@ impl Descriptor {
             OpenMode::CreateNew => options.read(true).write(true).create_new(true),
             OpenMode::Create => options.read(true).write(true).create(true).truncate(false),
         };
-        while_out_of_descriptors(|| options.open(path)).map(Self::Real)
+        // Otherwise each read that follows an append changes the inode. Only the file's owner may ask for it.
+        let mut open = |flags| while_out_of_descriptors(|| options.custom_flags(flags).open(path));
+        open(libc::O_NOATIME)
+            .or_else(|e| if e.raw_os_error() == Some(libc::EPERM) { open(0) } else { Err(e) })
+            .map(Self::Real)
     }
 
     /// Creates or empties a file, for writing.

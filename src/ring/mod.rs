@@ -35,6 +35,7 @@ pub mod parallel;
 mod passing;
 pub mod plain;
 mod pool;
+pub mod prefetch;
 pub mod probe;
 pub mod process;
 mod reactor;

@@ -1,10 +1,10 @@
 //! The partitions of this core, as handlers reach them.
 
-use super::replication::admission;
 use super::Shard;
+use super::replication::admission;
 use crate::base::{ErrorCode, Instant, Now, TopicIdPartition};
 use crate::log::{AppendOrigin, Verification};
-use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition};
+use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_for_append};
 use crate::record::BatchHeader;
 use crate::ring::runtime;
 use bytes::Bytes;
@@ -26,6 +26,13 @@ impl Shard {
         } else {
             ErrorCode::UnknownTopicOrPartition
         }
+    }
+
+    /// Prepares appends of these batches: see [`crate::ring::prefetch`].
+    pub fn prefetch<'a>(&self, batches: impl Iterator<Item = (TopicIdPartition, &'a [u8])>) {
+        let partitions = self.partitions.borrow();
+        let producer = |records| BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id);
+        prefetch_for_append(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
     }
 
     /// The ordered step of a client's produce.

@@ -24,6 +24,7 @@ mod relocating;
 mod relocation;
 mod relocation_bounds;
 mod relocation_endings;
+mod relocation_load;
 mod relocation_transactions;
 mod served;
 mod starting;

@@ -45,7 +45,7 @@ fn offset_of(answer: &ProduceResponse) -> i64 {
 
 #[test]
 fn pipelined_writes_large_and_small_stay_whole_and_in_order_while_their_connections_move() {
-    let Some(broker) = Broker::of_two_cores(TOPIC, 2) else { return };
+    let Some(broker) = Broker::of_two_cores_with(&["corelog.move.partitions=false"], TOPIC, 2) else { return };
     let mut wires: Vec<(Wire, Vec<i64>)> = (0..CONNECTIONS).map(|n| (connect_to(&broker, n / 2), Vec::new())).collect();
     for (n, (wire, offsets)) in wires.iter_mut().enumerate() {
         for _ in 0..REQUESTS_BEFORE_MOVING {
@@ -83,7 +83,7 @@ fn pipelined_writes_large_and_small_stay_whole_and_in_order_while_their_connecti
 
 #[test]
 fn a_fetch_session_goes_along_with_its_connection() {
-    let Some(broker) = Broker::of_two_cores(TOPIC, 2) else { return };
+    let Some(broker) = Broker::of_two_cores_with(&["corelog.move.partitions=false"], TOPIC, 2) else { return };
     let mut writer = broker.connect();
     for partition in 0..2 {
         offset_of(&writer.call(&write_of(partition, 10), 9));
@@ -126,7 +126,7 @@ fn a_fetch_session_goes_along_with_its_connection() {
 
 #[test]
 fn a_connection_for_heartbeats_moves_to_its_coordinator_unless_it_also_carries_records() {
-    let Some(broker) = Broker::of_two_cores(TOPIC, 2) else { return };
+    let Some(broker) = Broker::of_two_cores_with(&["corelog.move.partitions=false"], TOPIC, 2) else { return };
     let heartbeat = HeartbeatRequest { group_id: "group".into(), ..Default::default() };
     let find = FindCoordinatorRequest { key: "group".into(), ..Default::default() };
     let mut shared = [0, 1].map(|core| connect_to(&broker, core));

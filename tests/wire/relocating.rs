@@ -1,4 +1,4 @@
-//! A producer that draws partitions to the core of its connection, and what tests of that ask a broker.
+//! A producer whose light load makes partitions gather on one core, and what tests of that ask a broker.
 
 use crate::admin::{admin_of, get, sum_of};
 use crate::support::{Broker, Wire, now};
@@ -22,12 +22,12 @@ use std::time::Duration;
 
 pub const TOPIC: &str = "relocated";
 pub const PARTITIONS: usize = 6;
-/// Each core opens half of them, so this many have to come to the core of the connection.
+/// Each core opens half of them, so this many have to move.
 pub const FOREIGN: u64 = PARTITIONS as u64 / 2;
 /// Requests for each partition that are on their way at the same time.
-pub const AT_ONCE: usize = 24;
-/// Bursts after which a partition would have moved: 512 requests in a row are needed, and somewhat more.
-pub const ENOUGH: usize = 30;
+pub const AT_ONCE: usize = 8;
+/// Bursts after which a partition would have moved: that takes two seconds.
+pub const ENOUGH: usize = 50;
 /// More are needed where the cores had no time.
 pub const ROUNDS_MAX: usize = 1_400;
 /// A client's pause between its bursts: cores that are busy take nothing.
@@ -35,8 +35,7 @@ const PAUSE: Duration = Duration::from_millis(60);
 /// Records have one of so many keys.
 pub const KEYS: i32 = 10;
 
-/// Held by each of these tests: cores that share their CPUs with the brokers of others are late with their gates, and each
-/// try in vain doubles what the next one asks for.
+/// Held by each of these tests: moves depend on the load of the cores, which other brokers would distort.
 pub fn alone() -> MutexGuard<'static, ()> {
     static ONE: Mutex<()> = Mutex::new(());
     ONE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -162,7 +161,7 @@ pub fn moved(broker: &Broker) -> u64 {
     sum_of(broker, "corelog_partitions_moved_total")
 }
 
-/// How often all connections waited for a partition that stayed.
+/// How often requests waited for a partition that stayed.
 pub fn moved_in_vain(broker: &Broker) -> u64 {
     sum_of(broker, "corelog_partition_moves_in_vain_total")
 }
@@ -188,7 +187,7 @@ pub fn none_moves(broker: &Broker, mut round: impl FnMut()) {
     assert_eq!((moved(broker), moved_in_vain(broker)), (0, 0), "moved, and tried in vain\n{}", broker.log());
 }
 
-/// Writes until all partitions are on the producer's core.
+/// Writes until all partitions are on one core.
 pub fn move_all(broker: &Broker, producer: &mut Producer) {
     until_moved(broker, FOREIGN, |_| producer.burst(AT_ONCE, 10));
 }

@@ -1,4 +1,4 @@
-//! Partitions that go to the core of the only connection that asks them: no write is lost, doubled or out of order, their
+//! Partitions that change their core: no write is lost, doubled or out of order, their
 //! producers are remembered, and whoever waits for records there gets them.
 
 use crate::relocating::{
@@ -30,7 +30,7 @@ fn delete(wire: &mut Wire) {
 }
 
 #[test]
-fn partitions_go_to_their_only_connection_with_their_producers_and_whoever_waits_for_them() {
+fn partitions_move_with_their_producers_and_whoever_waits_for_them() {
     let _alone = alone();
     const LARGE: usize = 900_000;
     let Some(mut broker) = Broker::of_two_cores(TOPIC, PARTITIONS as i32) else { return };

@@ -1,9 +1,9 @@
-//! Partitions that something binds to their core, that are asked from their old core again, or whose flush is due.
+//! Partitions that something binds to their core, or whose flush is due.
 
 use crate::admin::sum_of;
 use crate::relocating::{
-    AT_ONCE, ENOUGH, FOREIGN, PARTITIONS, Producer, TOPIC, alone, configure, configure_broker, connect_to, fetch,
-    move_all, moved, none_moves, until_moved,
+    AT_ONCE, ENOUGH, FOREIGN, PARTITIONS, Producer, TOPIC, alone, configure, configure_broker, fetch, move_all,
+    none_moves, until_moved,
 };
 use crate::support::{Broker, DEADLINE, Wire};
 use crate::transactions::asked;
@@ -14,9 +14,6 @@ use corelog::protocol::messages::{
 };
 use std::path::Path;
 use std::time::{Duration, Instant};
-
-/// Never moves: its acknowledgements wait for the device. Asked beside the others it keeps a connection on its core.
-const SYNCED: &str = "synced";
 
 #[test]
 fn what_waits_for_its_device_stays_until_it_waits_no_more() {
@@ -93,37 +90,6 @@ fn what_is_on_its_way_to_another_log_dir_stays_until_that_is_over() {
     move_logs(&mut producer.wire, &dirs, &here);
     move_all(&broker, &mut producer);
     producer.repeat_last();
-}
-
-#[test]
-fn partitions_go_back_to_the_core_that_asks_them_again() {
-    let _alone = alone();
-    /// Fewer requests than a connection makes for one other core before it goes there itself.
-    const IN_A_ROW: usize = 8;
-    let Some(broker) = Broker::of_two_cores(TOPIC, PARTITIONS as i32) else { return };
-    broker.connect().create_topic_of(SYNCED, 2);
-    configure(&mut broker.connect(), SYNCED, "flush.messages", Some("1"));
-    let all: Vec<usize> = (0..PARTITIONS).collect();
-    let (mut expected, mut written) = (0, 0);
-    for (core, coming) in [(0, FOREIGN), (1, PARTITIONS as u64), (0, PARTITIONS as u64)] {
-        let mut producer = Producer::over(connect_to(&broker, core), TOPIC, PARTITIONS);
-        let mut anchor = Producer::over(broker.connect(), SYNCED, 2);
-        expected += coming;
-        until_moved(&broker, expected, |_| {
-            for _ in 0..AT_ONCE / IN_A_ROW {
-                // Over the same connection, which asks both cores and so stays on its own.
-                std::mem::swap(&mut anchor.wire, &mut producer.wire);
-                anchor.write_to(&[0, 1], 1, 10);
-                std::mem::swap(&mut anchor.wire, &mut producer.wire);
-                let offsets = producer.write_to(&all, IN_A_ROW, 10);
-                let end = written + i64::from(producer.sequences[0]);
-                let new = end - IN_A_ROW as i64..end;
-                assert!(offsets.iter().all(|offsets| offsets.iter().copied().eq(new.clone())), "{offsets:?}");
-            }
-        });
-        written += i64::from(producer.sequences[0]);
-    }
-    assert_eq!(moved(&broker), expected);
 }
 
 /// A fresh topic's first records are flushed `flush.ms` after they were written, though their partitions move meanwhile.

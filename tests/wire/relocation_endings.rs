@@ -3,8 +3,8 @@
 
 use crate::admin::sum_of;
 use crate::relocating::{
-    AT_ONCE, FOREIGN, KEYS, PARTITIONS, Producer, TOPIC, alone, bytes_of, configure, fetch, moved, offsets,
-    partitions_of, produce, until_moved,
+    AT_ONCE, FOREIGN, KEYS, PARTITIONS, Producer, TOPIC, alone, bytes_of, configure, fetch, offsets, partitions_of,
+    produce, until_moved,
 };
 use crate::support::{Broker, DEADLINE, TWO_CORES, Wire};
 use corelog::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -49,16 +49,13 @@ fn recovery_points(dir: &Path) -> HashMap<usize, i64> {
     text.lines().filter_map(of_line).collect()
 }
 
-/// Asks to stop while partitions move; the number of writes that were acknowledged in each, and whether any was still to
-/// move.
-fn stop_while_moving(broker: &mut Broker, producer: &mut Producer, foreign: u64) -> (Vec<i64>, bool) {
+/// Asks to stop right after partitions have moved, with requests in flight. Returns the acknowledged writes of each.
+fn stop_after_a_move(broker: &mut Broker, producer: &mut Producer) -> Vec<i64> {
     until_moved(broker, 1, |_| producer.burst(AT_ONCE, 10));
     let mut acknowledged: Vec<i64> = producer.sequences.iter().copied().map(i64::from).collect();
-    // Each of these may be what makes its partition move.
     for _ in 0..AT_ONCE {
         (0..producer.sequences.len()).for_each(|partition| producer.post(partition, 10));
     }
-    let moving = moved(broker) < foreign;
     broker.tell_to_stop();
     while let Some((partition, error, offset)) = producer.answer() {
         if error == 0 {
@@ -68,22 +65,20 @@ fn stop_while_moving(broker: &mut Broker, producer: &mut Producer, foreign: u64)
     }
     broker.wait_for_end();
     assert!(!broker.log().contains("recovers the logs"), "{}", broker.log());
-    (acknowledged, moving)
+    acknowledged
 }
 
 #[test]
-fn a_clean_stop_while_partitions_move_keeps_all_that_was_acknowledged() {
+fn a_clean_stop_after_a_move_keeps_all_that_was_acknowledged() {
     let _alone = alone();
     const MANY: usize = 16;
-    const STOPS: usize = 3;
+    const STOPS: usize = 2;
     let directory = tempfile::tempdir().expect("a directory");
     let log_dirs = format!("log.dirs={}", directory.path().display());
     let Some(mut broker) = Broker::of_two_cores_with(&[&log_dirs], TOPIC, MANY as i32) else { return };
     let mut producer = Producer::over(broker.connect(), TOPIC, MANY);
-    let mut stopped = 0;
-    for _ in 0..4 * STOPS {
-        let (acknowledged, moving) = stop_while_moving(&mut broker, &mut producer, MANY as u64 / 2);
-        stopped += usize::from(moving);
+    for _ in 0..STOPS {
+        let acknowledged = stop_after_a_move(&mut broker, &mut producer);
         let recovery_points = recovery_points(directory.path());
         broker.start_again_with(&[TWO_CORES, &[&log_dirs]].concat());
         assert!(!broker.log().contains("recovering"), "a clean stop:\n{}", broker.log());
@@ -96,11 +91,7 @@ fn a_clean_stop_while_partitions_move_keeps_all_that_was_acknowledged() {
         }
         // Who wrote last is remembered.
         producer.repeat_last();
-        if stopped == STOPS {
-            return;
-        }
     }
-    panic!("all partitions had moved before the stop, but {stopped} times of {STOPS}");
 }
 
 /// Moves the beginning of partitions; what it is then.
@@ -181,7 +172,7 @@ fn a_log_dir_that_fails_while_partitions_move_takes_along_its_own_only() {
         let answer: FetchResponse = reader.answer(request, 11).expect("an answer");
         assert_eq!(partitions_of(&answer)[0].error_code, STORAGE_ERROR);
     }
-    // The others go on, and go where they are asked.
+    // The others go on.
     until_moved(&broker, foreign[0].min(foreign[1]), |_| drop(producer.write_to(&healthy, AT_ONCE, 10)));
     let mut batch = BatchBuilder::new(corelog::base::Offset(0));
     batch.append(crate::support::now(), Some(b"key"), Some(b"value"), &[]);

@@ -15,7 +15,7 @@ use std::time::Instant;
 /// Transactions that end while partitions move, besides the two that stay open.
 const ENDING: usize = 40;
 /// So many of them after each burst, from the burst on after which partitions begin to move.
-const AT_A_TIME: usize = 4;
+const AT_A_TIME: usize = 2;
 const MOVES_FROM: usize = 20;
 /// The first version that adds partitions to transactions by writing, and that of its end.
 const PRODUCE: i16 = 12;
@@ -79,7 +79,6 @@ fn open_transactions_go_along_and_markers_find_their_partitions() {
     let mut ending: Vec<Client> = (0..ENDING).map(|n| begun(&broker, &format!("ends-{n}"))).collect();
     let ids: Vec<i64> = ending.iter().map(|client| client.producer.0).collect();
 
-    // Markers are no requests of a connection: the partitions go to the only one that writes.
     let mut producer = Producer::new(&broker);
     let mut left = ending.iter_mut().enumerate();
     let all: Vec<usize> = (0..PARTITIONS).collect();

@@ -23,12 +23,9 @@ const OF_CORE: &[OfCore] = &[
         "Connections moved to the core that owns their partitions.",
         |c| c.connections_moved,
     ),
-    (
-        "corelog_partitions_moved_total",
-        Kind::Counter,
-        "Partitions moved to this core as the load changed.",
-        |c| c.partitions_moved,
-    ),
+    ("corelog_partitions_moved_total", Kind::Counter, "Partitions moved to this core as the load changed.", |c| {
+        c.partitions_moved
+    }),
     (
         "corelog_partition_moves_in_vain_total",
         Kind::Counter,

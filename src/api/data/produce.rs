@@ -12,7 +12,7 @@ use crate::base::topic::is_internal;
 use crate::base::{ErrorCode, TopicIdPartition};
 use crate::log::{Verification, check_produced};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::{AppendAsk, AppendOutcome, RequiredAcks, append_code};
+use crate::partition::{AppendAsk, AppendOutcome, PREFETCHED_MAX, RequiredAcks, append_code};
 use crate::protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use crate::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
@@ -130,11 +130,15 @@ impl Appends {
             is_deferred: false,
             record_errors_max: 0,
         };
-        let (mut items, mut outcomes) = (Vec::with_capacity(1), Vec::with_capacity(1));
+        let (mut items, mut outcomes) = (Vec::new(), Vec::new());
         let image = ctx.shard.borrow_image();
         for topic in request.topic_data.iter() {
             let named = resolve(ctx, &image, &topic);
             let mut partitions = Vec::with_capacity(topic.partition_data.len());
+            if items.is_empty() {
+                items.reserve_exact(topic.partition_data.len());
+                outcomes.reserve_exact(topic.partition_data.len());
+            }
             for PartitionProduceData { index, records } in topic.partition_data.iter() {
                 let records = records.unwrap_or_default();
                 if id.is_none() && is_transactional(&records) {
@@ -276,11 +280,16 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
     let now = shard.now();
     // The order of a partition's batches forbids a yield, so what exceeds the time slice is queued.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
-    let begin = |mut item: Item<AppendAsk>| {
-        item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
-        (item.slot, item.id, shard.append(&item.id, item.ask, now))
-    };
-    let begun: Vec<_> = items.into_iter().map(begin).collect();
+    let (mut begun, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
+    while items.len() > 0 {
+        if has_several {
+            shard.prefetch(items.as_slice().iter().take(PREFETCHED_MAX).map(|item| (item.id, &*item.ask.records)));
+        }
+        for mut item in items.by_ref().take(PREFETCHED_MAX) {
+            item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
+            begun.push((item.slot, item.id, shard.append(&item.id, item.ask, now)));
+        }
+    }
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {
         let mut outcome = appending.finish().await;

@@ -1,6 +1,7 @@
 //! Files: positioned reads and writes, blocking for recovery and asynchronous for the shards.
 
 mod read;
+mod recent_writes;
 mod write;
 
 use super::append::Device;
@@ -11,6 +12,7 @@ use super::file_identity::{FileIdentity, identity_of};
 use super::fs::FsKind;
 use super::reactor::{Core, FileCall, Keep, Owner, Request};
 use nix::sys::statfs;
+use recent_writes::FileTail;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
@@ -78,6 +80,7 @@ struct Inner {
     /// See [`File::cuts`].
     cuts: AtomicU64,
     cold: ColdChunks,
+    tail: FileTail,
     /// For faults.
     #[cfg(test)]
     path: std::path::PathBuf,
@@ -92,6 +95,7 @@ impl Inner {
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             cold: ColdChunks::default(),
+            tail: FileTail::new(),
             #[cfg(test)]
             path: path.to_owned(),
         }
@@ -134,6 +138,13 @@ impl File {
         }
     }
 
+    /// See [`super::prefetch`].
+    pub fn prefetch(&self) {
+        // The reference counts come first.
+        let counts = 2 * size_of::<usize>();
+        super::prefetch::range(Arc::as_ptr(&self.0).cast::<u8>().wrapping_sub(counts), counts + size_of::<Inner>());
+    }
+
     pub(super) fn device(&self) -> &Device {
         &self.0.device
     }
@@ -160,6 +171,7 @@ impl File {
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.cuts.fetch_add(1, Ordering::Release);
         self.0.cold.truncate(len);
+        self.0.tail.forget();
         self.0.file.set_len(len)
     }
 
@@ -207,6 +219,7 @@ impl File {
 
     /// Writes all of `bytes` at `pos`. Blocking.
     pub fn write_at(&self, bytes: &[u8], pos: u64) -> io::Result<()> {
+        self.0.tail.forget();
         self.0.file.write_all_at(bytes, pos)
     }
 

@@ -23,6 +23,9 @@ impl File {
 
     /// Appends a range to `buffer` if all of it is in the page cache. Otherwise returns false, also on errors.
     pub fn read_if_cached(&self, buffer: &mut Buffer, pos: u64, len: usize) -> bool {
+        if self.0.tail.read(buffer, pos, len) {
+            return true;
+        }
         let before = buffer.len();
         let whole = !matches!(self.0.file, Descriptor::Simulated(_))
             && self.read_resident(buffer, pos, len, ColdBytes::PassThrough).is_ok_and(|read| read == len);

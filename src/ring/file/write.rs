@@ -1,6 +1,7 @@
 //! Appends and syncs that do not block the core.
 
 use super::File;
+use crate::base::Instant;
 use crate::ring::AppendPath;
 use crate::ring::descriptor::Descriptor;
 use crate::ring::errno;
@@ -8,8 +9,10 @@ use crate::ring::process::limits;
 use crate::ring::reactor::{Core, FileCall, Keep, SendParts};
 use crate::ring::watchdog;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::io;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Appends to a file of at least this size reserve blocks ahead ...
 const RESERVE_FROM_BYTES: u64 = 4 << 20;
@@ -17,20 +20,38 @@ const RESERVE_FROM_BYTES: u64 = 4 << 20;
 /// deleted or cut.
 const RESERVE_BYTES_MAX: u64 = 8 << 20;
 
+/// A thread has hardly waited within so short a time.
+const WITHOUT_WAIT: Duration = Duration::from_micros(50);
+
+thread_local! {
+    /// When the last write ended, and how often the thread had waited until then.
+    static LAST_WRITE: Cell<Option<(Instant, i64)>> = const { Cell::new(None) };
+}
+
+/// The writes for one request follow each other closely, and share one system call for this.
+fn waits_before_write(now: Instant) -> i64 {
+    let known = LAST_WRITE.get().filter(|(ended, _)| now.since(*ended) < WITHOUT_WAIT);
+    known.map_or_else(limits::thread_waits, |(_, waits)| waits)
+}
+
 impl File {
     /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`]).
     /// Short writes, EINTR and EAGAIN are continued.
     ///
     /// # Errors
     /// Of the write; some of the bytes may have been written. [`errno::is_disk_full`] tells a full disk.
-    pub async fn write_vectored(&self, parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
+    pub async fn write_vectored(&self, parts: Vec<Bytes>, pos: u64) -> io::Result<()> {
         #[cfg(test)]
         crate::ring::fault::check(&self.0.path, crate::ring::fault::Op::Write)?;
         if let Descriptor::Simulated(file) = &self.0.file {
             file.wait_if_busy().await;
             return file.write_at(&parts.concat(), pos);
         }
-        let mut parts = parts;
+        self.0.tail.record(pos, &parts);
+        self.write_parts(parts, pos).await.inspect_err(|_| self.0.tail.forget())
+    }
+
+    async fn write_parts(&self, mut parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
         parts.retain(|part| !part.is_empty());
         while !parts.is_empty() {
             let begun = crate::ring::clock::mono();
@@ -49,7 +70,7 @@ impl File {
                 }
                 _ => {
                     let vectors = SendParts::new(parts);
-                    let waits = self.0.device.is_watched(begun).then(limits::thread_waits);
+                    let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
                     let result = watchdog::watched(self.fd(), || {
                         if self.0.device.reserves_blocks {
                             self.reserve_ahead(pos, vectors.len());
@@ -57,7 +78,9 @@ impl File {
                         self.plain_write(&vectors, pos)
                     });
                     let waited = || waits.map(|before| limits::thread_waits() != before);
-                    self.0.device.plain_write_took(begun, crate::ring::clock::mono(), waited);
+                    let ended = crate::ring::clock::mono();
+                    self.0.device.plain_write_took(begun, ended, waited);
+                    LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
                     (result, vectors)
                 }
             };

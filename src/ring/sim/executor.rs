@@ -177,7 +177,10 @@ pub(super) fn spawn_thread(process: Process, future: impl Future<Output = ()> + 
 }
 
 /// Runs `future` on a new core of the calling process, the one with `index` among `count` that start in a row.
-pub fn spawn_core<T: 'static>((index, count): (usize, usize), future: impl Future<Output = T> + 'static) -> local::Receiver<T> {
+pub fn spawn_core<T: 'static>(
+    (index, count): (usize, usize),
+    future: impl Future<Output = T> + 'static,
+) -> local::Receiver<T> {
     let (sender, result) = local::oneshot();
     let process = Process::current();
     let ended = process.add_core();

@@ -126,13 +126,22 @@ async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, Duration) {
 fn take_report(shard: &Shard, load: f64, measured_for: Duration) -> CoreLoad {
     let (mut topics, mut total, pins) = (IdMap::<Uuid, TopicLoad>::default(), 0, Pins::of(shard));
     let counts = shard.placement.meter.take_counts(shard);
-    shard.placement.meter.reported.replace(counts.iter().map(|(partition, traffic)| (partition.id, *traffic)).collect());
+    shard
+        .placement
+        .meter
+        .reported
+        .replace(counts.iter().map(|(partition, traffic)| (partition.id, *traffic)).collect());
     for (partition, traffic) in counts {
         let (traffic, topic_id) = (u64::from(traffic), partition.id.topic_id);
         total += traffic;
         if !pins.is_permanent(&partition) {
-            let topic =
-                topics.entry(topic_id).or_insert(TopicLoad { topic_id, load: 0.0, traffic: 0, partitions: 0, active: 0 });
+            let topic = topics.entry(topic_id).or_insert(TopicLoad {
+                topic_id,
+                load: 0.0,
+                traffic: 0,
+                partitions: 0,
+                active: 0,
+            });
             (topic.traffic, topic.active) = (topic.traffic + traffic, topic.active + 1);
         }
     }

@@ -183,7 +183,8 @@ async fn send_all(shard: Rc<Shard>, mut waiting: Vec<Assignment>, until: Instant
 
 /// Leaves the partitions that are in use in `waiting`.
 fn send_unused(shard: &Rc<Shard>, waiting: &mut Vec<Assignment>) -> Vec<Assignment> {
-    let (mut transfers, mut moved, pins) = (BTreeMap::<ShardIndex, Transfer>::new(), Moving::default(), Pins::of(shard));
+    let (mut transfers, mut moved, pins) =
+        (BTreeMap::<ShardIndex, Transfer>::new(), Moving::default(), Pins::of(shard));
     waiting.retain(|&(id, to)| {
         if shard.is_stopping() || shard.partition(&id).is_none_or(|partition| pins.is_pinned(&partition)) {
             return false;

@@ -6,7 +6,7 @@ use super::throttles::Side;
 use crate::base::local::Event;
 use crate::base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use crate::log::{EpochEnd, Truncation};
-use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, Partition, Watch};
+use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
 use crate::peer::{Connection, PeerError};
 use crate::protocol::Records;
 use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
@@ -30,6 +30,10 @@ const FAILURES_BEFORE_WARNING: u32 = 10;
 
 type Requested = (TopicIdPartition, FetchPosition);
 
+fn records_of(data: &PartitionData) -> &[u8] {
+    if let Some(Records::Bytes(records)) = &data.records { records } else { &[] }
+}
+
 impl Shard {
     pub(super) async fn take_fetch_response(
         self: &Rc<Self>,
@@ -39,7 +43,14 @@ impl Shard {
     ) -> Result<(), PeerError> {
         let (mut out_of_range, mut writing, mut bytes) = (Vec::new(), Vec::new(), 0);
         for topic in response.responses {
-            for data in topic.partitions {
+            let mut partitions = topic.partitions.into_iter();
+            for step in 0.. {
+                if step % PREFETCHED_MAX == 0 && partitions.len() > 1 {
+                    let next = partitions.as_slice().iter().take(PREFETCHED_MAX);
+                    let id = |partition| TopicIdPartition { topic_id: topic.topic_id, partition };
+                    self.prefetch(next.map(|data| (id(data.partition_index), records_of(data))));
+                }
+                let Some(data) = partitions.next() else { break };
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
                     runtime::yield_now().await;

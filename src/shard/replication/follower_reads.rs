@@ -151,9 +151,16 @@ impl Sessions {
     }
 
     /// Takes the partitions out of a session that `owners` place on another core than `here`. Also says whether any are left.
-    pub(super) fn take_moved(&self, key: SessionKey, owners: &Owners, here: ShardIndex) -> (Vec<PartitionUpdate>, bool) {
+    pub(super) fn take_moved(
+        &self,
+        key: SessionKey,
+        owners: &Owners,
+        here: ShardIndex,
+    ) -> (Vec<PartitionUpdate>, bool) {
         let sessions = self.0.borrow();
-        let Some(mut entries) = sessions.get(&key).map(|it| it.entries.borrow_mut()) else { return (Vec::new(), false) };
+        let Some(mut entries) = sessions.get(&key).map(|it| it.entries.borrow_mut()) else {
+            return (Vec::new(), false);
+        };
         (entries.take_moved(|id| owners.of(id) != here), !entries.slots.is_empty())
     }
 
