@@ -71,8 +71,8 @@ impl Sessions {
     }
 
     /// Whether `id` fell silent at about the same time as the last of `brokers`, before a leader among them could
-    /// commit without it, or left when that one was already silent. `None` if this controller saw none of them fail.
-    pub fn expired_with_last_of(&self, id: BrokerId, brokers: &[BrokerId]) -> Option<bool> {
+    /// commit without it, or shut down when that one was already silent. `None` if this controller saw none of them fail.
+    pub fn expired_or_shut_down_with_last_of(&self, id: BrokerId, brokers: &[BrokerId]) -> Option<bool> {
         let last = brokers.iter().filter_map(|id| self.expired_at.get(id)).max()?;
         let has_left = self.left_at.get(&id).is_some_and(|at| at <= last && last.since(*at) <= self.timeout);
         Some(has_left || self.expired_at.get(&id).is_some_and(|at| last.since(*at) < self.timeout * 2 / 3))

@@ -60,7 +60,7 @@ impl Leaderless {
                 log,
                 standing: standing(&self.state, id),
                 can_lead: broker.is_some_and(|it| it.is_active() && it.is_online(self.state.directory_of(id))),
-                failed_in_outage: sessions.expired_with_last_of(id, &self.state.replicas),
+                failed_in_outage: sessions.expired_or_shut_down_with_last_of(id, &self.state.replicas),
             }
         };
         self.state.replicas.iter().map(replica).collect()
