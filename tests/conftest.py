@@ -126,6 +126,20 @@ def make_cluster(request):
 
 
 @pytest.fixture
+def make_disk():
+    """Ext4 file systems of so many MiB. Name this fixture before those of the nodes, so that they end first."""
+    made = []
+
+    def make(mib):
+        made.append(loopfs.LoopFs(SCRATCH / f"disk-{os.getpid()}-{len(made)}", "ext4", mib))
+        return made[-1]
+
+    yield make
+    for disk in made:
+        disk.remove()
+
+
+@pytest.fixture
 def seed():
     """What is random in a scenario comes from this; `SEED=n` repeats it."""
     chosen = int(os.environ.get("SEED", random.SystemRandom().randrange(1 << 32)))

@@ -1,13 +1,9 @@
 """Clusters of corelog alone, while operators and faults interfere with each other."""
 
-import os
-
 import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from harness.cluster import CORELOG, wait_for
-from harness.loopfs import LoopFs
-from harness.paths import SCRATCH
 from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
@@ -163,15 +159,9 @@ def test_a_group_does_not_inherit_the_offsets_of_a_topic_that_was_deleted_while_
     wait_for(lambda: committed() == ["kept"], lambda: f"only the offset of the kept topic is left: {committed()}", 30)
 
 
-@pytest.fixture
-def small_disk():
-    disk = LoopFs(SCRATCH / f"metadata-{os.getpid()}", "ext4", 16)
-    yield disk
-    disk.remove()
-
-
 @pytest.mark.loop_mount
-def test_a_combined_node_gives_up_its_leaderships_while_its_metadata_disk_is_full(small_disk, make_cluster):
+def test_a_combined_node_gives_up_its_leaderships_while_its_metadata_disk_is_full(make_disk, make_cluster):
+    small_disk = make_disk(16)
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, broker_session_timeout_ms=3000)
     *others, full = [node.combine() for node in cluster.brokers]
     full.configure(metadata_log_dir=small_disk.path / "metadata")

@@ -3,7 +3,6 @@
 Except on a loop device, a lost page cache is imitated by kill -9 and cutting the end off a segment."""
 
 import json
-import os
 import shutil
 import time
 
@@ -11,9 +10,7 @@ import pytest
 from kafka import KafkaProducer
 
 from harness.cluster import CORELOG, wait_for
-from harness.loopfs import LoopFs
 from harness.observe import get, metric
-from harness.paths import SCRATCH
 
 pytestmark = pytest.mark.corelog
 NOT_ENOUGH_REPLICAS, NO_LEADER = 19, -1
@@ -114,15 +111,9 @@ def test_replaced_disks_that_return_first_wait_for_the_one_with_records(cluster)
     assert awaited(cluster) == []
 
 
-@pytest.fixture
-def disk():
-    made = LoopFs(SCRATCH / f"outage-{os.getpid()}", "ext4", 300)
-    yield made
-    made.remove()
-
-
 @pytest.mark.loop_mount
-def test_flushed_records_survive_a_power_cut_on_one_followers_disk(disk, make_cluster):
+def test_flushed_records_survive_a_power_cut_on_one_followers_disk(make_disk, make_cluster):
+    disk = make_disk(300)
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **QUICK)
     cluster[2].log_dirs = [disk.path / "data"]
     cluster[2].format()
