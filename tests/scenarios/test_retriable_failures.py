@@ -1,16 +1,14 @@
 """Requests that meet a full disk or an absent coordinator, and offsets that were stored without a topic id."""
 
-import os
 import struct
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 
 from harness.cluster import CORELOG, wait_for
 from harness.coordinators import NOT_AVAILABLE, NOT_COORDINATOR, NOT_LEADER, OFFSETS, SHARE_STATE, ask_leader, errors
-from harness.loopfs import LoopFs
-from harness.paths import SCRATCH
 from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
@@ -23,20 +21,14 @@ def produce(node, topic, batch, client_id="wire"):
         return connection.ask(0, 9, Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
-@pytest.fixture
-def small_disk():
-    disk = LoopFs(SCRATCH / f"first-batch-{os.getpid()}", "ext4", 64)
-    yield disk
-    disk.remove()
-
-
 @pytest.mark.loop_mount
-def test_a_second_batch_does_not_overtake_a_first_whose_write_failed(small_disk, make_cluster):
+def test_a_second_batch_does_not_overtake_a_first_whose_write_failed(make_disk, make_cluster):
     def send(producer, sequence, size=1):
         batch = DefaultRecordBatchBuilder(2, 0, False, producer, 0, sequence, 1 << 20)
         batch.append(0, None, None, bytes(size), [])
         return produce(cluster[1], "ordered", batch)
 
+    small_disk = make_disk(64)
     cluster = make_cluster(CORELOG, controllers=[])
     cluster[1].log_dirs = [small_disk.path / "data"]
     cluster[1].combine()
@@ -105,6 +97,13 @@ def test_delete_groups_is_answered_while_the_share_coordinator_is_away_and_its_r
     ask_leader(cluster, OFFSETS, 16, 4)
     response = cluster.ask(42, 2, GroupsNames=groups)
     assert all(result["ErrorCode"] in (NOT_AVAILABLE, NOT_COORDINATOR) for result in response["Results"]), response
+    # These ask the share coordinator for each group in turn. A Java client gives up after 30 s.
+    named = [{"GroupId": group, "Topics": [{"TopicName": "queue", "Partitions": [0]}]} for group in groups]
+    with ThreadPoolExecutor() as pool:
+        retried = pool.submit(cluster.ask, 42, 2, timeout=30, GroupsNames=groups)
+        described = pool.submit(cluster.ask, 90, 0, timeout=30, Groups=named)
+    results = retried.result()["Results"] + [group["Topics"][0]["Partitions"][0] for group in described.result()["Groups"]]
+    assert [result["ErrorCode"] in (NOT_AVAILABLE, NOT_COORDINATOR) for result in results] == [True] * 6, results
     cluster.start()
     for group in groups:
         ask_leader(cluster, OFFSETS, 42, 2, GroupsNames=[group])

@@ -138,7 +138,7 @@ async fn partitions(
 async fn summary(ctx: &RequestContext, group: &str, topic: &TopicImage, index: i32) -> Result<Summary, ErrorCode> {
     topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let key = Key::new(group, TopicIdPartition { topic_id: topic.id, partition: index });
-    match ctx.shard.ask_share_coordinator(Request::Summarize(key), || true).await {
+    match ctx.shard.ask_share_coordinator_for_client(Request::Summarize(key), ctx.now.mono).await {
         Answer::Summary(summary) => Ok(summary),
         Answer::Refused(refusal) => Err(refusal.error),
         Answer::Done | Answer::State(..) => Err(ErrorCode::UnknownServerError),

@@ -9,7 +9,6 @@ use crate::coordinator::group::Request as GroupRequest;
 use crate::coordinator::group::share::Initialize;
 use crate::coordinator::share::{Answer, Key, Request};
 use crate::ring::runtime;
-use crate::shard::Shard;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ pub fn initialize(
         let asks = partitions.iter().map(|(topic_id, partition, offset)| {
             Request::Initialize(key(&group, *topic_id, *partition), epoch, *offset)
         });
-        let outcomes = ask_each(&ctx.shard, asks.collect()).await;
+        let outcomes = ask_each(&ctx, asks.collect()).await;
         let error = outcomes.iter().find_map(|outcome| outcome.as_ref().err()).copied();
         let (mut begun, mut failed) = (Vec::new(), Vec::new());
         for ((topic, partition, _), outcome) in partitions.iter().zip(&outcomes) {
@@ -57,7 +56,7 @@ pub async fn delete(
     let (ctx, group) = (ctx.clone(), group.clone());
     runtime::spawn(async move {
         let asks = partitions.iter().map(|(topic_id, partition)| Request::Delete(key(&group, *topic_id, *partition)));
-        let outcomes = ask_each(&ctx.shard, asks.collect()).await;
+        let outcomes = ask_each(&ctx, asks.collect()).await;
         let topics: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
         let mut results = Vec::with_capacity(topics.len());
         let mut done = BTreeSet::new();
@@ -87,8 +86,9 @@ fn key(group: &str, topic_id: Uuid, partition: i32) -> Key {
 }
 
 /// Asks for each share partition; asks again while its coordinator is loading or its topic is being created.
-async fn ask_each(shard: &Rc<Shard>, requests: Vec<Request>) -> Vec<Result<(), ErrorCode>> {
-    let asked = requests.into_iter().map(|request| Box::pin(shard.ask_share_coordinator(request, || true)));
+async fn ask_each(ctx: &RequestContext, requests: Vec<Request>) -> Vec<Result<(), ErrorCode>> {
+    let (shard, arrival) = (&ctx.shard, ctx.now.mono);
+    let asked = requests.into_iter().map(|request| Box::pin(shard.ask_share_coordinator_for_client(request, arrival)));
     let outcome = |answer| match answer {
         Answer::Refused(refusal) => Err(refusal.error),
         Answer::Done | Answer::State(..) | Answer::Summary(_) => Ok(()),

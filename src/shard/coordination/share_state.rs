@@ -3,7 +3,7 @@
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
 use super::{CoordinationChannels, within};
-use crate::base::{ErrorCode, Offset, Uuid};
+use crate::base::{ErrorCode, Instant, Offset, Uuid};
 use crate::coordinator::share::{Answer, Key, Request, Summary};
 use crate::peer::{Connection, PeerError};
 use crate::protocol::messages::{
@@ -30,8 +30,30 @@ const MEMBER_RETRY_TIME: Duration = Duration::from_secs(20);
 impl Shard {
     /// Asks the share coordinator wherever it is. Retries while it moves or loads, as long as `is_wanted`.
     pub async fn ask_share_coordinator(self: &Rc<Self>, request: Request, is_wanted: impl Fn() -> bool) -> Answer {
+        self.ask_share_coordinator_until(request, self.share_retry_deadline(), is_wanted).await
+    }
+
+    /// The same for a client's request that arrived at `arrival`. It may ask for one group or topic after another, and all
+    /// its waits together must end before the client times out.
+    pub async fn ask_share_coordinator_for_client(self: &Rc<Self>, request: Request, arrival: Instant) -> Answer {
+        let limit = arrival.plus(MEMBER_RETRY_TIME);
+        if self.now().mono >= limit {
+            return unavailable();
+        }
+        self.ask_share_coordinator_until(request, self.share_retry_deadline().min(limit), || true).await
+    }
+
+    fn share_retry_deadline(&self) -> Instant {
+        self.now().mono.plus(if self.is_member() { MEMBER_RETRY_TIME } else { STANDALONE_RETRY_TIME })
+    }
+
+    async fn ask_share_coordinator_until(
+        self: &Rc<Self>,
+        request: Request,
+        deadline: Instant,
+        is_wanted: impl Fn() -> bool,
+    ) -> Answer {
         let key = request.key();
-        let deadline = self.now().mono.plus(if self.is_member() { MEMBER_RETRY_TIME } else { STANDALONE_RETRY_TIME });
         let mut pause = RETRY_PAUSE_MIN;
         loop {
             let answer = match self.share_state_partition(&key).and_then(|id| self.remote_leader(&id)) {
