@@ -3,7 +3,7 @@
 use super::config::LogConfig;
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir, random_id};
-use super::files::read_partition_metadata;
+use super::files::{PARTITION_METADATA, read_partition_metadata};
 use super::loss::Loss;
 use super::names::{self, DirKind};
 use super::open::set_aside;
@@ -230,8 +230,9 @@ impl LogDirs {
         Ok(Some(renamed))
     }
 
-    /// [`Self::delete`] for an offline replica. Only a directory with the replica's topic id is deleted. One on a failed
-    /// disk stays there, and the next log of its name goes to another log dir.
+    /// [`Self::delete`] for an offline replica. Records are deleted only under the replica's topic id: without an id they
+    /// are kept as a stray, as in Apache Kafka. A directory on a failed disk stays there, and the next log of its name goes to
+    /// another log dir.
     pub fn delete_unopened(&self, id: &TopicIdPartition, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
         locked(&self.missing).remove(id);
         self.take_loss(id);
@@ -240,11 +241,10 @@ impl LogDirs {
         if !dir.health().has_failed() && fs::exists(&path) {
             match read_partition_metadata(&path) {
                 Ok(found) if found == Some(id.topic_id) => return self.delete(partition),
-                // Its creation has failed, as on a full disk.
-                Ok(None) if fs::read_dir(&path)?.iter().all(|entry| entry.len == 0) => return self.delete(partition),
+                Ok(None) if is_unfinished(&path)? => return self.delete(partition),
                 // Opening the next log of this name deals with it.
-                Ok(_) => return Ok(None),
-                Err(_) => set_aside(dir, &path, partition, None)?,
+                Ok(Some(_)) => return Ok(None),
+                Ok(None) | Err(_) => set_aside(dir, &path, partition, None)?,
             }
         }
         self.free_name(dir, partition);
@@ -256,4 +256,9 @@ impl LogDirs {
         self.remove_place(partition);
         self.opened_or_deleted.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+/// Whether the creation of a log has failed, as on a full disk. It may have left a part of the temporary `partition.metadata`.
+fn is_unfinished(path: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(path)?.iter().all(|entry| entry.len == 0 || entry.name.starts_with(PARTITION_METADATA)))
 }

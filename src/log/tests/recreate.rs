@@ -68,6 +68,18 @@ fn an_offline_replica_is_deleted_if_it_has_the_topic_id_and_else_kept_as_a_stray
 }
 
 #[test]
+fn an_offline_replica_without_a_topic_id_is_deleted_unless_it_has_records() {
+    for (file, suffix) in [("partition.metadata.tmp", "-delete"), ("00000000000000000000.log", "-stray")] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = dirs(&[dir.path()]);
+        drop(open.open_or_create(&wanted(0), now()).unwrap());
+        std::fs::rename(dir.path().join("t-0/partition.metadata"), dir.path().join("t-0").join(file)).unwrap();
+        open.delete_unopened(&wanted(0).id, &wanted(0).name).unwrap();
+        assert_eq!((count_with_suffix(dir.path(), suffix), open.on_disk()), (1, Vec::new()), "{file}");
+    }
+}
+
+#[test]
 fn a_removed_replica_of_a_failed_or_missing_disk_is_created_again_on_a_good_one() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let open = dirs(&[a.path(), b.path()]);
