@@ -105,12 +105,17 @@ impl Replica {
 
     /// A leader still counts this node's previous disk as a voter, while this one has begun a quorum of its own.
     pub(super) fn notice_former_quorum(&mut self, leader: &LeaderHint, addressee: ReplicaKey) {
-        let is_former_disk = addressee.id == self.key().id && !addressee.matches(self.key());
+        let is_former_disk = self.is_former_disk(addressee);
         // A leader elected with any part of this log knows this disk, or has an earlier epoch.
         let is_other_quorum = self.is_only_voter() && leader.epoch >= self.election.epoch;
         if let Some(id) = leader.id.filter(|_| is_former_disk && is_other_quorum && self.log.end().offset.0 > 0) {
             self.supersede(format!("this controller was formatted again, but node {id} leads its former quorum"));
         }
+    }
+
+    /// Whether `key` names this node with another directory id.
+    pub(super) fn is_former_disk(&self, key: ReplicaKey) -> bool {
+        key.id == self.key().id && !key.matches(self.key())
     }
 
     fn supersede(&mut self, why: String) {

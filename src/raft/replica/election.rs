@@ -245,6 +245,10 @@ impl Replica {
     }
 
     pub(super) fn on_end_epoch(&mut self, leader: &LeaderHint, successors: &[ReplicaKey]) -> Result<Body, Refusal> {
+        // This node was formatted as a new quorum. If it took its former quorum's epoch, both would elect a leader in the next.
+        if self.is_only_voter() && successors.iter().any(|successor| self.is_former_disk(*successor)) {
+            return Err(ErrorCode::InvalidVoterKey.into());
+        }
         self.accept_leader(leader)?;
         // As in Kafka: the first successor stands at once, and each later one waits twice as long as the one before.
         let longest = self.config.election_backoff_max;

@@ -283,3 +283,22 @@ fn a_voter_formatted_as_standalone_again_does_not_found_a_second_cluster() {
         assert_eq!(node.replica.is_leader(), leads);
     }
 }
+
+#[test]
+fn a_voter_formatted_as_standalone_again_does_not_take_the_epoch_of_its_former_quorum() {
+    let mut node = Node::leader(1, 1);
+    let successors = vec![voter(2).key, ReplicaKey { directory: Uuid([8; 16]), ..voter(0).key }];
+    let answer = node.ask(Request::EndEpoch { leader: hint(7, Some(1)), successors });
+    assert_eq!((answer, node.replica.election().epoch.0), (Some(ErrorCode::InvalidVoterKey), 2));
+}
+
+#[test]
+fn a_second_leader_of_an_epoch_is_refused() {
+    let mut node = Node::new(3, at(1, 5), false);
+    let begin = |id| Request::BeginEpoch { leader: hint(2, Some(id)), voter: voter(0).key };
+    assert_eq!(node.ask(begin(1)), Some(ErrorCode::None));
+    for request in [begin(2), Request::EndEpoch { leader: hint(2, Some(2)), successors: Vec::new() }] {
+        assert_eq!(node.ask(request), Some(ErrorCode::InvalidRequest));
+    }
+    assert_eq!(node.replica.election().leader, Some(BrokerId(1)));
+}

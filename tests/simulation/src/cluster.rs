@@ -78,6 +78,8 @@ pub struct Cluster {
     pub has_lost_files: Cell<bool>,
     /// The same for a voter.
     pub has_emptied_voter: Cell<bool>,
+    /// A voter was formatted as a quorum of its own, so an epoch may have two leaders.
+    pub has_had_second_quorum: Cell<bool>,
     /// More metadata was committed.
     pub changed: Event,
     metadata: RefCell<Metadata>,
@@ -133,8 +135,18 @@ impl Cluster {
             _ => choose_nodes(brokers, situation),
         };
         nodes.iter().for_each(Node::start);
-        let (history, healed, has_lost_files, has_emptied_voter, changed, metadata) = Default::default();
-        Rc::new(Self { nodes, history, healed, has_lost_files, has_emptied_voter, changed, metadata })
+        let (history, healed, has_lost_files, has_emptied_voter, has_had_second_quorum, changed, metadata) =
+            Default::default();
+        Rc::new(Self {
+            nodes,
+            history,
+            healed,
+            has_lost_files,
+            has_emptied_voter,
+            has_had_second_quorum,
+            changed,
+            metadata,
+        })
     }
 
     pub fn is_standalone(&self) -> bool {
@@ -163,7 +175,7 @@ impl Cluster {
     pub fn start_again(&self, node: &Node) {
         // The last chance to look into the old process.
         drop(self.metadata());
-        check_responses(node);
+        check_responses(node, self.has_had_second_quorum.get());
         node.start();
     }
 
@@ -298,7 +310,7 @@ impl Cluster {
     /// The last checks and counts of a seed.
     pub fn finish(&self) {
         for node in &self.nodes {
-            check_responses(node);
+            check_responses(node, self.has_had_second_quorum.get());
             // The log is too small to roll, so only a fetched snapshot makes it begin later.
             if replica_log::read(node.machine, METADATA_PARTITION_DIR).first().is_some_and(|(it, _)| it.offset > 0) {
                 count("metadata snapshots fetched");
@@ -308,10 +320,12 @@ impl Cluster {
 }
 
 /// Correct nodes give a controller no reason for certain errors.
-fn check_responses(node: &Node) {
+fn check_responses(node: &Node, has_had_second_quorum: bool) {
     use ErrorCode::*;
     for (api, code, _) in node.controller_shard().map(|shard| shard.stats.apis.errors()).unwrap_or_default() {
         match (api, ErrorCode::from_wire(code)) {
+            // A voter that has stored the other quorum's leader refuses its own until the next epoch.
+            (ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch, InvalidRequest) if has_had_second_quorum => {}
             (_, error @ (InvalidRequest | InvalidRegistration | UnknownServerError | UnsupportedVersion)) => {
                 panic!("controller {} answered {api:?} with {error}", node.id);
             }

@@ -75,6 +75,7 @@ pub async fn reformat_first(cluster: &Cluster) {
     tracing::info!("FAULT Reformat, node {}", stranger.id);
     cluster.has_lost_files.set(true);
     cluster.has_emptied_voter.set(true);
+    cluster.has_had_second_quorum.set(true);
     cluster.nodes.iter().for_each(|node| node.may_exit(true));
     stranger.is_stranger.set(true);
     disks::replace(stranger, &Quorum::Standalone);
