@@ -35,7 +35,8 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
 /// Opens everything and serves. Returns early when the broker is asked to stop meanwhile.
 async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     let admin = startup::begin(shard).await?;
-    let log = open(shard, startup.peeked.take()).await?;
+    let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
+    let log = log.map_err(|error| Failure(error.to_string()))?;
     let image = Arc::new(log.image().clone());
     shard.take_metadata_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
@@ -44,7 +45,8 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     }
     let delta = Arc::new(MetadataDelta::all_of(&image));
     shard.publish(image, delta).await;
-    register(shard).await?;
+    let Some(registered) = register(shard).await else { return Ok(()) };
+    registered.map_err(|error| Failure(format!("this broker cannot be registered in the metadata log: {error}")))?;
     shard.cordon_at_start();
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
@@ -66,34 +68,30 @@ async fn keep_missing_partitions(shard: &Rc<Shard>, image: &Arc<MetadataImage>, 
 
 /// Reads what there is and begins a new epoch with this node as leader.
 /// `peeked` is what the checks before the start read.
-async fn open(shard: &Shard, peeked: Option<Peeked>) -> Result<MetadataLog, Failure> {
-    let config = StoreConfig::of(&shard.shared.config);
-    let failed = |e: StoreError| Failure(e.to_string());
+async fn open(config: StoreConfig, peeked: Option<Peeked>) -> Result<MetadataLog, StoreError> {
     let now = clock::now();
-    let replayed = runtime::blocking(move || MetadataLog::replay(config, now, peeked)).await.map_err(failed)?;
-    replayed.lead(clock::now()).await.map_err(failed)
+    let replayed = runtime::blocking(move || MetadataLog::replay(config, now, peeked)).await?;
+    replayed.lead(clock::now()).await
 }
 
 /// Registers this start of the broker, fenced, then unfences it and has it lead its partitions: its epoch is the
-/// offset of its own registration (KIP-631).
-async fn register(shard: &Rc<Shard>) -> Result<(), Failure> {
-    let start = broker_start(&shard.shared);
-    let node = start.id;
-    // Before the directories are registered: where each log lies decides later which directory is missed.
-    let dirs = shard.shared.log_dirs.clone();
-    let recorded =
-        shard.change_metadata(move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await;
-    recorded.map_err(refused)?;
-    let registered = shard.change_metadata(move |image, now| register_broker(image, &start, now.next_offset)).await;
-    let unfenced = match registered {
-        Ok(_epoch) => shard.change_metadata(move |image, _| unfence_broker(image, node)).await,
-        Err(e) => Err(e),
+/// offset of its own registration (KIP-631). `None` if it has to end meanwhile.
+async fn register(shard: &Rc<Shard>) -> Option<Result<(), ErrorCode>> {
+    let node = shard.shared.identity.node_id;
+    let fenced = async || {
+        let (start, dirs) = (broker_start(&shard.shared), shard.shared.log_dirs.clone());
+        // Before the directories are registered: where each log lies decides later which directory is missed.
+        shard.change_metadata(move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await?;
+        shard.change_metadata(move |image, now| register_broker(image, &start, now.next_offset)).await
     };
-    unfenced.map_err(refused)
-}
-
-fn refused(error: ErrorCode) -> Failure {
-    Failure(format!("this broker cannot be registered in the metadata log: {error}"))
+    let unfence = async || shard.change_metadata(move |image, _| unfence_broker(image, node)).await;
+    // Any other failure of the metadata log has the same code, but also ends the broker.
+    let lacks_space = |error: &ErrorCode| *error == ErrorCode::KafkaStorageError;
+    let dir = &shard.shared.config.metadata_log_dir;
+    match startup::retry_while_full(shard, dir, lacks_space, fenced).await? {
+        Ok(_epoch) => startup::retry_while_full(shard, dir, lacks_space, unfence).await,
+        Err(error) => Some(Err(error)),
+    }
 }
 
 /// What this start of the broker registers.

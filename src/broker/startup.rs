@@ -5,13 +5,15 @@ use super::controller::QuorumEvent;
 use crate::admin::Admin;
 use crate::log::dir::LogDir;
 use crate::metadata::MetadataImage;
-use crate::metadata::store::Peeked;
+use crate::metadata::store::{Peeked, StoreConfig, StoreError};
 use crate::network::{self, BoundListener};
 use crate::ring::mailbox::Receiver;
 use crate::ring::{clock, runtime};
 use crate::shard::{Shard, ShardIndex};
 use crate::storage::KnownDirs;
 use futures_lite::future::or;
+use std::fmt::Display;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +21,8 @@ use std::time::Duration;
 
 /// A stop during recovery takes effect within a second.
 const CLOSE_RECOVERED_WITHIN: Duration = Duration::from_millis(500);
+/// The pause after a step that found no disk space.
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What was found out before the cores started.
 #[derive(Default)]
@@ -43,6 +47,37 @@ pub async fn unless_ending<T>(shard: &Shard, step: impl Future<Output = T>) -> O
         None
     };
     or(ending, async { Some(step.await) }).await
+}
+
+/// Repeats `step` while it fails for lack of space in `dir`. `None` if the node has to end meanwhile.
+pub async fn retry_while_full<T, E: Display>(
+    shard: &Shard,
+    dir: &Path,
+    lacks_space: impl Fn(&E) -> bool,
+    mut step: impl AsyncFnMut() -> Result<T, E>,
+) -> Option<Result<T, E>> {
+    loop {
+        let error = match step().await {
+            Err(error) if lacks_space(&error) => error,
+            outcome => return Some(outcome),
+        };
+        let pause = async {
+            tracing::error!(dir = %dir.display(), %error, "the disk is full; startup is waiting for free space");
+            runtime::sleep(SPACE_RETRY_INTERVAL).await;
+        };
+        unless_ending(shard, pause).await?;
+    }
+}
+
+/// [`retry_while_full`] for a step that opens the metadata log. Only its first attempt gets `peeked`, as it may change the files.
+pub async fn open_metadata_log<T>(
+    shard: &Shard,
+    mut peeked: Option<Peeked>,
+    open: impl AsyncFn(StoreConfig, Option<Peeked>) -> Result<T, StoreError>,
+) -> Option<Result<T, StoreError>> {
+    let config = StoreConfig::of(&shard.shared.config);
+    let attempt = async || open(config.clone(), peeked.take()).await;
+    retry_while_full(shard, &config.dir, StoreError::lacks_space, attempt).await
 }
 
 /// Starts the admin listener and loads the keys.

@@ -35,11 +35,20 @@ fn had_records(dirs: &LogDirs, name: &TopicPartition) -> bool {
     dirs.dirs().iter().any(|dir| dir.checkpoint(name).high_watermark > Offset::ZERO)
 }
 
+/// What [`reconcile`] leaves to do before any log is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checkpoints {
+    /// Nothing.
+    Current,
+    /// The files have offsets of logs that are gone. A new log of the same name must not get them after a crash.
+    MustBeWritten,
+}
+
 /// Prepares the directories for opening the replicas of `image`, which is up to date. Blocking.
 ///
 /// # Errors
 /// Why this broker must not serve.
-pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Result<(), String> {
+pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Result<Checkpoints, String> {
     takeover::check_acls(config, image)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     check_several_dirs(config.log_dirs.len(), image)?;
     let node = BrokerId(config.node.node_id);
@@ -65,17 +74,12 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     if empty > 0 {
         tracing::warn!("{empty} replicas have no log in log.dirs: they start empty and are copied from their leaders");
     }
-    if empty > 0 || dirs.on_disk().len() < on_disk.len() {
-        // A new log must not meet the offsets of an old one after a crash.
-        for dir in dirs.dirs() {
-            dir.write_checkpoints().map_err(|error| format!("log dir {}: {error}", dir.path().display()))?;
-        }
-    }
     if !offline.is_empty() {
         tracing::error!("{} replicas are offline until the broker starts with all of log.dirs usable", offline.len());
     }
     dirs.set_missing(offline);
-    Ok(())
+    let are_logs_gone = empty > 0 || dirs.on_disk().len() < on_disk.len();
+    Ok(if are_logs_gone { Checkpoints::MustBeWritten } else { Checkpoints::Current })
 }
 
 /// Notes the replicas that had records and start empty, where the controller might still elect them.

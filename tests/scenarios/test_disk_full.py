@@ -9,9 +9,10 @@ import urllib.error
 import urllib.request
 
 import pytest
+from harness.cluster import CORELOG
 from harness.loopfs import KINDS, LoopFs
 from harness.paths import SCRATCH
-from harness.process import Late
+from harness.process import Late, until_logs
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.errors import KafkaError, KafkaStorageError
@@ -21,6 +22,7 @@ pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 CYCLES = int(os.environ.get("DISK_FULLS", 3))
 #: XFS is not made smaller
 MIB = {"ext4": 48, "xfs": 320}
+WAITING = "startup is waiting for free space"
 
 
 @pytest.fixture(params=KINDS)
@@ -103,7 +105,7 @@ class Filler:
     def __init__(self, disk):
         self.path = disk.path / "filler"
         with open(self.path, "wb", buffering=0) as file:
-            for size in (1 << 20, 4096):
+            for size in (1 << 20, 4096, 1024):
                 try:
                     while file.write(bytes(size)) == size:
                         pass
@@ -208,3 +210,36 @@ def test_a_broker_stops_and_starts_on_a_full_disk(disk, make_broker):
     again.acknowledged = writer.acknowledged
     again.until_taken()
     assert read_all(broker, "t") == again.acknowledged
+
+
+def test_a_standalone_node_waits_for_space_to_open_its_metadata_log_and_to_register(make_disk, make_broker):
+    disk = make_disk(48)
+    broker = make_broker(log_dirs=disk.path / "data").start()
+    admin = KafkaAdminClient(bootstrap_servers=broker.address)
+    admin.create_topics([NewTopic("t", 600, 1)])
+    admin.close()
+    broker.stop()
+    filler = Filler(disk)
+    broker.start(until=WAITING).stop()
+    broker.start(until=WAITING)
+    logged = broker.log.stat().st_size
+    # Enough for a new epoch, but not for the records that make the broker the leader of all partitions.
+    os.truncate(filler.path, filler.path.stat().st_size - 8192)
+    until_logs("KAFKA_STORAGE_ERROR", broker.log, logged, broker.process, within=60)
+    filler.remove()
+    until_logs("ready\n", broker.log, logged, broker.process, within=60)
+    writer = Writer(broker, "t")
+    writer.until_taken()
+    assert read_all(broker, "t") == writer.acknowledged
+
+
+def test_a_controller_and_a_member_wait_for_space_to_open_their_metadata_logs(make_disk, make_cluster):
+    disk, cluster = make_disk(16), make_cluster(CORELOG, controllers=[CORELOG])
+    for node in cluster.nodes:
+        node.configure(metadata_log_dir=disk.path / f"metadata-{node.id}").format()
+    filler = Filler(disk)
+    for node in cluster.nodes:
+        node.start(wait=False)
+        until_logs(WAITING, node.log, 0, node.process, within=60)
+    filler.remove()
+    cluster.start().create_topic("t", [[1]])

@@ -8,7 +8,7 @@ mod registration;
 use super::Failure;
 use super::startup::{self, Startup};
 use crate::metadata::loader::Loader;
-use crate::metadata::store::{self, Peeked, StoreConfig};
+use crate::metadata::store::{self, Peeked};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::peer::{Connection, Node};
 use crate::raft::{Endpoint, Quorum, QuorumConfig, QuorumHost};
@@ -68,8 +68,9 @@ impl Controller {
             endpoints.collect(),
         )
         .map_err(Failure)?;
-        let quorum =
-            Quorum::open(config, StoreConfig::of(&shared.config), startup.peeked.take()).await.map_err(Failure)?;
+        let open = async |store, peeked| Quorum::open(config.clone(), store, peeked).await;
+        let Some(quorum) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
+        let quorum = quorum.map_err(|error| Failure(error.to_string()))?;
         let _control = shard.start_control(quorum.clone(), bootstrap);
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.

@@ -20,13 +20,13 @@ use crate::base::Uuid;
 use crate::base::local::Event;
 use crate::config::MemberConfig;
 use crate::metadata::MetadataImage;
-use crate::metadata::store::{ObservedLog, Peeked, StoreConfig};
+use crate::metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
 use crate::raft::{Driver, ObserverConfig};
-use crate::ring::clock;
 use crate::ring::runtime::{self, Task};
+use crate::ring::{clock, errno};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::{Ending, Shard, ShardIndex, repair};
-use crate::storage;
+use crate::storage::{self, member::Checkpoints};
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeSet;
@@ -118,14 +118,21 @@ impl Member {
             startup.quorum_events.take().map(|events| runtime::spawn(self.clone().follow_own_controller(events)));
         let admin = startup::begin(shard).await?;
         if tasks.observer.is_none() {
-            tasks.observer = Some(self.observe(startup.peeked.take()).await?);
+            let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open_log).await else {
+                return Ok(());
+            };
+            let log = log.map_err(|error| Failure(storage::member::unusable_metadata(&shard.shared.config, &error)))?;
+            tasks.observer = Some(self.observe(log));
         }
         tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
         let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
         self.facts().state = BrokerState::Recovery;
         let (shared, known) = (shard.shared.clone(), image.clone());
         let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
-        runtime::blocking(reconcile).await.map_err(Failure)?;
+        if runtime::blocking(reconcile).await.map_err(Failure)? == Checkpoints::MustBeWritten {
+            let Some(written) = write_checkpoints(shard).await else { return Ok(()) };
+            written?;
+        }
         if !startup::open_logs(shard, &image).await {
             return Ok(());
         }
@@ -167,24 +174,40 @@ impl Member {
         self.committed.borrow().clone().filter(|image| image.broker(node).is_some_and(|own| own.epoch == epoch))
     }
 
-    async fn observe(self: &Rc<Self>, peeked: Option<Peeked>) -> Result<Task<()>, Failure> {
+    fn observe(self: &Rc<Self>, log: ObservedLog) -> Task<()> {
         let shared = &self.shard.shared;
-        let (store, now) = (StoreConfig::of(&shared.config), clock::now());
         let config = ObserverConfig {
             node_id: shared.identity.node_id,
             cluster_id: shared.identity.cluster_id.clone(),
             directory_id: shared.identity.metadata_directory_id,
             member: self.config.clone(),
         };
-        let log = runtime::blocking(move || ObservedLog::open(store, now, peeked)).await;
-        let log = log.map_err(|error| Failure(storage::member::unusable_metadata(&shared.config, &error)))?;
         let member = self.clone();
-        Ok(runtime::spawn(async move {
+        runtime::spawn(async move {
             match Driver::run(member.clone(), config, log).await {
                 Ok(()) => {}
                 Err(why) if member.closing.get() => tracing::error!(error = %why, "closing the metadata log failed"),
                 Err(why) => member.shard.end(Ending::Failed(why)),
             }
-        }))
+        })
     }
+}
+
+async fn open_log(store: StoreConfig, peeked: Option<Peeked>) -> Result<ObservedLog, StoreError> {
+    let now = clock::now();
+    runtime::blocking(move || ObservedLog::open(store, now, peeked)).await
+}
+
+/// `None` if the broker has to end while it waits for disk space.
+async fn write_checkpoints(shard: &Shard) -> Option<Result<(), Failure>> {
+    for (index, dir) in shard.shared.log_dirs.dirs().iter().enumerate() {
+        let write = async || {
+            let dirs = shard.shared.log_dirs.clone();
+            runtime::blocking(move || dirs.dirs()[index].write_checkpoints()).await
+        };
+        if let Err(error) = startup::retry_while_full(shard, dir.path(), errno::is_disk_full, write).await? {
+            return Some(Err(Failure(format!("log dir {}: {error}", dir.path().display()))));
+        }
+    }
+    Some(Ok(()))
 }

@@ -5,6 +5,7 @@ use crate::log::{AppendError, WriteError};
 use crate::metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 use crate::metadata::image::ApplyError;
 use crate::protocol::EncodeError;
+use crate::ring::errno;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -41,6 +42,11 @@ impl StoreError {
     /// True where a change found no space, and the log is as it was before.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Write(WriteError::DiskFull(_)))
+    }
+
+    /// [`Self::is_disk_full`], or another file of the log found no space. The same step may succeed later.
+    pub fn lacks_space(&self) -> bool {
+        self.is_disk_full() || matches!(self, Self::Io(_, error) if errno::is_disk_full(error))
     }
 
     pub(super) fn io(path: &Path, error: io::Error) -> Self {

@@ -7,7 +7,7 @@ use crate::metadata::store::disk_marker::Verdict;
 use crate::metadata::store::{Peeked, QuorumState, SnapshotFile, StoreConfig, StoreError, VoterLog, disk_marker};
 use crate::raft::driver::DELETE_DELAY;
 use crate::raft::replica::{DiskState, Election, Event, Rewrite};
-use crate::ring::{clock, errno, runtime};
+use crate::ring::{clock, runtime};
 use futures_lite::future::{or, pending};
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,10 +28,6 @@ pub(super) struct Pending {
     /// What the disk marker says, and when it was replaced.
     marked: Option<(Offset, Instant)>,
     is_marked_superseded: bool,
-}
-
-fn is_disk_full(error: &StoreError) -> bool {
-    error.is_disk_full() || matches!(error, StoreError::Io(_, error) if errno::is_disk_full(error))
 }
 
 async fn open_log(store: &StoreConfig, peeked: Option<Peeked>) -> Result<VoterLog, StoreError> {
@@ -78,7 +74,7 @@ impl Quorum {
             self.snapshot_ended(task.await).await;
         }
         match self.close().await {
-            Err(error) if !is_disk_full(&error) => self.state.borrow_mut().end(Err(error.to_string())),
+            Err(error) if !error.lacks_space() => self.state.borrow_mut().end(Err(error.to_string())),
             _ => {}
         }
     }
@@ -88,7 +84,7 @@ impl Quorum {
             let wake = or(self.stepped.listen(), self.changed.listen());
             let was_full = self.state.borrow().replica.is_disk_full();
             match self.write_pending(snapshot).await {
-                Err(error) if is_disk_full(&error) => {
+                Err(error) if error.lacks_space() => {
                     tracing::error!(dir = %self.dir.display(), %error, "the metadata log is waiting for disk space");
                     self.step(Event::DiskFull(true));
                     runtime::sleep(RETRY_INTERVAL).await;

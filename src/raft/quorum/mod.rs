@@ -82,9 +82,12 @@ impl State {
 
 impl Quorum {
     /// Recovers the log; `peeked` is what the checks before the start read. Nothing is sent until [`Self::run`].
-    pub async fn open(config: QuorumConfig, store: StoreConfig, peeked: Option<Peeked>) -> Result<Rc<Self>, String> {
-        let (log, found): (VoterLog, DiskState) =
-            disk::open(&store, peeked).await.map_err(|error| error.to_string())?;
+    pub async fn open(
+        config: QuorumConfig,
+        store: StoreConfig,
+        peeked: Option<Peeked>,
+    ) -> Result<Rc<Self>, StoreError> {
+        let (log, found): (VoterLog, DiskState) = disk::open(&store, peeked).await?;
         let mut seed = [0; 8];
         process::random_bytes(&mut seed);
         let state = State {

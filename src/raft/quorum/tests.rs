@@ -207,7 +207,7 @@ fn committed_topics_survive_power_cuts_partitions_and_emptied_disks() {
 fn alone(dir: &Path, test: impl AsyncFnOnce(&Quorum)) -> Result<(), String> {
     runtime::block_on_test(async {
         let ((config, store), host) = (configs(1, dir, "1@127.0.1.1:9093"), Rc::<Host>::default());
-        let quorum = Quorum::open(config, store, None).await?;
+        let quorum = Quorum::open(config, store, None).await.map_err(|error| error.to_string())?;
         let running = runtime::spawn(quorum.clone().run(host.clone()));
         until("the election", || quorum.active_epoch()).await;
         test(&quorum).await;

@@ -51,7 +51,7 @@ pub struct Full {
 /// Half of the time another writer takes whatever the broker frees.
 pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
     let machine = node.machine;
-    node.note_full();
+    node.has_had_disk_fault.set(true);
     machine.fill_mount(mount, Some(free_bytes));
     count("disks filled");
     let take_all = async move {
@@ -67,7 +67,7 @@ pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
 }
 
 /// Whether the mount was filled, and has not got room again.
-pub fn is_limited(machine: Machine, mount: &str) -> bool {
+fn is_limited(machine: Machine, mount: &str) -> bool {
     machine.with_disk(|| fs::free_and_total_bytes(Path::new(mount))).is_ok_and(|(free, total)| free < total)
 }
 

@@ -1,8 +1,7 @@
 //! One machine with a broker, a controller or both, and a look into its running process.
 
-use crate::disks;
 use crate::losses::Losses;
-use crate::replica_log::{LOG_DIRS, METADATA_DIR, MOUNTS};
+use crate::replica_log::{LOG_DIRS, METADATA_DIR};
 use corelog::base::local::Event;
 use corelog::base::{BrokerId, Uuid};
 use corelog::config::Config;
@@ -56,8 +55,6 @@ struct Process {
     session: Cell<Option<broker::Session>>,
     /// Why it exited, if that is allowed and it has to be started again.
     allowed_exit: Cell<Option<&'static str>>,
-    /// One of its disks was full before it was ready.
-    started_on_full_disk: Cell<bool>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
     /// It may refuse to follow controllers that have lost metadata.
@@ -128,7 +125,6 @@ impl Node {
         let session = process.session.take().filter(|_| machine.has_power());
         process.handle.take();
         process.allowed_exit.take();
-        process.started_on_full_disk.set(MOUNTS.iter().any(|mount| disks::is_limited(machine, mount)));
         process.asked_to_stop.set(false);
         if !machine.has_power() {
             self.forget_incarnations();
@@ -148,9 +144,6 @@ impl Node {
                 Err(failure) if failure.0.contains("has registered with node.id") => {
                     process.allowed_exit.set(Some("exits after a delayed registration"));
                 }
-                Err(failure) if failure.0.contains("No space left") && process.started_on_full_disk.get() => {
-                    process.allowed_exit.set(Some("starts that failed on a full disk"));
-                }
                 Err(failure) if process.may_exit.get() => tracing::info!("node {id} exited: {failure}"),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }
@@ -159,12 +152,6 @@ impl Node {
 
     pub fn allowed_exit(&self) -> Option<&'static str> {
         self.process.allowed_exit.get()
-    }
-
-    pub fn note_full(&self) {
-        self.has_had_disk_fault.set(true);
-        let is_ready = self.process.handle.borrow().as_ref().is_some_and(|it| it.ready.load(Ordering::Relaxed));
-        self.process.started_on_full_disk.update(|was| was || !is_ready);
     }
 
     /// Whether the power was ever cut, or the disk replaced.
