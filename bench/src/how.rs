@@ -40,6 +40,9 @@ pub struct Setting {
     /// Number of cores a broker may use, starting at the first; default: all.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub cores: Option<u32>,
+    /// Number of corelog's shards, which may exceed its cores; default: one per core. Other brokers ignore it.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub shards: Option<u32>,
     /// Memory limit in MB, including page cache, enforced by a cgroup (needs root).
     #[arg(long)]
     pub memory: Option<u64>,

@@ -89,6 +89,8 @@ pub struct Setup {
     pub group: Option<PathBuf>,
     /// It may use the first so many cores; `None`: all.
     pub cores: Option<usize>,
+    /// `corelog.shards`; `None`: one per core.
+    pub shards: Option<u32>,
     /// How the load connects.
     pub security: Security,
     /// Lines of its file, beside ports and dirs.
@@ -137,6 +139,7 @@ impl Server {
             Kind::Corelog(binary) => {
                 let (binary, dir) = (binary.clone(), dir.clone());
                 properties.extend(setup.cores.map(|cores| ("corelog.cores".into(), cores.to_string())));
+                properties.extend(setup.shards.map(|shards| ("corelog.shards".into(), shards.to_string())));
                 Box::new(move || {
                     let mut command = Command::new(&binary);
                     for (key, value) in &properties {

@@ -82,6 +82,7 @@ fn own(kind: &Kind, once: &Once, setting: &Setting, more: Vec<(&'static str, &'s
         group: group.as_ref().map(MemoryGroup::entrance),
         security: setting.security,
         cores: setting.cores.map(|cores| cores as usize),
+        shards: setting.shards,
         properties: more.into_iter().map(|(key, value)| (key.into(), value.to_owned())).chain(own).collect(),
     };
     let server = Server::start_in(kind, &once.servers.dir, &setup)?;
