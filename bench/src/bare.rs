@@ -1,12 +1,14 @@
 //! The floors' servers: one io_uring loop each, with nothing that is not needed. `unsafe` here is the bench's own.
 
+use crate::bare_broker::{BareBroker, Response};
 use crate::child::{Kind, ServeArgs};
-use io_uring::types::{BufRingEntry, Fd};
+use bytes::BytesMut;
+use io_uring::types::{BufRingEntry, Fd, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -22,12 +24,17 @@ const HEAD_BYTES: usize = 64;
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// ext4 gains from blocks reserved ahead.
 const PREALLOCATE_BYTES: u64 = 64 << 20;
+/// Room for one receive of the bare broker: a whole produce request, as a rule.
+const REQUEST_BYTES: usize = 256 << 10;
+/// A consumer's default `fetch.max.wait.ms`. One timer for all fetches costs less than one for each.
+static FETCH_WAIT_MAX: Timespec = Timespec::new().nsec(500_000_000);
 
 const ACCEPT: u64 = 1;
 const RECEIVE: u64 = 2;
 const SEND: u64 = 3;
 const WRITE: u64 = 4;
 const WRITABLE: u64 = 5;
+const FETCH_TIMER: u64 = 6;
 
 #[derive(Default)]
 struct Connection {
@@ -40,6 +47,8 @@ struct Connection {
     partial_request: usize,
     /// Ranges that were requested and are not completely sent.
     pending_ranges: usize,
+    /// Received bytes that the bare broker has not been given yet.
+    requests: BytesMut,
 }
 
 impl Connection {
@@ -67,6 +76,8 @@ struct Server {
     reply: Vec<u8>,
     /// The chunks of this turn: connection, buffer id, length.
     turn: Vec<(RawFd, u16, usize)>,
+    /// Without partitions unless the kind is `Broker`.
+    broker: BareBroker,
 }
 
 /// The better way to append on the file system at hand.
@@ -88,11 +99,15 @@ pub fn serve(args: &ServeArgs) -> io::Result<()> {
     serve_on(&listener, args)
 }
 
-fn serve_on(listener: &TcpListener, args: &ServeArgs) -> io::Result<()> {
+/// Serves the connections of `listener` until an error occurs.
+pub fn serve_on(listener: &TcpListener, args: &ServeArgs) -> io::Result<()> {
     let mut server = Server::new(args)?;
-    server.push(
-        &opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).flags(libc::SOCK_NONBLOCK).build().user_data(ACCEPT << 56),
-    );
+    // The bare broker sends with blocking calls, so it needs no queue of responses.
+    let flags = if args.kind == Kind::Broker { 0 } else { libc::SOCK_NONBLOCK };
+    server.push(&opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).flags(flags).build().user_data(ACCEPT << 56));
+    if args.kind == Kind::Broker {
+        server.start_fetch_timer();
+    }
     loop {
         server.ring.submit_and_wait(1)?;
         loop {
@@ -136,6 +151,8 @@ impl Server {
         let xfs = nix::sys::statfs::statfs(&args.dir)?.filesystem_type() == nix::sys::statfs::XFS_SUPER_MAGIC;
         let mut reply = vec![0; REPLY_BYTES];
         reply[..4].copy_from_slice(&(REPLY_BYTES as u32 - 4).to_be_bytes());
+        let partitions = if args.kind == Kind::Broker { args.size } else { 0 };
+        let logs = (0..partitions).map(|_| new_file(&args.dir, args.kind, 0)).collect::<io::Result<_>>()?;
         let mut server = Self {
             ring,
             kind: args.kind,
@@ -151,6 +168,7 @@ impl Server {
             dir: args.dir.clone(),
             reply,
             turn: Vec::new(),
+            broker: BareBroker::new(logs),
         };
         (0..BUFFERS).for_each(|id| server.provide(id));
         Ok(server)
@@ -188,7 +206,9 @@ impl Server {
                 // SAFETY: the descriptor was accepted by us and is closed once, here.
                 unsafe { libc::close(fd) };
                 self.connections[fd as usize] = None;
+                self.broker.disconnect(fd);
             }
+            RECEIVE if self.kind == Kind::Broker => return self.requests_received(fd, result as usize),
             RECEIVE if self.kind == Kind::Produce => return self.frame_received(fd, result as usize),
             RECEIVE => self.chunk_received(fd, cqueue::buffer_select(flags).unwrap_or(0), result as usize, flags),
             SEND if self.kind == Kind::BareEcho => self.provide(id),
@@ -196,6 +216,10 @@ impl Server {
             WRITABLE => self.continue_range(fd),
             WRITE if result < 0 => return Err(io::Error::from_raw_os_error(-result)),
             WRITE => self.frame_written(fd),
+            FETCH_TIMER => {
+                self.broker.expire_fetches()?.iter().for_each(send_response);
+                self.start_fetch_timer();
+            }
             _ => {}
         }
         Ok(())
@@ -220,10 +244,28 @@ impl Server {
             let size = self.size;
             let Some(connection) = &mut self.connections[fd as usize] else { return };
             opcode::Recv::new(Fd(fd), connection.buffer.as_mut_ptr(), size as u32).flags(libc::MSG_WAITALL).build()
+        } else if self.kind == Kind::Broker {
+            let Some(connection) = &mut self.connections[fd as usize] else { return };
+            connection.requests.reserve(REQUEST_BYTES);
+            let room = connection.requests.spare_capacity_mut();
+            opcode::Recv::new(Fd(fd), room.as_mut_ptr().cast(), room.len() as u32).build()
         } else {
             opcode::RecvMulti::new(Fd(fd), 0).build()
         };
         self.push(&entry.user_data(RECEIVE << 56 | fd as u64));
+    }
+
+    fn requests_received(&mut self, fd: RawFd, len: usize) -> io::Result<()> {
+        let Some(Connection { requests, .. }) = &mut self.connections[fd as usize] else { return Ok(()) };
+        // SAFETY: the kernel has written `len` bytes to the spare capacity.
+        unsafe { requests.set_len(requests.len() + len) };
+        self.broker.handle_requests(fd, requests)?.iter().for_each(send_response);
+        self.receive(fd);
+        Ok(())
+    }
+
+    fn start_fetch_timer(&mut self) {
+        self.push(&opcode::Timeout::new(&raw const FETCH_WAIT_MAX).build().user_data(FETCH_TIMER << 56));
     }
 
     fn chunk_received(&mut self, fd: RawFd, id: u16, len: usize, flags: u32) {
@@ -388,6 +430,20 @@ impl Server {
             connection.left -= sent as usize;
         }
         true
+    }
+}
+
+/// A failed send is ignored: the connection's receive fails too, and closes it.
+fn send_response(response: &Response) {
+    // SAFETY: the broker forgets a connection when its descriptor is closed.
+    let socket = unsafe { BorrowedFd::borrow_raw(response.connection) };
+    let mut slices: Vec<_> = response.parts.iter().map(|part| io::IoSlice::new(part)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        let Ok(sent) = nix::sys::uio::writev(socket, &rest[..rest.len().min(libc::UIO_MAXIOV as usize)]) else {
+            return;
+        };
+        io::IoSlice::advance_slices(&mut rest, sent);
     }
 }
 

@@ -25,6 +25,8 @@ pub enum Kind {
     Sendfile,
     /// Ranges of a file read and sent.
     ReadSend,
+    /// Kafka's produce and fetch requests, for as many partitions as `--size` says.
+    Broker,
 }
 
 /// Arguments of the hidden `serve`.

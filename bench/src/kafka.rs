@@ -18,7 +18,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use zerocopy::IntoBytes;
 
-const PRODUCE_VERSION: i16 = 9;
+/// Of the produce requests below.
+pub const PRODUCE_VERSION: i16 = 9;
 /// Of the fetches below.
 pub const FETCH_VERSION: i16 = 12;
 const CREATE_VERSION: i16 = 5;
@@ -49,7 +50,8 @@ pub fn frame<M: Message>(key: ApiKey, version: i16, body: &M) -> io::Result<Vec<
     Ok(frame)
 }
 
-fn invalid(error: impl std::fmt::Debug) -> io::Error {
+/// An error of the codec as an I/O error.
+pub fn invalid(error: impl std::fmt::Debug) -> io::Error {
     io::Error::other(format!("{error:?}"))
 }
 
@@ -220,28 +222,38 @@ pub enum Codec {
 
 /// A packed batch of `unpacked` bytes of words in records of `record` bytes, and how many these are: they shrink to about a half.
 pub fn packed_text(unpacked: usize, record: usize, codec: Codec) -> io::Result<(Bytes, u64)> {
+    let text = text(unpacked);
+    let mut builder = BatchBuilder::new(Offset(0));
+    for value in text.chunks(record) {
+        builder.append(TimestampMs(1_700_000_000_000), None, Some(value), &[]);
+    }
+    Ok((compress(&builder.build(), codec)?, text.len().div_ceil(record) as u64))
+}
+
+/// At least `bytes` of words, the same each time.
+pub fn text(bytes: usize) -> Vec<u8> {
+    let mut random = 7u64;
+    let mut text = Vec::with_capacity(bytes + 16);
+    while text.len() < bytes {
+        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        text.extend_from_slice(format!("{:x} ", (random >> 33) % 2000 * 2_654_435_761 % 99_991).as_bytes());
+    }
+    text
+}
+
+/// The batch `plain`, compressed at the codec's default level.
+pub fn compress(plain: &[u8], codec: Codec) -> io::Result<Bytes> {
     let codec = match codec {
         Codec::Gzip => Compression::Gzip,
         Codec::Snappy => Compression::Snappy,
         Codec::Lz4 => Compression::Lz4,
         Codec::Zstd => Compression::Zstd,
     };
-    let mut random = 7u64;
-    let mut text = Vec::with_capacity(unpacked + 16);
-    while text.len() < unpacked {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        text.extend_from_slice(format!("{:x} ", (random >> 33) % 2000 * 2_654_435_761 % 99_991).as_bytes());
-    }
-    let mut builder = BatchBuilder::new(Offset(0));
-    for value in text.chunks(record) {
-        builder.append(TimestampMs(1_700_000_000_000), None, Some(value), &[]);
-    }
-    let plain = builder.build();
     let failed = |why: String| io::Error::other(format!("the batch cannot be compressed: {why}"));
-    let batch = BatchView::parse(&plain).map_err(|e| failed(e.to_string()))?;
+    let batch = BatchView::parse(plain).map_err(|e| failed(e.to_string()))?;
     let packing = Packing { codec, level: None };
     let (header, body) = rebuild(&batch, packing, None, plain.len()).map_err(|e| failed(format!("{e:?}")))?;
-    Ok(([header.as_bytes(), &body].concat().into(), text.len().div_ceil(record) as u64))
+    Ok([header.as_bytes(), &body].concat().into())
 }
 
 /// A batch of a transaction, whose producer is given by id and epoch; the first of its epoch.
@@ -262,10 +274,20 @@ pub fn produce_request(
     transactional_id: Option<&str>,
     batch: Bytes,
 ) -> ProduceRequest {
-    let partition = produce_request::PartitionProduceData { index: partition, records: Some(batch) };
+    produce_batches(topic, acks, transactional_id, [(partition, batch)])
+}
+
+/// A produce request with one batch for each of several partitions.
+pub fn produce_batches(
+    topic: &str,
+    acks: i16,
+    transactional_id: Option<&str>,
+    batches: impl IntoIterator<Item = (i32, Bytes)>,
+) -> ProduceRequest {
+    let partition = |(index, batch)| produce_request::PartitionProduceData { index, records: Some(batch) };
     let topic = produce_request::TopicProduceData {
         name: topic.into(),
-        partition_data: vec![partition].into(),
+        partition_data: batches.into_iter().map(partition).collect(),
         ..Default::default()
     };
     let transactional_id = transactional_id.map(Str::from);
@@ -326,7 +348,11 @@ fn error_after_topic(head: &[u8], mut at: usize) -> Option<i16> {
 
 /// The error of a produce reply, if any.
 pub fn check_produced(reply: &[u8]) -> io::Result<()> {
-    let reply: ProduceResponse = parse(ApiKey::Produce, PRODUCE_VERSION, reply)?;
+    check_produce_response(&parse(ApiKey::Produce, PRODUCE_VERSION, reply)?)
+}
+
+/// The first error of any partition.
+pub fn check_produce_response(reply: &ProduceResponse) -> io::Result<()> {
     let codes = reply.responses.iter().flat_map(|topic| &topic.partition_responses).map(|p| p.error_code);
     match codes.into_iter().find(|&code| code != 0) {
         Some(code) => Err(io::Error::other(format!("produce failed with error {code}"))),
@@ -336,7 +362,12 @@ pub fn check_produced(reply: &[u8]) -> io::Result<()> {
 
 /// A fetch of up to `bytes` of one partition from `offset`, without a session.
 pub fn fetch(topic: &str, partition: i32, offset: i64, bytes: i32) -> io::Result<Vec<u8>> {
-    let partition = fetch_request::FetchPartition {
+    frame(ApiKey::Fetch, FETCH_VERSION, &fetch_request(topic, [(partition, offset)], bytes))
+}
+
+/// A fetch without a session of up to `bytes` from each partition and offset, otherwise with a consumer's defaults.
+pub fn fetch_request(topic: &str, offsets: impl IntoIterator<Item = (i32, i64)>, bytes: i32) -> FetchRequest {
+    let partition = |(partition, offset)| fetch_request::FetchPartition {
         partition,
         current_leader_epoch: -1,
         fetch_offset: offset,
@@ -345,18 +376,17 @@ pub fn fetch(topic: &str, partition: i32, offset: i64, bytes: i32) -> io::Result
         partition_max_bytes: bytes,
         ..Default::default()
     };
-    let topic =
-        fetch_request::FetchTopic { topic: topic.into(), partitions: vec![partition].into(), ..Default::default() };
-    let request = FetchRequest {
+    let partitions = offsets.into_iter().map(partition).collect();
+    let topic = fetch_request::FetchTopic { topic: topic.into(), partitions, ..Default::default() };
+    FetchRequest {
         max_wait_ms: 500,
         min_bytes: 1,
         max_bytes: 50 << 20,
         session_id: 0,
         session_epoch: -1,
-        topics: vec![topic].into(),
+        topics: Some(topic).into_iter().filter(|topic| !topic.partitions.is_empty()).collect(),
         ..Default::default()
-    };
-    frame(ApiKey::Fetch, FETCH_VERSION, &request)
+    }
 }
 
 /// Bytes of records one such fetch brings.

@@ -4,6 +4,7 @@
 //! it survives a noisy machine, as a ratio between two servers measured in turn in one call.
 
 mod bare;
+mod bare_broker;
 mod campaign;
 mod cgroup;
 mod child;

@@ -6,7 +6,8 @@ use corelog::protocol::ApiKey;
 use corelog::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use corelog::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use corelog::protocol::messages::{
-    FindCoordinatorRequest, FindCoordinatorResponse, OffsetFetchRequest, OffsetFetchResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
 };
 use std::collections::BTreeSet;
 use std::io;
@@ -19,6 +20,9 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 const GROUPS_AT_ONCE: usize = 100;
 const OFFSET_FETCH: i16 = 8;
 const FIND_COORDINATOR: i16 = 3;
+const INIT_PRODUCER_ID: i16 = 4;
+/// The previous transaction is still being completed.
+pub const CONCURRENT_TRANSACTIONS: i16 = 51;
 /// `FindCoordinatorRequest.key_type`.
 pub const GROUP: i8 = 0;
 /// As above.
@@ -98,6 +102,29 @@ pub fn find(connection: &mut Connection, kind: i8, key: &str) -> io::Result<()> 
         }
         not_yet(began, "FindCoordinator", reply.error_code)?;
         std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Waits until the broker grants a producer id and epoch.
+///
+/// # Errors
+/// As above.
+pub fn producer_id(connection: &mut Connection, transactional_id: Option<&str>) -> io::Result<(i64, i16)> {
+    let began = Instant::now();
+    loop {
+        let request = InitProducerIdRequest {
+            transactional_id: transactional_id.map(Into::into),
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        connection.send(ApiKey::InitProducerId, INIT_PRODUCER_ID, &request)?;
+        let reply: InitProducerIdResponse = connection.receive()?.parse()?;
+        match reply.error_code {
+            0 => return Ok((reply.producer_id, reply.producer_epoch)),
+            CONCURRENT_TRANSACTIONS => {}
+            code => not_yet(began, "InitProducerId", code)?,
+        }
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

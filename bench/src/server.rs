@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+const ADMIN_LISTENER: &str = "corelog.admin.listener";
+
 /// Which server.
 #[derive(Clone)]
 pub enum Kind {
@@ -76,6 +78,7 @@ pub struct Server {
     command: Box<dyn Fn() -> Command>,
     setup: Setup,
     dir: PathBuf,
+    metrics: Option<SocketAddr>,
     /// Where it listens.
     pub address: SocketAddr,
     /// From the start of the process to the first connection.
@@ -135,11 +138,18 @@ impl Server {
             properties = setup.security.listen(&dir, address)?;
         }
         properties.extend(setup.properties.clone());
+        let mut metrics = None;
         let command: Box<dyn Fn() -> Command> = match kind {
             Kind::Corelog(binary) => {
                 let (binary, dir) = (binary.clone(), dir.clone());
                 properties.extend(setup.cores.map(|cores| ("corelog.cores".into(), cores.to_string())));
                 properties.extend(setup.shards.map(|shards| ("corelog.shards".into(), shards.to_string())));
+                // The default port may belong to another broker on this machine.
+                if !properties.iter().any(|(key, _)| key == ADMIN_LISTENER) {
+                    let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+                    properties.push((ADMIN_LISTENER.into(), admin.to_string()));
+                    metrics = Some(admin);
+                }
                 Box::new(move || {
                     let mut command = Command::new(&binary);
                     for (key, value) in &properties {
@@ -172,7 +182,8 @@ impl Server {
         let mut first = command();
         setup.confine(&mut first);
         let child = first.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let mut server = Self { child, command, setup: setup.clone(), dir, address, until_listening: Duration::ZERO };
+        let mut server =
+            Self { child, command, setup: setup.clone(), dir, metrics, address, until_listening: Duration::ZERO };
         server.until_listening = server.await_listening(address)?;
         if setup.security == Security::Full {
             server.await_listening(plain)?;
@@ -205,7 +216,7 @@ impl Server {
     /// As what is loaded.
     pub fn target(&self) -> Target {
         let (gauge, until_listening) = (Gauge::Process(self.pid()), Some(self.until_listening));
-        Target { address: self.address, gauge, data: Some(self.data()), until_listening }
+        Target { address: self.address, gauge, metrics: self.metrics, data: Some(self.data()), until_listening }
     }
 
     /// Stops it and starts it on the same directory. Returns when the new process was started.

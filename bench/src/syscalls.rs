@@ -1,44 +1,49 @@
 //! System calls and io_uring requests of a server, counted by `perf stat` on the kernel's tracepoints, where that is
 //! there and allowed. Counting costs the server a little, so it is done in the run that warms up.
 
-use crate::campaign::Contender;
+use crate::load::Gate;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::io::Read;
+use std::io::{self, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const EVENTS: &str = "raw_syscalls:sys_enter,io_uring:io_uring_submit_req";
 
-/// Counts until it is ended.
-pub struct Counter(Result<Child, String>);
+/// A gate that counts during the measured part of a run, and passes each step on to another gate.
+pub struct Counter<'a> {
+    perf: Result<Child, String>,
+    next: &'a dyn Gate,
+}
 
-impl Counter {
-    /// Of a server on this machine.
-    pub fn start(contender: &Contender) -> Self {
-        let pid = match contender {
-            Contender::Own { server, .. } => Ok(server.pid()),
-            Contender::Other(_, target) => target.gauge.pid().ok_or("the broker is not a process on this machine"),
-            Contender::Floor(_) => Err("the server is restarted for each run"),
-        };
-        Self(pid.map_err(str::to_owned).and_then(|pid| {
+impl<'a> Counter<'a> {
+    /// Attaches to a server on this machine.
+    pub fn attach(pid: Option<u32>, next: &'a dyn Gate) -> Self {
+        let perf = pid.ok_or_else(|| "the broker is not a process on this machine".to_owned()).and_then(|pid| {
             let mut command = Command::new("perf");
-            command.args(["stat", "-x", ",", "-e", EVENTS, "-p", &pid.to_string()]);
-            let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+            // The events stay disabled until a command on standard input enables them.
+            command.args(["stat", "-x", ",", "--delay=-1", "--control=fd:0", "-e", EVENTS, "-p", &pid.to_string()]);
+            let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
             // It attaches to all threads before it counts.
             std::thread::sleep(Duration::from_millis(300));
             child.map_err(|error| format!("perf: {error}"))
-        }))
+        });
+        Self { perf, next }
     }
 
-    /// System calls per request; says on standard error why there are none, and how many io_uring requests there were.
-    pub fn end(self, server: &str, requests: u64) -> Option<f64> {
-        let counts = self.0.and_then(|mut child| {
+    /// If perf has exited, `end` reports why.
+    fn control(&self, command: &[u8]) {
+        if let Ok(Child { stdin: Some(pipe), .. }) = &self.perf {
+            let _ = (&*pipe).write_all(command);
+        }
+    }
+
+    /// The number of system calls. Says on standard error why there is none, or how many io_uring requests there were.
+    pub fn end(self, server: &str, requests: u64) -> Option<u64> {
+        let counts = self.perf.and_then(|child| {
             let _ = kill(Pid::from_raw(child.id() as i32), Signal::SIGINT);
-            let mut text = String::new();
-            let read = child.stderr.take().map(|mut pipe| pipe.read_to_string(&mut text));
-            let _ = child.wait();
-            read.transpose().map_err(|error| error.to_string())?;
+            let output = child.wait_with_output().map_err(|error| error.to_string())?;
+            let text = String::from_utf8_lossy(&output.stderr);
             count(&text).ok_or_else(|| format!("unexpected perf output: {}", text.trim()))
         });
         match counts {
@@ -46,13 +51,30 @@ impl Counter {
                 let per = |count: u64| count as f64 / requests.max(1) as f64;
                 let ring = submitted.map_or("not counted".to_owned(), |n| format!("{:.2}", per(n)));
                 eprintln!("{server}: {:.2} system calls a request, requests by io_uring: {ring}", per(calls));
-                Some(per(calls))
+                Some(calls)
             }
             Err(why) => {
                 eprintln!("{server}: system calls are not counted: {why}");
                 None
             }
         }
+    }
+}
+
+impl Gate for Counter<'_> {
+    fn connected(&self) -> io::Result<()> {
+        self.next.connected()
+    }
+
+    fn measuring(&self) -> io::Result<()> {
+        self.next.measuring()?;
+        self.control(b"enable\n");
+        Ok(())
+    }
+
+    fn done(&self) -> io::Result<()> {
+        self.control(b"disable\n");
+        self.next.done()
     }
 }
 

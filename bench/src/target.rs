@@ -16,10 +16,38 @@ pub struct Target {
     pub address: SocketAddr,
     /// How what it uses is read.
     pub gauge: Gauge,
+    /// The address of its `/metrics`, if known.
+    pub metrics: Option<SocketAddr>,
     /// Its log dir, where it lies on this machine.
     pub data: Option<PathBuf>,
     /// From the start of its process to its first connection, where we started it.
     pub until_listening: Option<Duration>,
+}
+
+impl Target {
+    /// A server of which only the address and the gauge are known.
+    pub const fn at(address: SocketAddr, gauge: Gauge) -> Self {
+        Self { address, gauge, metrics: None, data: None, until_listening: None }
+    }
+
+    /// corelog's counters, summed over its shards. `None` for a broker that does not export them.
+    ///
+    /// # Errors
+    /// The scrape failed.
+    pub fn shard_counters(&self) -> io::Result<Option<ShardCounters>> {
+        let Some(text) = self.metrics.map(scrape).transpose()? else { return Ok(None) };
+        let counters = sum(&text, "corelog_core_requests_total").zip(sum(&text, "corelog_core_hops_total"));
+        Ok(counters.map(|(requests, hops)| ShardCounters { requests, hops }))
+    }
+}
+
+/// Totals since the broker started.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ShardCounters {
+    /// Requests of clients.
+    pub requests: f64,
+    /// Jobs that one shard sent to another.
+    pub hops: f64,
 }
 
 /// Where CPU time and memory of a server are read.
@@ -186,6 +214,12 @@ fn sample(text: &str, name: &str) -> Option<f64> {
     value.split(' ').next()?.trim().parse().ok()
 }
 
+/// The sum of a metric over all its labels.
+fn sum(text: &str, name: &str) -> Option<f64> {
+    let samples = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once("} "));
+    samples.filter_map(|(_, value)| value.trim().parse::<f64>().ok()).reduce(|a, b| a + b)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,6 +244,19 @@ mod tests {
         assert_eq!((used.cpu, used.rss_bytes, used.user), (Some(12.5), Some(31_457_280), None));
         let later = Used { cpu: Some(13.0), rss_bytes: Some(5), ..Used::default() }.since(used);
         assert_eq!((later.cpu, later.rss_bytes), (Some(0.5), Some(5)));
+    }
+
+    #[test]
+    fn shard_counters_are_summed_and_absent_from_other_brokers() {
+        let counters = |text| {
+            let address = answering(text);
+            Target { metrics: Some(address), ..Target::at(address, Gauge::Nothing) }.shard_counters().unwrap()
+        };
+        let text = "HTTP/1.1 200 OK\r\n\r\n# TYPE corelog_core_hops_total counter\n\
+                    corelog_core_hops_total{core=\"0\"} 3\ncorelog_core_hops_total{core=\"1\"} 4\n\
+                    corelog_core_requests_total{core=\"0\"} 20\n";
+        assert_eq!(counters(text), Some(ShardCounters { requests: 20.0, hops: 7.0 }));
+        assert_eq!(counters("HTTP/1.1 200 OK\r\n\r\nprocess_cpu_seconds_total 1\n"), None);
     }
 
     #[test]

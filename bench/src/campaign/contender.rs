@@ -17,6 +17,8 @@ pub enum Contender {
     Other(String, Target),
     /// A bare loop, started for each run.
     Floor(Floor),
+    /// The floor that speaks Kafka's protocol, started for each run.
+    BareBroker { partitions: u32 },
 }
 
 impl Contender {
@@ -25,7 +27,7 @@ impl Contender {
         match self {
             Self::Own { name, .. } => name,
             Self::Other(name, _) => name,
-            Self::Floor(_) => "floor",
+            Self::Floor(_) | Self::BareBroker { .. } => "floor",
         }
     }
 }
@@ -50,7 +52,7 @@ pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Cont
             (.., Some(dir)) => Gauge::Group(dir.clone()),
             _ => Gauge::Nothing,
         };
-        all.push(Contender::Other(once.label.clone(), Target { address, gauge, data: None, until_listening: None }));
+        all.push(Contender::Other(once.label.clone(), Target { metrics: once.metrics, ..Target::at(address, gauge) }));
         return Ok(all);
     }
     let mut kept = kept.into_iter();
@@ -61,8 +63,13 @@ pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Cont
         all.push(kept.next().map_or_else(|| own(&kind, once, setting, item.workload.work().properties()), Ok)?);
     }
     // The floors are bare loops on one core, without TLS.
-    if !once.no_floor && setting.security == Security::Plaintext && setting.cores == Some(1) {
-        all.extend(item.workload.work().floor()?.map(Contender::Floor));
+    if !once.no_floor && setting.security == Security::Plaintext {
+        let work = item.workload.work();
+        if setting.cores == Some(1) {
+            all.extend(work.floor()?.map(Contender::Floor));
+        }
+        // A fixed load should cost no more on more cores, so this floor applies to any number.
+        all.extend(work.bare_broker_partitions().map(|partitions| Contender::BareBroker { partitions }));
     }
     Ok(all)
 }

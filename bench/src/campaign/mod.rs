@@ -14,7 +14,6 @@ mod result;
 mod run;
 mod table;
 
-pub use contender::Contender;
 pub use diff::{DiffArgs, run as diff};
 pub use html::{ReportArgs, run as report};
 pub use judge::{JudgeArgs, judge};

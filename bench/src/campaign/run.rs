@@ -5,13 +5,14 @@ use super::facts::Machine;
 use super::plan::{Item, Plan};
 use super::result::{self, Run};
 use super::table;
+use crate::child::{self, ServeArgs};
 use crate::how::Once;
-use crate::load::on_last_core;
+use crate::load::{Gate, on_last_core};
 use crate::progress::Progress;
 use crate::schedule::Share;
 use crate::syscalls::Counter;
-use crate::target::{Meter, Used};
-use crate::workload::{Measured, Workload};
+use crate::target::{Gauge, Meter, Target, Used};
+use crate::workload::{BATCHES_PER_SECOND, Ground, Measured, Workload};
 use crate::{cpu, interrupt, kafka, node};
 use std::fs::File;
 use std::io::{self, Write};
@@ -145,24 +146,24 @@ struct Rounds<'a> {
 impl Rounds<'_> {
     /// On all servers in turn, each run told.
     fn in_turn(&self, contenders: &mut [Contender], tell: &mut dyn FnMut(Run) -> io::Result<()>) -> io::Result<()> {
-        let mut counted = vec![None; contenders.len()];
+        let mut counted = vec![(None, None); contenders.len()];
         // The first round warms up: buffers, the page cache, Java's compiler.
         for round in 0..=self.rounds {
             for (contender, counted) in contenders.iter_mut().zip(&mut counted) {
                 self.progress.now(&format!("{} on {}", self.item.name, contender.name()));
-                let counter = (round == 0 && self.once.syscalls).then(|| Counter::start(contender));
                 let began = Instant::now();
-                let (measured, used) = run_once(contender, self.item, self.once)?;
-                if let Some(counter) = counter {
-                    // The warm-up of the run is in it too.
-                    *counted = counter.end(contender.name(), measured.requests * 5 / 4);
+                let sample = run_once(contender, self.item, self.once, round == 0 && self.once.syscalls)?;
+                if round == 0 {
+                    *counted = (sample.syscalls_per_request(), sample.syscalls_per_batch());
                 }
+                let (Sample { measured, used, .. }, (per_request, per_batch)) = (sample, *counted);
                 let mut run = figures(self.item, contender.name(), measured, used, self.machine);
-                (run.round, run.syscalls_per_request) = (round, *counted);
+                (run.round, run.syscalls_per_request) = (round, per_request);
+                run.figures.extend(per_batch.map(|calls| ("system calls per batch".to_owned(), calls)));
                 tell(run)?;
                 let mut jit_share = used.jit_share();
                 while round == 0 && jit_share > WARM_JIT_SHARE && began.elapsed().as_secs() < self.once.warm_up {
-                    jit_share = run_once(contender, self.item, self.once)?.1.jit_share();
+                    jit_share = run_once(contender, self.item, self.once, false)?.used.jit_share();
                 }
             }
             self.progress.round();
@@ -171,16 +172,55 @@ impl Rounds<'_> {
     }
 }
 
-fn run_once(contender: &mut Contender, item: &Item, once: &Once) -> io::Result<(Measured, Used)> {
-    let work = item.workload.work();
+/// What the load and the server's gauges report of one run.
+struct Sample {
+    measured: Measured,
+    used: Used,
+    syscalls: Option<u64>,
+}
+
+impl Sample {
+    fn syscalls_per_request(&self) -> Option<f64> {
+        Some(self.syscalls? as f64 / self.measured.requests.max(1) as f64)
+    }
+
+    fn syscalls_per_batch(&self) -> Option<f64> {
+        Some(self.syscalls? as f64 / (self.measured.figures.get(BATCHES_PER_SECOND)? * self.measured.seconds))
+    }
+}
+
+fn run_once(contender: &mut Contender, item: &Item, once: &Once, count_syscalls: bool) -> io::Result<Sample> {
+    let (work, name) = (item.workload.work(), contender.name().to_owned());
+    let warm_page_cache =
+        || cpu::warm_page_cache(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30));
+    let measure = |target: &Target, ground: &Ground| {
+        let meter = Meter::new(&target.gauge);
+        let counter = count_syscalls.then(|| Counter::attach(target.gauge.pid(), &meter));
+        let gate: &dyn Gate = counter.as_ref().map_or(&meter, |counter| counter);
+        let outcome = if once.nodes.is_empty() {
+            work.load(target, ground, Share::WHOLE, gate)
+        } else {
+            node::load(&once.nodes, &item.args, target, ground, gate)
+        };
+        let used = meter.end();
+        let syscalls = counter.and_then(|counter| counter.end(&name, outcome.as_ref().map_or(0, |it| it.requests)));
+        Ok(Sample { measured: outcome?, used: used?, syscalls })
+    };
     let (target, server) = match contender {
         Contender::Floor(floor) => {
             let run = floor.run(&once.servers.dir)?;
-            let bytes = run.bytes;
-            return Ok((Measured { bytes, ..Measured::of(run.outcome, 0, 0) }, run.used));
+            let measured = Measured { bytes: run.bytes, ..Measured::of(run.outcome, 0, 0) };
+            return Ok(Sample { measured, used: run.used, syscalls: None });
+        }
+        Contender::BareBroker { partitions } => {
+            let (size, dir) = (*partitions as usize, once.servers.dir.clone());
+            let server = child::Server::start(&ServeArgs { kind: child::Kind::Broker, core: 0, size, dir })?;
+            warm_page_cache()?;
+            let target = Target::at(server.address, Gauge::Process(server.pid()));
+            return measure(&target, &Ground { topics: vec![kafka::fresh_topic("floor")] });
         }
         Contender::Own { server, .. } => {
-            cpu::warm_page_cache(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30))?;
+            warm_page_cache()?;
             (server.target(), Some(server))
         }
         Contender::Other(_, target) => (target.clone(), None),
@@ -196,17 +236,11 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once) -> io::Result<(
         }
         _ => target,
     };
-    let meter = Meter::new(&target.gauge);
-    let outcome = if once.nodes.is_empty() {
-        work.load(&target, &ground, Share::WHOLE, &meter)
-    } else {
-        node::load(&once.nodes, &item.args, &target, &ground, &meter)
-    };
-    let outcome = outcome.and_then(|measured| Ok((measured, meter.end()?)));
+    let sample = measure(&target, &ground);
     for topic in &ground.topics {
         let _ = kafka::delete_topic(target.address, topic);
     }
-    outcome
+    sample
 }
 
 fn figures(item: &Item, server: &str, measured: Measured, used: Used, machine: &Machine) -> Run {

@@ -48,7 +48,7 @@ fn served_by(serve: impl FnOnce(TcpStream) + Send + 'static) -> SocketAddr {
 
 fn run_on(nodes: &[SocketAddr]) -> io::Result<Measured> {
     let args = ["small", "--closed", "--connections=3", "--requests=400"].map(str::to_owned);
-    let target = Target { address: broker(), gauge: Gauge::Nothing, data: None, until_listening: None };
+    let target = Target::at(broker(), Gauge::Nothing);
     load(nodes, &args, &target, &Ground { topics: vec!["t".to_owned()] }, &Quiet)
 }
 
@@ -105,7 +105,7 @@ fn a_node_that_goes_is_noticed_while_the_others_are_at_work() {
         line.send(&Said::Measuring).unwrap();
     });
     let args = ["small", "--rate=100", "--connections=2", "--seconds=30"].map(str::to_owned);
-    let target = Target { address: broker(), gauge: Gauge::Nothing, data: None, until_listening: None };
+    let target = Target::at(broker(), Gauge::Nothing);
     let began = std::time::Instant::now();
     let ground = Ground { topics: vec!["t".to_owned()] };
     let error = load(&[node(), goes], &args, &target, &ground, &Quiet).err().unwrap().to_string();
@@ -127,7 +127,7 @@ fn nothing_of_a_histogram_is_lost_on_the_wire() {
 
 #[test]
 fn a_task_that_cannot_be_done_is_told() {
-    let target = Target { address: broker(), gauge: Gauge::Nothing, data: None, until_listening: None };
+    let target = Target::at(broker(), Gauge::Nothing);
     let ground = Ground { topics: vec!["t".to_owned()] };
     let error = load(&[node()], &["nothing".to_owned()], &target, &ground, &Quiet).err().unwrap();
     assert!(error.to_string().contains("nothing"), "{error}");

@@ -60,7 +60,7 @@ pub fn serve(socket: TcpStream) -> io::Result<()> {
 
 fn drive(task: &Task, gate: &Caller<'_>) -> io::Result<Measurement> {
     let workload = workload_of(&task.args).map_err(io::Error::other)?;
-    let target = Target { address: task.address, gauge: Gauge::Nothing, data: None, until_listening: None };
+    let target = Target::at(task.address, Gauge::Nothing);
     let ground = Ground { topics: task.topics.clone() };
     workload.work().load(&target, &ground, task.share, gate).map(Measurement::of)
 }

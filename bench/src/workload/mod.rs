@@ -8,6 +8,7 @@ mod tail;
 
 pub use batches::NoGate;
 pub use idle::pause;
+pub use steady::BATCHES_PER_SECOND;
 
 use crate::floor::Floor;
 use crate::how::With;
@@ -50,6 +51,11 @@ pub trait Work: Sync {
     /// A load that cannot be made.
     fn floor(&self) -> io::Result<Option<Floor>> {
         Ok(None)
+    }
+
+    /// The partitions of its topic, if its floor is the bare broker, which `load` drives like any other.
+    fn bare_broker_partitions(&self) -> Option<u32> {
+        None
     }
 
     /// Bytes that one run puts into the page cache, about.
@@ -180,6 +186,8 @@ macro_rules! workloads {
 }
 
 workloads! {
+    /// Keyed records at a fixed rate to many partitions, produced and consumed as Kafka's clients do by default.
+    steady::Steady,
     /// Produces batches, to one partition per connection.
     produce::Produce,
     /// Fetches from the page cache (catch-up), or from the disk (cold).

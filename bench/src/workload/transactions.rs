@@ -3,14 +3,14 @@
 
 use super::{Ground, Measured, Unit, Work};
 use crate::load::{Gate, histogram};
-use crate::ready::{self, TRANSACTION};
+use crate::ready::{self, CONCURRENT_TRANSACTIONS, TRANSACTION};
 use crate::schedule::Share;
 use crate::target::Target;
 use crate::wire::Connection;
 use crate::{interrupt, kafka};
 use corelog::protocol::ApiKey;
 use corelog::protocol::messages::{
-    EndTxnRequest, EndTxnResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceResponse,
+    EndTxnRequest, EndTxnResponse, ProduceResponse,
 };
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
@@ -19,12 +19,9 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::{Duration, Instant};
 
-const INIT: i16 = 4;
 const PRODUCE: i16 = 12;
 const END: i16 = 5;
-/// The transaction before is still being completed.
-const CONCURRENT_TRANSACTIONS: i16 = 51;
-/// How long that may take.
+/// How long the previous transaction may take to complete.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Flags of `transactions`.
@@ -69,25 +66,8 @@ struct Producer<'a> {
 impl Producer<'_> {
     fn init(&mut self) -> io::Result<()> {
         ready::find(&mut self.connection, TRANSACTION, &self.id)?;
-        let began = Instant::now();
-        loop {
-            let request = InitProducerIdRequest {
-                transactional_id: Some(self.id.as_str().into()),
-                transaction_timeout_ms: 60_000,
-                ..Default::default()
-            };
-            self.connection.send(ApiKey::InitProducerId, INIT, &request)?;
-            let reply: InitProducerIdResponse = self.connection.receive()?.parse()?;
-            match reply.error_code {
-                0 => {
-                    (self.producer_id, self.epoch) = (reply.producer_id, reply.producer_epoch);
-                    return Ok(());
-                }
-                CONCURRENT_TRANSACTIONS => {}
-                code => ready::not_yet(began, "InitProducerId", code)?,
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
+        (self.producer_id, self.epoch) = ready::producer_id(&mut self.connection, Some(&self.id))?;
+        Ok(())
     }
 
     /// One transaction, from its first record to the answer to its end.

@@ -1,0 +1,131 @@
+//! Decides when a produce request is sent and which records it holds, as Kafka's `RecordAccumulator` does. Pure.
+//!
+//! A request is ready when any batch is full or has lingered. It then takes the first batch of every partition.
+
+use super::schedule::{PartitionQueues, RecordSchedule};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The defaults of `linger.ms`, `batch.size` and `max.request.size`.
+const LINGER: Duration = Duration::from_millis(5);
+const BATCH_BYTES_MAX: usize = 16 << 10;
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+
+pub struct Accumulator {
+    schedule: RecordSchedule,
+    records: PartitionQueues,
+    /// Partitions with queued records, in the order in which they are drained.
+    pending: VecDeque<usize>,
+    batch_records_max: usize,
+    request_records_max: usize,
+}
+
+pub struct PlannedRequest {
+    pub send_at: Duration,
+    /// Partitions in ascending order, each with the records of its batch.
+    pub batches: Vec<(usize, Vec<u64>)>,
+}
+
+impl Accumulator {
+    /// `record_bytes` is what a record takes in a batch, after compression.
+    pub fn new(schedule: RecordSchedule, record_bytes: usize) -> Self {
+        Self {
+            schedule,
+            records: PartitionQueues::new(schedule),
+            pending: VecDeque::new(),
+            batch_records_max: (BATCH_BYTES_MAX / record_bytes).max(1),
+            request_records_max: (REQUEST_BYTES_MAX / record_bytes).max(1),
+        }
+    }
+
+    /// The next request of a producer that may send from `now` on; `None` when all records are sent.
+    pub fn next_request(&mut self, now: Duration) -> Option<PlannedRequest> {
+        let mut ready_at = self.pending.iter().map(|&partition| self.ready_at(partition)).min().unwrap_or(Duration::MAX);
+        while self.records.next_due().is_some_and(|due| due <= ready_at.max(now)) {
+            let partition = self.records.queue_next();
+            if self.records.queues[partition].len() == 1 {
+                self.pending.push_back(partition);
+            }
+            ready_at = ready_at.min(self.ready_at(partition));
+        }
+        (!self.pending.is_empty()).then(|| PlannedRequest { send_at: ready_at.max(now), batches: self.drain() })
+    }
+
+    /// A batch is full as soon as a record does not fit in it.
+    fn ready_at(&self, partition: usize) -> Duration {
+        let queue = &self.records.queues[partition];
+        let full_at = queue.get(self.batch_records_max).map_or(Duration::MAX, |&record| self.schedule.due(record));
+        full_at.min(self.schedule.due(queue[0]) + LINGER)
+    }
+
+    fn drain(&mut self) -> Vec<(usize, Vec<u64>)> {
+        let (mut batches, mut room) = (Vec::new(), self.request_records_max);
+        for _ in 0..self.pending.len() {
+            let partition = self.pending[0];
+            let queue = &mut self.records.queues[partition];
+            let count = queue.len().min(self.batch_records_max);
+            if count > room {
+                break;
+            }
+            room -= count;
+            batches.push((partition, queue.drain(..count).collect()));
+            self.pending.pop_front();
+            if !queue.is_empty() {
+                self.pending.push_back(partition);
+            }
+        }
+        batches.sort_unstable();
+        batches
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All requests of a producer that starts at `now` and never waits for the broker.
+    fn requests(schedule: RecordSchedule, record_bytes: usize, mut now: Duration) -> Vec<PlannedRequest> {
+        let mut accumulator = Accumulator::new(schedule, record_bytes);
+        std::iter::from_fn(|| accumulator.next_request(now).inspect(|request| now = request.send_at)).collect()
+    }
+
+    fn records(request: &PlannedRequest) -> impl Iterator<Item = u64> {
+        request.batches.iter().flat_map(|(_, records)| records.iter().copied())
+    }
+
+    #[test]
+    fn a_request_leaves_when_its_oldest_record_has_lingered_and_takes_all_partitions() {
+        let schedule = RecordSchedule { records_per_second: 20_000, records: 10_100, partitions: 100 };
+        for request in requests(schedule, 1000, Duration::ZERO) {
+            assert_eq!(request.send_at, schedule.due(records(&request).min().unwrap()) + LINGER);
+            assert_eq!(records(&request).count(), 101);
+            assert!(request.batches.len() > 40, "{}", request.batches.len());
+        }
+    }
+
+    #[test]
+    fn a_full_batch_does_not_linger() {
+        let schedule = RecordSchedule { records_per_second: 20_000, records: 100, partitions: 1 };
+        let first = &requests(schedule, 1000, Duration::ZERO)[0];
+        assert_eq!((first.send_at, records(first).count()), (schedule.due(16), 16));
+    }
+
+    #[test]
+    fn every_record_is_sent_once_in_order_and_within_the_limits_even_after_a_stall() {
+        for (partitions, record_bytes, stall_ms) in [(1, 100, 0), (12, 1000, 200), (2000, 1000, 900), (5, 400_000, 10)] {
+            let schedule = RecordSchedule { records_per_second: 20_000, records: 10_000, partitions };
+            let (mut expected, mut sent) = (PartitionQueues::new(schedule), 0);
+            for request in requests(schedule, record_bytes, Duration::from_millis(stall_ms)) {
+                assert!(request.batches.is_sorted_by(|a, b| a.0 < b.0), "one batch per partition");
+                assert!(records(&request).count() * record_bytes <= REQUEST_BYTES_MAX);
+                assert!(records(&request).all(|record| schedule.due(record) <= request.send_at));
+                for (partition, batch) in request.batches {
+                    assert!(batch.len() == 1 || batch.len() * record_bytes <= BATCH_BYTES_MAX);
+                    assert!(batch.iter().all(|&record| expected.pop(partition) == Some(record)));
+                    sent += batch.len() as u64;
+                }
+            }
+            assert_eq!(sent, schedule.records);
+        }
+    }
+}
