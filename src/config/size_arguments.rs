@@ -25,11 +25,14 @@ pub struct SizeArguments {
     #[arg(long, value_name = "COUNT", value_parser = count, default_value = "10k")]
     pub consumer_rate: f64,
     /// The peak rate divided by the average rate
-    #[arg(long, value_name = "FACTOR", value_parser = peak_factor, default_value = "1")]
+    #[arg(long, value_name = "FACTOR", value_parser = at_least_one, default_value = "1")]
     pub peak: f64,
     /// Size of an average batch as producers send it
     #[arg(long, value_name = "SIZE", value_parser = bytes, default_value = "16KiB")]
     pub batch_bytes: f64,
+    /// Partitions in an average produce or fetch request, each with one batch; keyed records have many
+    #[arg(long, value_name = "COUNT", value_parser = at_least_one, default_value = "1")]
+    pub partitions_per_request: f64,
     /// The producers' codec; the broker decompresses batches to validate them
     #[arg(long, value_name = "CODEC", default_value = "none")]
     pub compression: ProducerCodec,
@@ -91,7 +94,7 @@ fn plain(text: &str) -> Result<f64, String> {
     with_unit(text, &[("", 1.0)], "2.5 or 10")
 }
 
-fn peak_factor(text: &str) -> Result<f64, String> {
+fn at_least_one(text: &str) -> Result<f64, String> {
     Some(plain(text)?).filter(|factor| *factor >= 1.0).ok_or_else(|| "must be at least 1".to_owned())
 }
 
@@ -129,7 +132,7 @@ mod tests {
             assert!(count(text).is_err() && bytes(text).is_err(), "{text}");
         }
         assert!(seconds("7").unwrap_err().contains("7d"));
-        assert!(peak_factor("0.5").is_err());
+        assert!(at_least_one("0.5").is_err());
     }
 
     #[test]

@@ -21,6 +21,13 @@ const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.
 const TLS_RECEIVE: f64 = 0.93 - 0.46;
 const TLS_SEND: f64 = 0.81 - 0.16;
 
+/// CPU time to append one more batch in a produce request, or to return one more in a fetch response.
+///
+/// To measure it, run `bench campaign bench/campaigns/batch-cost.toml`. Its two rows have the same records and requests,
+/// and differ in batches. Each batch is appended once and fetched once, so the cost is half of the difference in CPU
+/// microseconds per second (1% of a core is 10,000), divided by the difference in batches per second.
+pub const BATCH_MICROSECONDS: f64 = 3.0;
+
 impl Measured {
     /// Fits a cost per byte and a cost per request through the two measurements.
     fn at(&self, request_bytes: f64) -> f64 {
@@ -41,16 +48,22 @@ fn decompression(codec: ProducerCodec) -> f64 {
     }
 }
 
-/// What one produced GB costs the whole cluster, by cause. A fetch is taken to return a single batch, the worst case.
+/// What one produced GB costs the whole cluster, by cause. A fetch is taken to return the batches of a single produce
+/// request, the worst case.
 pub fn costs(input: &SizeArguments, batch_bytes: f64) -> Vec<(&'static str, f64)> {
     let (followers, groups) = (f64::from(input.replicas - 1), f64::from(input.consumer_groups));
-    let produce = PRODUCE.at(batch_bytes);
-    let per_follower = (LEADER_OF_THREE.at(batch_bytes) - produce) / 2.0 + FOLLOWER.at(batch_bytes);
-    let tls = TLS_RECEIVE * (1.0 + followers) + TLS_SEND * (followers + groups);
+    let request_bytes = batch_bytes * input.partitions_per_request;
+    let produce = PRODUCE.at(request_bytes);
+    let per_follower = (LEADER_OF_THREE.at(request_bytes) - produce) / 2.0 + FOLLOWER.at(request_bytes);
+    // The cost of a request includes its first batch.
+    let extra_batches_per_gb = (input.partitions_per_request - 1.0) * 1e9 / request_bytes;
+    let (appends, fetches) = (1.0 + followers, followers + groups);
+    let tls = TLS_RECEIVE * appends + TLS_SEND * fetches;
     let all = [
         ("produce", produce),
         ("replication", followers * per_follower),
-        ("fetch", groups * FETCH.at(batch_bytes)),
+        ("fetch", groups * FETCH.at(request_bytes)),
+        ("batches", extra_batches_per_gb * (appends + fetches) * BATCH_MICROSECONDS / 1e6),
         ("decompression", decompression(input.compression)),
         ("TLS", if input.tls { tls } else { 0.0 }),
     ];

@@ -48,7 +48,10 @@ impl Demand {
     fn new(input: &SizeArguments) -> Self {
         let (replicas, groups) = (f64::from(input.replicas), f64::from(input.consumer_groups));
         let framed = input.record_bytes + RECORD_FRAMING_BYTES;
-        let records_per_batch = ((input.batch_bytes - BATCH_HEADER_BYTES) / framed).floor().max(1.0);
+        let records_per_batch = ((input.batch_bytes - BATCH_HEADER_BYTES) / framed).max(1.0);
+        // A lone batch is filled with whole records. Batches that share a request differ, and their average has a fraction.
+        let records_per_batch =
+            if input.partitions_per_request > 1.0 { records_per_batch } else { records_per_batch.floor() };
         let batch_bytes = records_per_batch * framed + BATCH_HEADER_BYTES;
         let stored_record_bytes = batch_bytes / records_per_batch;
         let average_rate = input.records_per_second * stored_record_bytes;

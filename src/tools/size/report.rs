@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 /// The default of `max.message.bytes`.
 const BATCH_BYTES_DEFAULT_MAX: f64 = 1_048_588.0;
-/// Well below the smallest batches that the CPU costs were measured with.
-const SMALL_BATCH_BYTES: f64 = 8192.0;
+/// Well below the smallest requests that the CPU costs were measured with.
+const SMALL_REQUEST_BYTES: f64 = 8192.0;
 
 /// A label and its text.
 type Row = (&'static str, String);
@@ -78,9 +78,11 @@ fn cluster_load(plan: &Plan) -> Vec<Row> {
     let retained = format!("{average} x {} x {replicas} replicas", time(input.retention_seconds));
     let costs: Vec<_> = demand.cpu_costs.iter().map(|(cause, cost)| format!("{} {cause}", number(*cost))).collect();
     let (costs, cores) = (costs.join(" + "), number(demand.busy_cores));
+    let partitions = input.partitions_per_request;
+    let per_request = if partitions > 1.0 { format!(", {} per request", number(partitions)) } else { String::new() };
     vec![
         ("average", format!("{} records/s x {record} with framing = {average}", number(input.records_per_second))),
-        ("peak", format!("{average} x {} = {peak}, in batches of {batch}", input.peak)),
+        ("peak", format!("{average} x {} = {peak}, in batches of {batch}{per_request}", input.peak)),
         ("disk space", format!("{retained} x {STORAGE_OVERHEAD} + {slack} of extra segments = {storage}")),
         ("disk writes", format!("{peak} x {replicas} replicas = {writes}")),
         ("network in", format!("{peak} x {replicas} replicas x {NETWORK_OVERHEAD} = {received}")),
@@ -135,7 +137,7 @@ fn notes(plan: &Plan) -> Vec<String> {
     if plan.demand.batch_bytes > BATCH_BYTES_DEFAULT_MAX {
         notes.push("These batches exceed the default max.message.bytes (docs/LARGE_RECORDS.md).".to_owned());
     }
-    if plan.demand.batch_bytes < SMALL_BATCH_BYTES {
+    if plan.demand.batch_bytes * plan.input.partitions_per_request < SMALL_REQUEST_BYTES {
         notes.push("For batches this small, CPU is probably overestimated and network underestimated.".to_owned());
     }
     notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/SIZING.md).".to_owned());

@@ -50,6 +50,33 @@ fn cpu_costs_reproduce_the_replication_bench() {
 }
 
 #[test]
+fn each_further_batch_of_a_request_is_charged_for_every_append_and_fetch() {
+    let total = |line: &str, batch_bytes| cpu::costs(&input(line), batch_bytes).iter().map(|it| it.1).sum::<f64>();
+    for (cluster, appends_and_fetches) in [("--replicas 1 --consumers 0", 1.0), ("--replicas 3 --consumers 4", 9.0)] {
+        // A GB is 10,000 requests in both cases.
+        let split = total(&format!("{cluster} --partitions-per-request 50"), 2000.0);
+        let expected = 10_000.0 * 49.0 * appends_and_fetches * cpu::BATCH_MICROSECONDS / 1e6;
+        assert!((split - total(cluster, 100_000.0) - expected).abs() < 1e-9, "{cluster}: {split}");
+        assert!(split < total(cluster, 2000.0), "{cluster}: batches that share a request cost less than separate ones");
+    }
+}
+
+#[test]
+fn partitions_per_request_are_shown_only_if_there_are_several() {
+    let report = |line: &str| run(&input(&format!("--record-bytes 100 --batch-bytes 200 {line}"))).unwrap();
+    let (one, many) = (report(""), report("--partitions-per-request 60"));
+    assert!(many.contains(", 60 per request") && many.contains(" batches) s/GB"), "{many}");
+    assert!(!one.contains("per request") && !one.contains(" batches) s/GB"), "{one}");
+    assert!(one.contains("this small") && !many.contains("this small"));
+}
+
+#[test]
+fn batches_that_share_a_request_keep_their_average_size() {
+    let input = input("--record-bytes 1000 --batch-bytes 1600 --partitions-per-request 63");
+    assert!((Plan::new(&input).unwrap().demand.batch_bytes - 1600.0).abs() < 1e-6);
+}
+
+#[test]
 fn impossible_workloads_are_refused_and_risky_ones_get_a_note() {
     assert!(run(&input("--disk-rate 500")).unwrap_err().contains("disk throughput"));
     assert!(run(&input("--record-bytes 2GiB")).unwrap_err().contains("--record-bytes"));
@@ -74,6 +101,7 @@ fn a_random_workload_fits_the_planned_machines() {
         input.record_bytes = 10_f64.powf(random.random_range(0.0..3.5));
         input.retention_seconds = 10_f64.powf(random.random_range(0.0..5.5));
         (input.replicas, input.consumer_groups) = (random.random_range(1..5), random.random_range(0..20));
+        input.partitions_per_request = 10_f64.powf(random.random_range(0.0..3.0));
         let plan = Plan::new(&input).unwrap();
         let text = report::text(&plan);
         let (replicas, disks) = (f64::from(input.replicas), plan.brokers * plan.disks);
