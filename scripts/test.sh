@@ -99,6 +99,13 @@ short_campaign() {
   if "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
     --binary "$target/release/corelog" --dir "$tools" >>"$log" 2>&1; then count "short campaign" 1 0; else tail -30 "$log"; count "short campaign" 0 1; fi
 }
+# short_campaign_counts: hops between cores and system calls; fails where a count exceeds its limit in the campaign's file.
+short_campaign_counts() {
+  say "short campaign counts"
+  "$target/debug/bench" campaign bench/campaigns/ci/counts.toml --no-floor --syscalls \
+    --binary "$target/release/corelog" --dir "$tools" 2>&1 | tee "$logs/short-campaign-counts.log"
+  count "short campaign counts" $((PIPESTATUS[0] == 0)) $((PIPESTATUS[0] != 0))
+}
 # in_background NAME COMMAND...: a check without deadlines, on the CPU time that the scenarios leave unused
 declare -A background
 in_background() {
@@ -165,6 +172,7 @@ step "old clients" wait "$old"
 step "release build" wait "$release"
 if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
+  short_campaign_counts
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint

@@ -8,6 +8,7 @@ mod diff;
 mod facts;
 mod html;
 mod judge;
+mod limits;
 mod plan;
 mod plots;
 mod result;

@@ -31,6 +31,8 @@ pub struct Item {
     pub args: Vec<String>,
     /// What they say.
     pub workload: Workload,
+    /// Upper limits for figures of corelog, by name.
+    pub below: BTreeMap<String, f64>,
 }
 
 /// A subcommand by itself.
@@ -98,6 +100,8 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
     };
     let (family, kind) = (text("name")?, text("kind")?);
     let wrong = |what: String| format!("workload {family}: {what}");
+    let below = table.remove("below").map(Value::try_into).transpose();
+    let below: BTreeMap<String, f64> = below.map_err(|error| wrong(format!("below: {error}")))?.unwrap_or_default();
     let once = Once::augment_args(clap::Command::new("once"));
     if let Some(key) = table.keys().find(|key| once.get_arguments().any(|flag| flag.get_long() == Some(&dashed(key)))) {
         return Err(wrong(format!("{key} belongs on the command line")));
@@ -125,7 +129,7 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
     let item = |(args, varied): (Vec<String>, BTreeMap<String, String>)| {
         let workload = workload_of(&args).map_err(wrong)?;
         let name = varied.iter().fold(family.clone(), |name, (key, value)| format!("{name}, {key} {value}"));
-        Ok(Item { name, family: family.clone(), varied, args, workload })
+        Ok(Item { name, family: family.clone(), varied, args, workload, below: below.clone() })
     };
     combinations.into_iter().map(item).collect()
 }
@@ -178,6 +182,8 @@ mod tests {
             (workload("rate=5\nclosed=true"), "closed"),
             (workload("size=1"), "size"),
             (workload("cores=0"), "cores"),
+            (workload("shards=0"), "shards"),
+            (workload("below={hops='few'}"), "below"),
             (workload("what=3"), "what"),
             (workload("rate=[]"), "no value"),
             (workload("address='127.0.0.1:1'"), "command line"),

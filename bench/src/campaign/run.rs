@@ -2,6 +2,7 @@
 
 use super::contender::{self, Contender};
 use super::facts::Machine;
+use super::limits;
 use super::plan::{Item, Plan};
 use super::result::{self, Run};
 use super::table;
@@ -65,7 +66,7 @@ pub fn groups(args: &GroupsArgs) -> io::Result<()> {
 pub fn one_workload(workload: &Workload, args: Vec<String>) -> io::Result<()> {
     let name = args.first().cloned().unwrap_or_default();
     let (family, varied) = (name.clone(), std::collections::BTreeMap::new());
-    let item = Item { name, family, varied, args, workload: workload.clone() };
+    let item = Item { name, family, varied, args, workload: workload.clone(), below: Default::default() };
     print(&all(&Plan { rounds: 3, items: vec![item] }, workload.how().once)?)
 }
 
@@ -73,7 +74,7 @@ pub fn one_workload(workload: &Workload, args: Vec<String>) -> io::Result<()> {
 pub struct Made {
     /// The runs that count; after Ctrl-C those that were made until then.
     pub runs: Vec<Run>,
-    /// Workloads that could not be run to their end, and why.
+    /// Workloads that could not be run to their end or exceeded a limit, and why.
     pub failed: Vec<String>,
 }
 
@@ -128,7 +129,7 @@ pub fn all(plan: &Plan, once: &Once) -> io::Result<Made> {
                 progress.tell(&format!("{of} failed: {error}"));
                 failed.push(format!("{}: {error}", item.name));
             }
-            Ok(()) => {}
+            Ok(()) => failed.extend(limits::violations(&item.name, &item.below, &runs)),
         }
     }
     Ok(Made { runs, failed })
