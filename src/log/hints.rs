@@ -58,9 +58,15 @@ impl Hints {
     }
 
     pub(super) fn prefetch(&self) {
-        let (older, newer) = self.places.as_slices();
-        prefetch::value(older);
-        prefetch::value(newer);
+        self.places.front().into_iter().chain(self.places.iter().rev().take(2)).for_each(prefetch::value);
+    }
+
+    /// As [`Self::note`] for the end of the log after a write, which cannot be known yet.
+    pub(super) fn note_end(&mut self, segment: Offset, offset: Offset, position: u32) {
+        if self.places.len() == HINTS_MAX {
+            self.places.pop_front();
+        }
+        self.places.push_back(Place { segment, offset, position });
     }
 
     pub(super) fn position(&self, segment: Offset, offset: Offset) -> Option<u32> {

@@ -251,7 +251,7 @@ impl Log {
             active.batch_written(batch, interval);
         }
         let (base, next, size) = (active.base, active.written.next, active.written.size);
-        self.hints.note(base, next, size);
+        self.hints.note_end(base, next, size);
     }
 
     fn roll_back(&mut self, job: WriteJob) -> Vec<FirstSequence> {

@@ -44,7 +44,7 @@ pub use facts::{FollowerFacts, PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
 pub use integrity::{SuspectLogs, Verdict};
 pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
-pub use prefetch::{PREFETCHED_MAX, prefetch_for_append};
+pub use prefetch::{PREFETCHED_MAX, prefetch_all};
 pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
 

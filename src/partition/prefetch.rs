@@ -7,10 +7,10 @@ use crate::ring::prefetch;
 /// So many partitions fit the second-level cache together with their batches.
 pub const PREFETCHED_MAX: usize = 64;
 
-/// Prepares appends of these producers, and the writes and reads that follow. Each pass needs what the one before loaded.
-pub fn prefetch_for_append<'a>(appends: impl Iterator<Item = (&'a Partition, Option<ProducerId>)>) {
-    let appends: Vec<_> = appends.inspect(|(partition, _)| prefetch::value(*partition)).collect();
-    for (partition, _) in &appends {
+/// Prepares an append of the given producer, a write or a read. Each pass needs what the one before has loaded.
+pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Option<ProducerId>)>) {
+    let partitions: Vec<_> = partitions.inspect(|(partition, _)| prefetch::value(*partition)).collect();
+    for (partition, _) in &partitions {
         let state = partition.state.borrow();
         state.log.prefetch_end();
         state.acks.prefetch();
@@ -19,7 +19,7 @@ pub fn prefetch_for_append<'a>(appends: impl Iterator<Item = (&'a Partition, Opt
         partition.watches.prefetch();
         partition.write_watches.prefetch();
     }
-    for (partition, producer) in &appends {
+    for (partition, producer) in &partitions {
         partition.state.borrow().log.prefetch_files_and_producer(*producer);
     }
 }

@@ -1,5 +1,6 @@
 //! The codecs of attribute bits 0-2: gzip, snappy (raw or with xerial's framing), lz4 frames, zstd.
 
+use super::lz4_reader::Lz4Reader;
 use super::records::RecordError;
 use super::unpack::{GzipReader, SnappyReader, lz4_frame};
 use super::zstd_reader::ZstdReader;
@@ -121,7 +122,10 @@ pub fn reader<'a>(compression: Compression, body: &'a [u8]) -> Result<Box<dyn Re
         Compression::None => Box::new(body),
         Compression::Gzip => Box::new(GzipReader::new(body)),
         Compression::Snappy => Box::new(SnappyReader::new(body)),
-        Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(lz4_frame(body)?)),
+        Compression::Lz4 => match Lz4Reader::new(body) {
+            Some(usual) => Box::new(usual),
+            None => Box::new(lz4_flex::frame::FrameDecoder::new(lz4_frame(body)?)),
+        },
         Compression::Zstd => Box::new(ZstdReader::new(body)?),
     })
 }

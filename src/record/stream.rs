@@ -3,6 +3,7 @@
 use super::batch::BatchView;
 use super::compression::{self, DecompressError};
 use super::records::{self, RecordError};
+use super::scratch::Scratch;
 use crate::base::varint;
 use std::io::Read;
 
@@ -27,7 +28,7 @@ pub struct RecordHead {
 /// Walks the records of one batch and checks their framing; yields an error once and then ends.
 pub struct RecordStream<'a> {
     source: Box<dyn Read + 'a>,
-    window: Vec<u8>,
+    window: Scratch,
     at: usize,
     filled: usize,
     /// Bytes unpacked so far, and how many may be.
@@ -45,7 +46,7 @@ impl<'a> RecordStream<'a> {
         let codec = batch.header().compression().ok_or(DecompressError::UnknownType)?;
         let source = compression::reader(codec, batch.body())?;
         let left = batch.header().count();
-        Ok(Self { source, window: vec![0; WINDOW], at: 0, filled: 0, unpacked: 0, unpacked_max, left })
+        Ok(Self { source, window: Scratch::take(), at: 0, filled: 0, unpacked: 0, unpacked_max, left })
     }
 
     /// Bytes unpacked so far; after the last record, of the whole batch.
@@ -60,7 +61,7 @@ impl<'a> RecordStream<'a> {
             self.filled -= self.at;
             self.at = 0;
             while self.filled < wanted {
-                let n = self.source.read(&mut self.window[self.filled..])?;
+                let n = self.source.read(&mut self.window[self.filled..WINDOW])?;
                 if n == 0 {
                     break;
                 }

@@ -1,8 +1,8 @@
 //! A follower's side of an incremental fetch session (KIP-227). The work for a request depends on the partitions that
 //! changed, not on how many there are.
 
-use crate::base::{Instant, LeaderEpoch, Offset, TopicIdPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::base::{IdMap, Instant, LeaderEpoch, Offset, TopicIdPartition};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Most errors only mean that the leader has not applied the latest metadata yet, so the first retry comes soon.
@@ -45,9 +45,9 @@ struct Retry {
 pub struct FetchSession {
     id: i32,
     epoch: i32,
-    assigned: BTreeMap<TopicIdPartition, Retry>,
+    assigned: IdMap<TopicIdPartition, Retry>,
     /// What the leader has in its session.
-    sent: BTreeMap<TopicIdPartition, FetchPosition>,
+    sent: IdMap<TopicIdPartition, FetchPosition>,
     /// Partitions in which the two may differ.
     stale: BTreeSet<TopicIdPartition>,
     full_requests: usize,
@@ -119,6 +119,7 @@ impl FetchSession {
         if self.epoch == 0 {
             next.forgotten.clear();
             next.updated = self.sent.iter().map(|(id, position)| (*id, *position)).collect();
+            next.updated.sort_unstable_by_key(|(id, _)| *id);
             // A leader without a free session slot serves partitions in the request's order.
             next.updated.rotate_left(self.full_requests % self.sent.len());
             self.full_requests += 1;

@@ -4,7 +4,7 @@ use super::Shard;
 use super::replication::admission;
 use crate::base::{ErrorCode, Instant, Now, TopicIdPartition};
 use crate::log::{AppendOrigin, Verification};
-use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_for_append};
+use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
 use crate::record::BatchHeader;
 use crate::ring::runtime;
 use bytes::Bytes;
@@ -28,11 +28,11 @@ impl Shard {
         }
     }
 
-    /// Prepares appends of these batches: see [`crate::ring::prefetch`].
+    /// Prepares appends of these batches, or reads where they are empty: see [`crate::ring::prefetch`].
     pub fn prefetch<'a>(&self, batches: impl Iterator<Item = (TopicIdPartition, &'a [u8])>) {
         let partitions = self.partitions.borrow();
         let producer = |records| BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id);
-        prefetch_for_append(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
+        prefetch_all(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
     }
 
     /// The ordered step of a client's produce.

@@ -5,8 +5,10 @@
 
 use crate::base::state_budget::Charge;
 use crate::base::{IdMap, Instant, Offset, Uuid, footprint};
+use crate::partition::PREFETCHED_MAX;
+use crate::ring::prefetch;
 use crate::shard::slots::Slot;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// What a partition's core holds for a watch, twice: see `REGISTRATIONS_PER_PARTITION`.
@@ -87,6 +89,8 @@ struct Entry {
     order: u64,
     is_watched: bool,
     idle_at: Option<Offset>,
+    /// It is in `Session::listed`.
+    is_listed: bool,
 }
 
 impl Entry {
@@ -105,8 +109,8 @@ pub struct Session {
     pub(super) uses_ids: bool,
     slots: HashMap<Key, usize>,
     entries: IdMap<usize, Entry>,
-    /// The slots of the pending partitions, by their order.
-    pending: BTreeMap<u64, usize>,
+    /// The slots of all pending partitions, and of some that were pending after the last request began.
+    listed: Vec<usize>,
     next_slot: usize,
     next_order: u64,
     pub(super) created: Instant,
@@ -124,7 +128,7 @@ impl Session {
             uses_ids,
             slots: HashMap::new(),
             entries: IdMap::default(),
-            pending: BTreeMap::new(),
+            listed: Vec::new(),
             next_slot: 0,
             next_order: 0,
             created: now,
@@ -140,16 +144,12 @@ impl Session {
         self.epoch
     }
 
-    /// Changes an entry, and keeps `pending` true.
+    /// Changes an entry, and keeps `listed` complete.
     fn change<R>(&mut self, slot: usize, change: impl FnOnce(&mut Entry) -> R) -> Option<R> {
         let entry = self.entries.get_mut(&slot)?;
-        let listed = |entry: &Entry| (!entry.is_idle()).then_some(entry.order);
-        let before = listed(entry);
         let result = change(entry);
-        let after = listed(entry);
-        if before != after {
-            before.and_then(|order| self.pending.remove(&order));
-            self.pending.extend(after.map(|order| (order, slot)));
+        if !entry.is_idle() && !std::mem::replace(&mut entry.is_listed, true) {
+            self.listed.push(slot);
         }
         Some(result)
     }
@@ -177,13 +177,12 @@ impl Session {
         (self.next_slot, self.next_order) = (slot + 1, order + 1);
         self.bytes += key.bytes();
         self.slots.insert(key.clone(), slot);
-        self.entries.insert(slot, Entry { key, cached, order, is_watched: false, idle_at: None });
-        self.pending.insert(order, slot);
+        self.entries.insert(slot, Entry { key, cached, order, is_watched: false, idle_at: None, is_listed: true });
+        self.listed.push(slot);
     }
 
     pub(super) fn forget(&mut self, key: &Key) {
-        if let Some(entry) = self.slots.remove(key).and_then(|slot| self.entries.remove(&slot)) {
-            self.pending.remove(&entry.order);
+        if self.slots.remove(key).and_then(|slot| self.entries.remove(&slot)).is_some() {
             self.bytes -= key.bytes();
             footprint::shrink(&mut self.slots);
             footprint::shrink(&mut self.entries);
@@ -196,13 +195,27 @@ impl Session {
     }
 
     /// The pending partitions, in the order in which they are served.
-    pub fn pending(&self) -> impl Iterator<Item = Pending> {
-        self.pending.values().filter_map(|slot| Some(self.entries.get(slot)?.pending(*slot)))
+    pub fn pending(&mut self) -> impl Iterator<Item = Pending> {
+        self.pending_count();
+        self.listed.sort_by_cached_key(|slot| self.entries.get(slot).map(|entry| entry.order));
+        self.listed.iter().filter_map(|slot| Some(self.entries.get(slot)?.pending(*slot)))
     }
 
     /// How many these are.
-    pub fn pending_count(&self) -> usize {
-        self.pending.len()
+    pub fn pending_count(&mut self) -> usize {
+        self.listed.retain(|slot| {
+            self.entries.get_mut(slot).is_some_and(|entry| {
+                entry.is_listed = !entry.is_idle();
+                entry.is_listed
+            })
+        });
+        self.listed.shrink_to(2 * self.entries.len());
+        self.listed.len()
+    }
+
+    /// Prepares the use of these slots: see [`crate::ring::prefetch`].
+    pub fn prefetch(&self, slots: &[usize]) {
+        slots.iter().take(PREFETCHED_MAX).filter_map(|slot| self.entries.get(slot)).for_each(prefetch::value);
     }
 
     /// The partition in `slot` has reported a change. False if it was forgotten meanwhile.
@@ -218,9 +231,9 @@ impl Session {
     /// Makes all partitions pending. Without `keeps_watch` they have to be registered again.
     pub fn refresh(&mut self, keeps_watch: bool) {
         for entry in self.entries.values_mut() {
-            (entry.idle_at, entry.is_watched) = (None, entry.is_watched && keeps_watch);
+            (entry.idle_at, entry.is_watched, entry.is_listed) = (None, entry.is_watched && keeps_watch, true);
         }
-        self.pending = self.entries.iter().map(|(slot, entry)| (entry.order, *slot)).collect();
+        self.listed = self.entries.keys().copied().collect();
     }
 
     /// Notes what the client is told, and says whether an incremental response must name this partition: it has data or an

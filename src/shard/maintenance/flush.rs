@@ -6,7 +6,7 @@
 //! spawned; where it waits, the flusher goes on with the next partition.
 
 use crate::base::Instant;
-use crate::partition::Partition;
+use crate::partition::{Partition, prefetch_all};
 use crate::ring::runtime;
 use crate::shard::Shard;
 use std::future::poll_fn;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// How often producers' deadlines are looked at while any producer waits.
 const ACK_SWEEP: Duration = Duration::from_millis(200);
+/// Few at a time, because the kernel's part of a write fills the CPU's caches.
+const PREFETCHED_WRITES: usize = 8;
 
 impl Shard {
     /// `partition` accepted something: it is written once what is runnable now has run.
@@ -40,8 +42,12 @@ impl Shard {
             }
             // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
             runtime::let_others_run().await;
-            let dirty = std::mem::take(&mut *self.maintenance.dirty.borrow_mut());
-            for partition in dirty {
+            let mut dirty = self.maintenance.dirty.take().into_iter();
+            for step in 0.. {
+                if step % PREFETCHED_WRITES == 0 && dirty.len() > 1 {
+                    prefetch_all(dirty.as_slice().iter().take(PREFETCHED_WRITES).map(|it| (&**it, None)));
+                }
+                let Some(partition) = dirty.next() else { break };
                 self.write_begins().await;
                 partition.set_dirty(false);
                 self.write(partition).await;

@@ -5,14 +5,14 @@
 
 use super::may_join_isr;
 use super::throttles::Side;
-use crate::base::{BrokerId, ErrorCode, Instant, TopicIdPartition};
+use crate::base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
 use crate::config::ReplicaSelector;
-use crate::partition::{Fetched, Partition, ReadAsk, Reader, Watch};
+use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::replication::{FetchPosition, FollowerFetch};
 use crate::shard::placement::locations::Owners;
 use crate::shard::{Shard, ShardIndex};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
 /// A session keeps so many partitions more than the core has: the follower's metadata may be ahead.
@@ -80,8 +80,8 @@ struct Entry {
 
 #[derive(Default)]
 struct Entries {
-    slots: BTreeMap<TopicIdPartition, usize>,
-    by_slot: BTreeMap<usize, Entry>,
+    slots: HashMap<TopicIdPartition, usize>,
+    by_slot: IdMap<usize, Entry>,
     next_slot: usize,
     /// In the order in which they are served.
     pending: Vec<usize>,
@@ -128,10 +128,12 @@ impl Entries {
                 entry.watched[changed % 2] = false;
             }
         }
+        let before = self.pending.len();
         for (slot, entry) in self.by_slot.iter_mut().take_while(|_| refresh).filter(|(_, entry)| !entry.pending) {
             entry.pending = true;
             self.pending.push(*slot);
         }
+        self.pending[before..].sort_unstable();
     }
 }
 
@@ -212,7 +214,12 @@ impl Shard {
         // Consumers that read from followers see records only when those know the high watermark.
         let follower_reads = self.live().replication.selector == ReplicaSelector::RackAware;
         let (mut left, mut served) = (round.max_bytes, Vec::new());
-        for slot in std::mem::take(&mut entries.pending) {
+        let pending = std::mem::take(&mut entries.pending);
+        for (step, slot) in pending.iter().copied().enumerate() {
+            if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
+                let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| entries.by_slot.get(slot));
+                self.prefetch(next.map(|entry| (entry.id, &[][..])));
+            }
             let Some(entry) = entries.by_slot.get_mut(&slot) else { continue };
             let Some((position, max_bytes)) = entry.fetch else {
                 entry.pending = false;

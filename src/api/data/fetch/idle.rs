@@ -27,7 +27,9 @@ pub fn wake_partitions(ctx: &RequestContext, request: &FetchRequest) -> usize {
     let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
     let Some((session, kept)) = sessions.with_watch(request.session_id) else { return 0 };
     if let Some(kept) = kept {
-        for slot in kept.watch.take_changed() {
+        let changed = kept.watch.take_changed();
+        session.prefetch(&changed);
+        for slot in changed {
             session.note_changed(slot);
         }
     }

@@ -206,6 +206,9 @@ impl Plan {
     fn join(&mut self, ctx: &RequestContext, changed: &[usize]) -> Option<Vec<usize>> {
         let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
         let (session, _) = self.session(&mut sessions)?;
+        session.prefetch(changed);
+        self.partitions.reserve(changed.len());
+        self.by_slot.reserve(changed.len());
         let (first, indexed) = (self.partitions.len(), self.by_slot.len());
         self.by_slot.extend(self.partitions.iter().enumerate().skip(indexed).map(|(index, it)| (it.slot, index)));
         let has_memory = ctx.try_charge(changed.len() * ELEMENT_BYTES).is_ok();
@@ -266,7 +269,7 @@ fn resolve(image: &MetadataImage, key: &Key) -> Result<TopicIdPartition, ErrorCo
         image.topic_by_id(&key.topic_id).ok_or(ErrorCode::UnknownTopicId)?
     };
     let id = TopicIdPartition { topic_id: topic.id, partition: key.partition };
-    image.partition(&id).map(|_| id).ok_or(ErrorCode::UnknownTopicOrPartition)
+    topic.partition(key.partition).map(|_| id).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn asked(request: &FetchRequest, by_id: bool) -> Vec<(Key, Cached)> {
@@ -274,6 +277,7 @@ fn asked(request: &FetchRequest, by_id: bool) -> Vec<(Key, Cached)> {
     for topic in request.topics.iter() {
         let name: Arc<str> = if by_id { "".into() } else { Arc::from(&*topic.topic) };
         let topic_id = if by_id { topic.topic_id } else { Uuid::ZERO };
+        asked.reserve(topic.partitions.len());
         for p in topic.partitions.iter() {
             let key = Key { topic: name.clone(), topic_id, partition: p.partition };
             let cached = Cached {

@@ -7,7 +7,7 @@ use crate::api::RequestContext;
 use crate::api::pace::Pace;
 use crate::base::Instant;
 use crate::base::local::join_all;
-use crate::partition::{ConsumerAsk, Fetched, Watch};
+use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
 use crate::ring::runtime;
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
@@ -140,8 +140,13 @@ async fn read_here(
     let (mut left, mut nothing_yet) = (max_bytes, true);
     let mut answers = Vec::with_capacity(items.len());
     let mut pace = Pace::default();
-    for (step, Item { slot: index, id, ask: read }) in items.into_iter().enumerate() {
+    let mut items = items.into_iter();
+    for step in 0.. {
         pace.yield_if_due_at_step(step).await;
+        if step % PREFETCHED_MAX == 0 && items.len() > 1 {
+            shard.prefetch(items.as_slice().iter().take(PREFETCHED_MAX).map(|item| (item.id, &[][..])));
+        }
+        let Some(Item { slot: index, id, ask: read }) = items.next() else { break };
         let Some(partition) = shard.partition(&id) else {
             let absent = || {
                 let error = shard.why_absent(&id);
