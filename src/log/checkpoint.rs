@@ -3,8 +3,10 @@
 use crate::base::{Offset, TopicPartition};
 use crate::ring::fs;
 use std::collections::HashMap;
+use std::fmt::Write;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 /// Up to where each log is on the device.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
@@ -56,11 +58,7 @@ impl OffsetCheckpoint {
     pub fn encode(&self) -> String {
         let mut lines: Vec<_> = self.offsets.iter().collect();
         lines.sort();
-        let mut out = format!("0\n{}\n", lines.len());
-        for (partition, offset) in lines {
-            out.push_str(&format!("{} {} {offset}\n", partition.topic, partition.partition));
-        }
-        out
+        encode_lines(lines.iter().map(|(name, offset)| (&*name.topic, name.partition, **offset)))
     }
 
     /// Reads the text; `None` when it is malformed.
@@ -70,11 +68,15 @@ impl OffsetCheckpoint {
             return None;
         }
         let count: usize = lines.next()?.trim().parse().ok()?;
-        let mut checkpoint = Self::default();
+        let (mut checkpoint, mut shared) = (Self::default(), Arc::<str>::from(""));
         for line in lines.filter(|l| !l.trim().is_empty()) {
             let mut words = line.split_whitespace();
             let (topic, partition, offset) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-            checkpoint.set(TopicPartition::new(topic, partition), Offset(offset));
+            // Consecutive lines of a topic share its name.
+            if *shared != *topic {
+                shared = topic.into();
+            }
+            checkpoint.set(TopicPartition::new(shared.clone(), partition), Offset(offset));
         }
         (checkpoint.len() == count).then_some(checkpoint)
     }
@@ -101,6 +103,17 @@ impl OffsetCheckpoint {
     pub fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
         fs::write_atomic(&dir.join(name), self.encode().as_bytes())
     }
+}
+
+/// The text of a file with these topics, partitions and offsets.
+pub(super) fn encode_lines<'a>(lines: impl Iterator<Item = (&'a str, i32, Offset)> + Clone) -> String {
+    let mut text = format!("0\n{}\n", lines.clone().count());
+    for (topic, partition, offset) in lines {
+        text.push_str(topic);
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(text, " {partition} {offset}");
+    }
+    text
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! A log directory: its identity, lock, clean shutdown marker and partitions. Blocking.
 
-use super::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
+use super::checkpoint::OffsetCheckpoint;
+use super::checkpoint_table::CheckpointFile::{self, Cleaned, HighWatermarks, LogStarts, RecoveryPoints};
+use super::checkpoint_table::{CheckpointTable, Offsets};
 use super::close::delete_dir;
 use super::health::DirHealth;
 use super::names::{self, DirKind};
@@ -11,7 +13,7 @@ use crate::ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 /// Held while a broker uses the directory.
 const LOCK: &str = ".lock";
@@ -86,53 +88,6 @@ pub struct CheckpointEntry {
     pub high_watermark: Offset,
 }
 
-/// One checkpoint file.
-#[derive(Debug)]
-struct Checkpoint {
-    name: &'static str,
-    offsets: OffsetCheckpoint,
-    /// What the file says is older.
-    changed: bool,
-}
-
-impl Checkpoint {
-    fn read(dir: &Path, name: &'static str) -> io::Result<Self> {
-        // Kafka writes all of them at its stop: the first writing makes those that are not there.
-        let changed = !fs::exists(&dir.join(name));
-        Ok(Self { name, offsets: OffsetCheckpoint::read(dir, name)?, changed })
-    }
-
-    fn get(&self, partition: &TopicPartition) -> Offset {
-        self.offsets.get(partition).unwrap_or(Offset::ZERO)
-    }
-
-    fn set(&mut self, partition: &TopicPartition, offset: Offset) {
-        if self.offsets.get(partition) != Some(offset) {
-            self.offsets.set(partition.clone(), offset);
-            self.changed = true;
-        }
-    }
-
-    fn remove(&mut self, partition: &TopicPartition) {
-        self.changed |= self.offsets.get(partition).is_some();
-        self.offsets.remove(partition);
-    }
-}
-
-#[derive(Debug)]
-struct Checkpoints {
-    recovery_points: Checkpoint,
-    log_starts: Checkpoint,
-    high_watermarks: Checkpoint,
-    cleaned: Checkpoint,
-}
-
-impl Checkpoints {
-    fn all(&mut self) -> [&mut Checkpoint; 4] {
-        [&mut self.recovery_points, &mut self.log_starts, &mut self.high_watermarks, &mut self.cleaned]
-    }
-}
-
 /// A log directory in use by this process. Shared between threads.
 #[derive(Debug)]
 pub struct LogDir {
@@ -140,9 +95,9 @@ pub struct LogDir {
     meta: MetaProperties,
     /// The broker epoch of the last clean shutdown; `None` after an unclean one.
     clean: Option<i64>,
-    checkpoints: Mutex<Checkpoints>,
+    checkpoints: CheckpointTable,
     health: DirHealth,
-    /// Held while the files are written, so that an older state does not follow a newer one.
+    /// Held while the files are written, so that an older state does not follow a newer one. Never taken by a shard.
     writing: Mutex<()>,
     /// Nothing new comes into it (`cordoned.log.dirs`).
     cordoned: AtomicBool,
@@ -166,7 +121,7 @@ pub enum DirState {
 
 /// Looks at a path given as a log directory.
 pub fn state_of(path: &Path) -> io::Result<DirState> {
-    let entries = match fs::read_dir(path) {
+    let entries = match fs::list_dir(path, |_| false) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(DirState::Empty),
         Err(e) => return Err(e),
@@ -211,19 +166,13 @@ impl LogDir {
         })?;
         let meta = fs::read(&path.join(META_PROPERTIES)).map_err(io)?;
         let meta = MetaProperties::parse(&meta).map_err(|why| LogDirError::BadMetaProperties(path.to_owned(), why))?;
-        let read = |name| Checkpoint::read(path, name).map_err(io);
-        let checkpoints = Checkpoints {
-            recovery_points: read(RECOVERY_POINTS)?,
-            log_starts: read(LOG_STARTS)?,
-            high_watermarks: read(HIGH_WATERMARKS)?,
-            cleaned: read(CLEANED)?,
-        };
+        let checkpoints = read_checkpoints(path).map_err(io)?;
         let clean = take_clean_shutdown(path).map_err(io)?;
         Ok(Self {
             path: path.to_owned(),
             meta,
             clean,
-            checkpoints: Mutex::new(checkpoints),
+            checkpoints,
             health: DirHealth::default(),
             writing: Mutex::default(),
             cordoned: AtomicBool::new(false),
@@ -285,9 +234,13 @@ impl LogDir {
 
     /// The partitions' directories, but that of the metadata log. Those of deleted partitions are removed.
     pub fn partitions(&self) -> io::Result<Vec<PartitionDir>> {
-        let mut dirs = Vec::new();
-        for entry in fs::read_dir(&self.path)?.into_iter().filter(|e| e.is_dir) {
-            let Some((kind, partition)) = names::parse(&entry.name) else { continue };
+        let mut dirs: Vec<PartitionDir> = Vec::new();
+        for entry in fs::list_dir(&self.path, |_| false)?.into_iter().filter(|e| e.is_dir) {
+            let Some((kind, mut partition)) = names::parse(&entry.name) else { continue };
+            // The listing is sorted, so the partitions of a topic can share its name.
+            if let Some(previous) = dirs.last().filter(|it| it.partition.topic == partition.topic) {
+                partition.topic = previous.partition.topic.clone();
+            }
             let path = self.path.join(&entry.name);
             if &*partition.topic == CLUSTER_METADATA_TOPIC {
                 continue;
@@ -302,77 +255,67 @@ impl LogDir {
 
     /// What the checkpoints say of a partition; zeros where they say nothing.
     pub fn checkpoint(&self, partition: &TopicPartition) -> CheckpointEntry {
-        let c = self.checkpoints();
+        let offsets = self.checkpoints.get(partition);
+        let offset_in = |file| offsets.get(file).unwrap_or(Offset::ZERO);
         CheckpointEntry {
             partition: partition.clone(),
-            recovery_point: c.recovery_points.get(partition),
-            log_start: c.log_starts.get(partition),
-            high_watermark: c.high_watermarks.get(partition),
+            recovery_point: offset_in(RecoveryPoints),
+            log_start: offset_in(LogStarts),
+            high_watermark: offset_in(HighWatermarks),
         }
     }
 
     /// The partitions in any checkpoint that are not `known`.
     pub fn checkpointed_except(&self, known: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
-        let mut c = self.checkpoints();
-        let names = c.all().into_iter().flat_map(|checkpoint| checkpoint.offsets.iter().map(|(name, _)| name));
-        names.filter(|name| !known(name)).cloned().collect()
+        self.checkpoints.snapshot().partitions().filter(|name| !known(name)).collect()
     }
 
     /// Takes newer offsets; they are on disk after [`Self::write_checkpoints`].
     pub fn set_checkpoint(&self, entry: CheckpointEntry) {
-        let mut c = self.checkpoints();
-        c.recovery_points.set(&entry.partition, entry.recovery_point);
-        c.high_watermarks.set(&entry.partition, entry.high_watermark);
-        if entry.log_start > Offset::ZERO {
-            c.log_starts.set(&entry.partition, entry.log_start);
-        } else {
-            c.log_starts.remove(&entry.partition);
-        }
+        self.checkpoints.update(&entry.partition, |offsets| {
+            offsets.set(RecoveryPoints, Some(entry.recovery_point));
+            offsets.set(HighWatermarks, Some(entry.high_watermark));
+            offsets.set(LogStarts, Some(entry.log_start).filter(|start| *start > Offset::ZERO));
+        });
     }
 
     /// After a truncation: the partition is clean up to `offset` at most.
     pub fn limit_cleaned(&self, partition: &TopicPartition, offset: Offset) {
-        if self.cleaned(partition) > Some(offset) {
-            self.checkpoints().cleaned.set(partition, offset);
-        }
+        self.checkpoints.update(partition, |it| it.set(Cleaned, it.get(Cleaned).min(Some(offset))));
     }
 
     /// Up to where a compacted partition is clean (`cleaner-offset-checkpoint`); `None` when it was never cleaned.
     pub fn cleaned(&self, partition: &TopicPartition) -> Option<Offset> {
-        self.checkpoints().cleaned.offsets.get(partition)
+        self.checkpoints.get(partition).get(Cleaned)
     }
 
     /// A partition is clean up to `offset`. Written at once, with what else changed. Blocking.
     pub fn set_cleaned(&self, partition: &TopicPartition, offset: Offset) -> io::Result<()> {
-        self.checkpoints().cleaned.set(partition, offset);
+        self.checkpoints.update(partition, |offsets| offsets.set(Cleaned, Some(offset)));
         self.write_checkpoints()
     }
 
     /// Forgets a partition that was deleted. Write the checkpoints before one of its name may come: it must not
     /// begin with these offsets.
     pub fn forget(&self, partition: &TopicPartition) {
-        self.checkpoints().all().into_iter().for_each(|checkpoint| checkpoint.remove(partition));
+        self.checkpoints.update(partition, |offsets| *offsets = Offsets::default());
     }
 
-    /// Writes the checkpoint files that changed. Nobody who sets or forgets waits for the disk meanwhile.
+    /// Writes the checkpoint files that changed. Updates do not wait for the encoding or the disk.
     /// Nothing is written to a directory that has failed.
     pub fn write_checkpoints(&self) -> io::Result<()> {
         if self.health.has_failed() {
             return Ok(());
         }
         let _turn = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed: Vec<_> = {
-            let mut c = self.checkpoints();
-            let changed = c
-                .all()
-                .into_iter()
-                .filter_map(|one| std::mem::take(&mut one.changed).then(|| (one.name, one.offsets.encode())));
-            changed.collect()
-        };
-        for (at, (name, text)) in changed.iter().enumerate() {
-            if let Err(e) = fs::write_atomic(&self.path.join(name), text.as_bytes()) {
-                let unwritten = |one: &Checkpoint| changed.iter().skip(at).any(|(name, _)| *name == one.name);
-                self.checkpoints().all().into_iter().for_each(|one| one.changed |= unwritten(one));
+        let changed = self.checkpoints.take_changed();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let snapshot = self.checkpoints.snapshot();
+        for (at, file) in changed.iter().enumerate() {
+            if let Err(e) = fs::write_atomic(&self.path.join(file.name()), snapshot.encode(*file).as_bytes()) {
+                changed.iter().skip(at).for_each(|unwritten| self.checkpoints.mark_changed(*unwritten));
                 return Err(e);
             }
         }
@@ -399,10 +342,18 @@ impl LogDir {
     pub fn has_clean_shutdown(&self) -> bool {
         fs::exists(&self.path.join(CLEAN_SHUTDOWN))
     }
+}
 
-    fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
-        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+fn read_checkpoints(dir: &Path) -> io::Result<CheckpointTable> {
+    let mut table = CheckpointTable::new();
+    for file in CheckpointFile::ALL {
+        table.load(file, &OffsetCheckpoint::read(dir, file.name())?);
+        // Kafka writes all of them at its stop, so the first write creates the missing ones.
+        if !fs::exists(&dir.join(file.name())) {
+            table.mark_changed(file);
+        }
     }
+    Ok(table)
 }
 
 /// Reads and deletes the clean-shutdown file.

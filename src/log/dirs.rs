@@ -7,6 +7,7 @@ use super::files::{PARTITION_METADATA, read_partition_metadata};
 use super::loss::Loss;
 use super::names::{self, DirKind};
 use super::open::set_aside;
+use super::places::Places;
 use super::progress::Progress;
 use crate::base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use crate::ring::fs;
@@ -36,7 +37,7 @@ pub struct LogDirs {
     /// Configured, and not usable since the start.
     offline: Vec<PathBuf>,
     /// In which directory each partition is. Partitions that are being opened are in it too.
-    places: Mutex<HashMap<TopicPartition, usize>>,
+    places: Mutex<Places>,
     /// Unfinished copies found at the start (`-future`), and in which directory.
     pub(super) futures: Mutex<HashMap<TopicPartition, (usize, PathBuf)>>,
     /// The other directories of partitions that are in two: the longer log counts.
@@ -66,14 +67,14 @@ pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl LogDirs {
     /// Lists what is in the directories; `offline` ones cannot be used.
     pub fn new(dirs: Vec<LogDir>, offline: Vec<PathBuf>) -> io::Result<Self> {
-        let (mut places, mut futures, mut doubles) = (HashMap::new(), HashMap::new(), HashMap::new());
+        let (mut places, mut futures, mut doubles) = (Places::new(dirs.len()), HashMap::new(), HashMap::new());
         for (i, dir) in dirs.iter().enumerate() {
             for found in dir.partitions()? {
                 match found.kind {
-                    DirKind::Live if places.contains_key(&found.partition) => {
+                    DirKind::Live if places.get(&found.partition).is_some() => {
                         doubles.insert(found.partition, i);
                     }
-                    DirKind::Live => drop(places.insert(found.partition, i)),
+                    DirKind::Live => places.insert(found.partition, i),
                     DirKind::Future => drop(futures.insert(found.partition, (i, found.path))),
                     DirKind::Delete | DirKind::Stray => {}
                 }
@@ -138,13 +139,13 @@ impl LogDirs {
         self.of_partition(partition)?.meta().directory_id
     }
 
-    pub(super) fn places(&self) -> MutexGuard<'_, HashMap<TopicPartition, usize>> {
+    pub(super) fn places(&self) -> MutexGuard<'_, Places> {
         locked(&self.places)
     }
 
     /// The number of the directory that holds a partition.
     pub(super) fn place_of(&self, partition: &TopicPartition) -> Option<usize> {
-        locked(&self.places).get(partition).copied()
+        locked(&self.places).get(partition)
     }
 
     /// Where the log of a partition ended when this start found it after a crash, with its topic's id. `None` after a
@@ -155,7 +156,7 @@ impl LogDirs {
 
     /// The partitions on disk.
     pub fn on_disk(&self) -> Vec<TopicPartition> {
-        locked(&self.places).keys().cloned().collect()
+        locked(&self.places).partitions().cloned().collect()
     }
 
     /// Whether the log of a partition is in one of the directories that can be used: of this topic, or of one that the
@@ -184,19 +185,17 @@ impl LogDirs {
         }
         let mut places = locked(&self.places);
         if let Some(at) = places.get(&wanted.name) {
-            return Some(*at);
+            return Some(at);
         }
         let online = |at: &usize| !self.dirs[*at].health().has_failed();
         let assigned = self.dirs.iter().position(|d| d.meta().directory_id == Some(wanted.directory));
         let at = match assigned {
             Some(at) => Some(at).filter(online),
             None => {
-                let mut counts = vec![0usize; self.dirs.len()];
-                places.values().for_each(|at| counts[*at] += 1);
                 let open = |at: &usize| !self.dirs[*at].is_cordoned();
-                let least = (0..counts.len()).filter(online).filter(open).min_by_key(|at| counts[*at]);
+                let least = (0..self.dirs.len()).filter(online).filter(open).min_by_key(|at| places.count_in(*at));
                 // Where all are cordoned the first has to do.
-                least.or_else(|| (0..counts.len()).find(|at| online(at)))
+                least.or_else(|| (0..self.dirs.len()).find(|at| online(at)))
             }
         }?;
         places.insert(wanted.name.clone(), at);

@@ -110,7 +110,7 @@ impl LogDirs {
         let double = locked(&self.doubles).remove(name);
         match double {
             Some(at) => self.set_place(name, at),
-            None => _ = self.places().remove(name),
+            None => self.places().remove(name),
         }
     }
 

@@ -73,6 +73,7 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     if let Some(disk) = sim::disk() {
         return disk.read(path);
     }
+    count_lookup();
     while_out_of_descriptors(|| fs::read(path))
 }
 
@@ -139,6 +140,10 @@ pub fn create_dir_all(path: &Path) -> io::Result<()> {
 
 /// Creates one directory, whose parent exists. Not made durable: sync the parent for that. True when it was not there.
 pub fn create_dir(path: &Path) -> io::Result<bool> {
+    // `mkdir` locks the parent even if it fails, and a start asks for every partition on several threads.
+    if !sim::is_active() && is_dir(path) {
+        return Ok(false);
+    }
     match sim::disk().map_or_else(|| fs::create_dir(path), |disk| disk.create_dir(path)) {
         Ok(()) => Ok(true),
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && is_dir(path) => Ok(false),
@@ -165,22 +170,49 @@ pub struct DirEntry {
 
 /// The entries of a directory, by name. One that vanishes while we look is left out.
 pub fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
+    list_dir(path, |_| true)
+}
+
+/// [`read_dir`] with a `stat` only for the names that `needs_stat` selects. The length and time of the others may be 0.
+pub fn list_dir(path: &Path, needs_stat: impl Fn(&str) -> bool) -> io::Result<Vec<DirEntry>> {
     if let Some(disk) = sim::disk() {
         return disk.read_dir(path);
     }
+    count_lookup();
     let mut entries = Vec::new();
     for entry in while_out_of_descriptors(|| fs::read_dir(path))? {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else { continue };
-        let meta = match fs::metadata(entry.path()) {
-            Ok(meta) => meta,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+        match describe(&entry, needs_stat(&name), name) {
+            Ok(described) => entries.push(described),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(e),
-        };
-        entries.push(DirEntry { name, is_dir: meta.is_dir(), len: meta.len(), mtime_ms: mtime_of(&meta) });
+        }
     }
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
+}
+
+fn describe(entry: &fs::DirEntry, needs_stat: bool, name: String) -> io::Result<DirEntry> {
+    let kind = entry.file_type()?;
+    if !needs_stat && !kind.is_symlink() {
+        return Ok(DirEntry { name, is_dir: kind.is_dir(), len: 0, mtime_ms: 0 });
+    }
+    count_lookup();
+    // `entry.metadata` is relative to the open directory, which saves the path walk, but it does not follow links.
+    let meta = if kind.is_symlink() { fs::metadata(entry.path())? } else { entry.metadata()? };
+    Ok(DirEntry { name, is_dir: meta.is_dir(), len: meta.len(), mtime_ms: mtime_of(&meta) })
+}
+
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has listed a directory, read a whole file or asked whether one exists or how long it is.
+    pub(crate) static LOOKUPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+fn count_lookup() {
+    #[cfg(test)]
+    LOOKUPS.set(LOOKUPS.get() + 1);
 }
 
 fn mtime_of(meta: &fs::Metadata) -> i64 {
@@ -256,6 +288,7 @@ pub fn exists(path: &Path) -> bool {
     if let Some(disk) = sim::disk() {
         return disk.stat(path).is_ok();
     }
+    count_lookup();
     path.exists()
 }
 
@@ -377,5 +410,18 @@ mod tests {
         create_dir_all(&deep).unwrap();
         create_dir_all(&deep).unwrap();
         assert!(deep.is_dir());
+    }
+
+    #[test]
+    fn a_listing_follows_links_and_stats_only_the_selected_files() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("dir")).unwrap();
+        std::os::unix::fs::symlink("dir", dir.path().join("link")).unwrap();
+        std::os::unix::fs::symlink("none", dir.path().join("dangling")).unwrap();
+        ["other", "selected"].iter().for_each(|name| fs::write(dir.path().join(name), b"abc").unwrap());
+        let entries = list_dir(dir.path(), |name| name == "selected").unwrap();
+        let kinds: Vec<_> = entries.iter().map(|entry| (entry.name.as_str(), entry.is_dir)).collect();
+        assert_eq!(kinds, [("dir", true), ("link", true), ("other", false), ("selected", false)]);
+        assert_eq!((entries[2].len, entries[3].len), (0, 3));
     }
 }

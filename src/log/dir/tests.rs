@@ -1,4 +1,5 @@
 use super::*;
+use crate::log::checkpoint::RECOVERY_POINTS;
 
 fn meta() -> MetaProperties {
     MetaProperties { cluster_id: "MkU3OEVBNTcwNTJENDM2Qg".into(), node_id: 1, directory_id: Some(Uuid([7; 16])) }
@@ -78,4 +79,17 @@ fn checkpoints_survive_and_deleted_directories_go() {
     assert!(path.exists());
     drop(open);
     assert_eq!(LogDir::open(dir.path()).unwrap().checkpoint(&partition).recovery_point, Offset::ZERO);
+}
+
+#[test]
+fn checkpoint_files_that_could_not_be_written_are_written_the_next_time() {
+    use crate::ring::fault::{Op, inject};
+    let (dir, partition) = (tempfile::tempdir().unwrap(), TopicPartition::new("t", 0));
+    format(dir.path(), &meta()).unwrap();
+    let open = LogDir::open(dir.path()).unwrap();
+    inject(dir.path(), Op::Sync, libc::ENOSPC, 1);
+    assert!(open.set_cleaned(&partition, Offset(9)).is_err());
+    open.write_checkpoints().unwrap();
+    drop(open);
+    assert_eq!(LogDir::open(dir.path()).unwrap().cleaned(&partition), Some(Offset(9)));
 }
