@@ -8,7 +8,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::store::{Peeked, StoreConfig, StoreError};
 use crate::network::{self, BoundListener};
 use crate::ring::mailbox::Receiver;
-use crate::ring::{clock, runtime};
+use crate::ring::{allocator, clock, runtime};
 use crate::shard::{Shard, ShardIndex};
 use crate::storage::KnownDirs;
 use futures_lite::future::or;
@@ -143,6 +143,8 @@ impl Startup {
             shard.post(core, |shard| shard.resume_moves());
         }
         shard.start_cleaners();
+        // Opening the logs has left free pages in the heaps of several threads.
+        runtime::spawn_background(allocator::release_free_memory()).detach();
         Ok(())
     }
 

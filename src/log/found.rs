@@ -1,6 +1,7 @@
 //! Lists a partition's files after cleaning up interrupted operations (`LogLoader`). Blocking.
 
 use super::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
+use super::loss::DAMAGE_MARKER;
 use super::scan::Scanner;
 use crate::base::Offset;
 use crate::ring::file::{File, OpenMode};
@@ -35,6 +36,8 @@ pub struct Found {
     pub orphaned_indexes: BTreeSet<Offset>,
     /// The base offsets of the segments that were being deleted.
     pub deleted_segments: BTreeSet<Offset>,
+    /// An earlier start found a segment missing.
+    pub has_damage_marker: bool,
 }
 
 /// KRaft snapshots on their way out are the metadata log's to delete.
@@ -43,11 +46,16 @@ const CHECKPOINT_DELETED: &str = ".checkpoint.deleted";
 /// Cleans up and lists.
 pub fn find(dir: &Path) -> io::Result<Found> {
     let mut found = Found::default();
-    if tidy(dir, &mut found.deleted_segments)? {
-        finish_swaps(dir)?;
+    let mut entries = list(dir)?;
+    if entries.iter().any(|entry| is_leftover(&entry.name)) {
+        if tidy(dir, &entries, &mut found.deleted_segments)? {
+            finish_swaps(dir)?;
+        }
+        entries = list(dir)?;
     }
+    found.has_damage_marker = entries.iter().any(|entry| entry.name == DAMAGE_MARKER);
     let mut indexes = Vec::new();
-    for entry in fs::read_dir(dir)?.into_iter().filter(|e| !e.is_dir) {
+    for entry in entries.into_iter().filter(|e| !e.is_dir) {
         match FileKind::parse(&entry.name) {
             Some((FileKind::Log, base)) => {
                 let segment = found.segments.entry(base).or_default();
@@ -81,10 +89,18 @@ pub fn find(dir: &Path) -> io::Result<Found> {
     Ok(found)
 }
 
+/// Only segments and their indexes get a length.
+fn list(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    fs::list_dir(dir, |name| FileKind::parse(name).is_some_and(|(kind, _)| kind != FileKind::Snapshot))
+}
+
+fn is_leftover(name: &str) -> bool {
+    [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
+}
+
 /// Deletes `.deleted` and `.cleaned` files, and `.swap` files of a split that was not finished. True when `.swap`
 /// files are left.
-fn tidy(dir: &Path, deleted_segments: &mut BTreeSet<Offset>) -> io::Result<bool> {
-    let entries = fs::read_dir(dir)?;
+fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeSet<Offset>) -> io::Result<bool> {
     let base = |name: &str| name.get(..20).and_then(|d| d.parse::<i64>().ok());
     let is = |name: &str, suffix: &str| name.ends_with(suffix);
     let min_cleaned = entries.iter().filter(|e| is(&e.name, CLEANED_SUFFIX)).filter_map(|e| base(&e.name)).min();

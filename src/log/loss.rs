@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 
 /// An empty file in a member's log that lacks a segment. Recovery removes the evidence, and a restart may come before the
 /// log is rebuilt.
-const DAMAGE_MARKER: &str = "corelog-damaged";
+pub(super) const DAMAGE_MARKER: &str = "corelog-damaged";
 
 /// What a log lacks when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Expected {
         Self {
             end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
             missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
-            is_marked: fs::exists(&path.join(DAMAGE_MARKER)),
+            is_marked: found.has_damage_marker,
         }
     }
 }

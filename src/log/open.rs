@@ -34,10 +34,40 @@ struct Prepared {
     health: DirHealth,
 }
 
+/// The logs of one directory that a start opens.
+enum Pending {
+    /// After a clean shutdown. Each is listed when its turn comes: keeping all listings would take 1.5 KB per log.
+    Clean(Vec<Wanted>),
+    /// The longest first, so that no thread begins a long one when the others are done.
+    Unclean(Vec<Prepared>),
+}
+
+impl Pending {
+    fn logs(&self) -> usize {
+        match self {
+            Self::Clean(logs) => logs.len(),
+            Self::Unclean(logs) => logs.len(),
+        }
+    }
+
+    fn bytes_to_check(&self) -> u64 {
+        match self {
+            Self::Clean(_) => 0,
+            Self::Unclean(logs) => logs.iter().map(|log| log.bytes_to_check).sum(),
+        }
+    }
+}
+
 impl LogDirs {
     /// A log that [`Self::open_ahead`] opened. Not blocking.
     pub fn take_opened(&self, id: &TopicIdPartition) -> Option<Log> {
-        locked(&self.ready).remove(id)
+        let mut ready = locked(&self.ready);
+        let log = ready.remove(id);
+        if ready.is_empty() {
+            // The table has room for every log of the start.
+            ready.shrink_to_fit();
+        }
+        log
     }
 
     /// Opens and recovers the log of a partition, or creates it: in the directory it is in, else in the assigned
@@ -80,19 +110,24 @@ impl LogDirs {
                 None => {}
             }
         }
-        let prepared = parallel::for_each(by_dir.len(), by_dir, |of_dir| {
-            let prepare = |one: Wanted| if self.is_interrupted() { None } else { self.prepare(&one, true).ok() };
-            let found = parallel::for_each(threads, of_dir, prepare);
-            let mut found: Vec<Prepared> = found.into_iter().flatten().collect();
-            // The longest first, so that no thread begins one when the others are done.
+        let prepare = |one: Wanted| if self.is_interrupted() { None } else { self.prepare(&one, true).ok() };
+        let pending = parallel::for_each(by_dir.len(), self.dirs().iter().zip(by_dir).collect(), |(dir, wanted)| {
+            if dir.was_clean() {
+                return Pending::Clean(wanted);
+            }
+            let mut found: Vec<Prepared> = parallel::for_each(threads, wanted, prepare).into_iter().flatten().collect();
             found.sort_by_key(|p| std::cmp::Reverse(p.bytes_to_check));
-            found
+            Pending::Unclean(found)
         });
-        let bytes = prepared.iter().flatten().map(|p| p.bytes_to_check).sum();
-        let progress = Arc::new(Progress::new(prepared.iter().map(Vec::len).sum(), bytes, clock));
+        let (logs, bytes) =
+            (pending.iter().map(Pending::logs).sum(), pending.iter().map(Pending::bytes_to_check).sum());
+        let progress = Arc::new(Progress::new(logs, bytes, clock));
         *locked(&self.recovery) = Some(progress.clone());
-        parallel::for_each(prepared.len(), prepared, |of_dir| {
-            parallel::for_each(threads, of_dir, |one| self.recover_one(one, now, &progress));
+        locked(&self.ready).reserve(logs);
+        let recover = |one| self.recover_one(one, now, &progress);
+        parallel::for_each(pending.len(), pending, |of_dir| match of_dir {
+            Pending::Clean(logs) => parallel::for_each(threads, logs, |one| prepare(one).map_or((), recover)),
+            Pending::Unclean(logs) => parallel::for_each(threads, logs, recover),
         });
         locked(&self.recovery).take();
         if self.is_interrupted() {
@@ -207,14 +242,14 @@ impl LogDirs {
         let dir = dir.ok_or_else(|| io::Error::other("its log directory is offline"))?;
         let path = dir.path().join(wanted.name.to_string());
         let mut known = dir.checkpoint(&wanted.name);
-        if known.high_watermark > Offset::ZERO && !fs::exists(&path) {
+        let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
+        if known.high_watermark > Offset::ZERO && log.is_new() {
             tracing::error!(
                 topic = %wanted.name.topic, partition = %wanted.name, dir = %dir.path().display(),
                 "the partition directory is missing; recreating it empty, without the records up to offset {}",
                 known.high_watermark
             );
         }
-        let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
         if at_start && log.topic_id().is_none() && Self::is_lost_id(dir, &path, wanted)? {
             tracing::warn!(
                 topic = %wanted.name.topic, partition = %wanted.name, dir = %path.display(),

@@ -52,7 +52,7 @@ pub(super) fn load_active(
     let file = File::open(&segment.path(dir), OpenMode::ReadWrite)?;
     let mut scanner = Scanner::new(file.clone(), begin, found.size, false);
     let (mut next, mut max) = (base, time);
-    let mut first = true;
+    let (mut first, mut timestamp_at_start) = (true, None);
     while let Some(batch) = scanner.next()? {
         let Ok(batch) = batch else { return Ok(None) };
         let as_indexed = !first || offset.is_none_or(|e| e.offset == batch.meta.last);
@@ -60,21 +60,27 @@ pub(super) fn load_active(
             return Ok(None);
         }
         first = false;
+        if batch.position == 0 {
+            timestamp_at_start = Some(batch.meta.max_timestamp);
+        }
         next = batch.meta.last.plus(1);
         if max.is_none_or(|m| batch.meta.max_timestamp > m.timestamp) {
             max = Some(TimeEntry { timestamp: batch.meta.max_timestamp, offset: batch.meta.last });
         }
     }
-    segment.txn_index = TxnIndexState::AsFound;
+    if found.txn_index.is_some() {
+        segment.txn_index = TxnIndexState::AsFound;
+    }
     segment.written = segment.written.found(found.size as u32, next, entries, max);
-    segment.written.first_timestamp = first_timestamp(&file)?;
+    segment.written.first_timestamp = timestamp_at_start.map_or_else(|| first_timestamp(&file, found.size), Ok)?;
     segment.offset_index = Index::on_disk(entries.0);
     segment.time_index = Index::on_disk(entries.1);
     Ok(Some(segment))
 }
 
-fn first_timestamp(file: &File) -> io::Result<TimestampMs> {
-    let mut scanner = Scanner::new(file.clone(), 0, file.len()?, false);
+/// Reads only the first header, not a whole window: a start does this for every log.
+fn first_timestamp(file: &File, size: u64) -> io::Result<TimestampMs> {
+    let mut scanner = Scanner::new(file.clone(), 0, size, false).without_read_ahead();
     Ok(match scanner.next()? {
         Some(Ok(batch)) => batch.meta.max_timestamp,
         _ => TimestampMs::NONE,

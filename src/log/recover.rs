@@ -62,6 +62,11 @@ impl UnrecoveredLog {
         self.found.segments.is_empty()
     }
 
+    /// True when the directory did not exist.
+    pub(super) fn is_new(&self) -> bool {
+        self.created
+    }
+
     pub(super) fn found(&self) -> &Found {
         &self.found
     }
@@ -172,7 +177,8 @@ impl UnrecoveredLog {
         now: Now,
         checked: &dyn Fn(u64) -> io::Result<()>,
     ) -> io::Result<VecDeque<Segment>> {
-        let mut segments: VecDeque<Segment> = VecDeque::new();
+        // Most logs have one segment, and the first push would reserve four.
+        let mut segments: VecDeque<Segment> = VecDeque::with_capacity(self.found.segments.len().max(1));
         let bases: Vec<Offset> = self.found.segments.keys().copied().collect();
         let mut cut = false;
         for (i, (base, found)) in self.found.segments.iter().enumerate() {

@@ -55,6 +55,8 @@ pub struct Scanner {
     end: u64,
     position: u64,
     check_crc: bool,
+    /// Bytes to read at once where fewer are needed.
+    read_ahead: usize,
     window: Vec<u8>,
     window_at: u64,
     window_len: usize,
@@ -63,7 +65,12 @@ pub struct Scanner {
 impl Scanner {
     /// Begins at `position`, goes to `end`. Without `check_crc` only heads are looked at.
     pub fn new(file: File, position: u64, end: u64, check_crc: bool) -> Self {
-        Self { file, end, position, check_crc, window: Vec::new(), window_at: 0, window_len: 0 }
+        Self { file, end, position, check_crc, read_ahead: WINDOW, window: Vec::new(), window_at: 0, window_len: 0 }
+    }
+
+    /// For a scan that ends after a batch or two.
+    pub fn without_read_ahead(self) -> Self {
+        Self { read_ahead: 0, ..self }
     }
 
     /// The next batch; `None` at the end. After an unsound one the scan is over.
@@ -125,7 +132,7 @@ impl Scanner {
         if self.window_len > 0 && self.position >= self.window_at && have >= want {
             return Ok(());
         }
-        let len = WINDOW.min(usize::try_from(self.end - self.position).unwrap_or(WINDOW));
+        let len = self.read_ahead.min(usize::try_from(self.end - self.position).unwrap_or(WINDOW));
         self.window.resize(len.max(want), 0);
         self.window_len = self.file.read_at(&mut self.window, self.position)?;
         self.window_at = self.position;

@@ -12,8 +12,8 @@ use crate::log::names;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
 use crate::metadata::store::{METADATA_PARTITION_DIR, StoreError};
-use crate::ring::fs;
-use std::collections::{BTreeMap, HashSet};
+use crate::ring::{fs, parallel};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 
 pub use super::tiered::{TIERED_CAUSE, is_tiered};
@@ -54,10 +54,14 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     let node = BrokerId(config.node.node_id);
     let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
     dirs.mark_damaged_logs();
-    note_lost_logs(image, node, dirs);
     let mut on_disk = dirs.on_disk();
     on_disk.sort();
-    for name in &on_disk {
+    let threads = config.log.recovery_threads_per_dir * dirs.dirs().len();
+    let is_suspect = |name: &TopicPartition| !assigned.get(name).is_some_and(|id| has_topic_id(dirs, name, *id));
+    let suspects = parallel::for_each(threads, on_disk.iter().collect(), |name| is_suspect(name).then_some(name));
+    let suspects: BTreeSet<&TopicPartition> = suspects.into_iter().flatten().collect();
+    note_lost_logs(image, node, dirs, &suspects);
+    for name in suspects {
         set_aside_if_stray(dirs, name, assigned.get(name).copied())
             .map_err(|error| format!("the stray log of {name} in log.dirs cannot be renamed: {error}"))?;
     }
@@ -82,14 +86,22 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     Ok(if are_logs_gone { Checkpoints::MustBeWritten } else { Checkpoints::Current })
 }
 
-/// Notes the replicas that had records and start empty, where the controller might still elect them.
-fn note_lost_logs(image: &MetadataImage, node: BrokerId, dirs: &LogDirs) {
+/// True where the partition's directory names this topic, as nearly all do.
+fn has_topic_id(dirs: &LogDirs, name: &TopicPartition, topic_id: Uuid) -> bool {
+    let path = dirs.of_partition(name).map(|dir| dir.path().join(name.to_string()));
+    path.is_some_and(|path| read_partition_metadata(&path).is_ok_and(|found| found == Some(topic_id)))
+}
+
+/// Notes the replicas that had records and start empty, where the controller might still elect them. Only the `suspects`
+/// can lack a topic id.
+fn note_lost_logs(image: &MetadataImage, node: BrokerId, dirs: &LogDirs, suspects: &BTreeSet<&TopicPartition>) {
     let online = dirs.online_ids();
     let is_electable = |id: &TopicIdPartition| image.partition(id).is_some_and(|it| it.is_electable(node));
     for (id, name, directory) in replicas_of(image, node).filter(|(id, ..)| is_electable(id)) {
         let is_lost = match dirs.of_partition(&name) {
             Some(dir) => {
-                had_records(dirs, &name)
+                suspects.contains(&name)
+                    && had_records(dirs, &name)
                     && matches!(read_partition_metadata(&dir.path().join(name.to_string())), Ok(None))
             }
             None => had_records(dirs, &name) || (!directory.is_reserved() && !online.contains(&directory)),

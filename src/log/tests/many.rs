@@ -153,3 +153,42 @@ fn an_interrupted_recovery_keeps_what_it_has_done_and_leaves_the_directory_uncle
     assert_eq!((recovered(0), recovered(1)), (ends[0], Offset::ZERO));
     assert_eq!(open_all(&open, 3).iter().map(Log::end_offset).collect::<Vec<_>>(), ends);
 }
+
+#[test]
+fn a_clean_start_looks_at_each_file_of_a_log_once_and_keeps_no_spare_memory() {
+    use crate::ring::fs::LOOKUPS;
+    let dir = tempfile::tempdir().unwrap();
+    let open = dirs(&[dir.path()]);
+    let mut logs = create(&open, 1);
+    append(&mut logs[0], batch(3, 100, 0));
+    logs[0].close_files();
+    assert_eq!(logs[0].queue.capacity(), 0);
+    open.close_all(logs.into_iter().map(|log| (log, Offset(3))).collect(), 1);
+    finish(&open);
+    drop(open);
+
+    let open = dirs(&[dir.path()]);
+    LOOKUPS.set(0);
+    // A single log is opened on the calling thread.
+    let logs = open_all(&open, 1);
+    // The listing; the lengths of the segment and its two indexes; the topic id, the epochs and the producer snapshot.
+    assert_eq!(LOOKUPS.get(), 7);
+    assert_eq!((logs[0].segments.capacity(), open.ready.lock().unwrap().capacity()), (1, 0));
+}
+
+#[test]
+fn a_clean_start_finds_the_first_timestamp_of_short_and_indexed_segments() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = dirs(&[dir.path()]);
+    let mut logs = create(&open, 2);
+    for (log, batches) in logs.iter_mut().zip([2, 20]) {
+        (0..batches).for_each(|n| _ = append(log, batch(1, 1000, n)));
+    }
+    let first_timestamps =
+        |logs: &[Log]| logs.iter().map(|log| log.active().written.first_timestamp).collect::<Vec<_>>();
+    let before = first_timestamps(&logs);
+    open.close_all(logs.into_iter().map(|log| (log, Offset::ZERO)).collect(), 1);
+    finish(&open);
+    drop(open);
+    assert_eq!(first_timestamps(&open_all(&dirs(&[dir.path()]), 2)), before);
+}
