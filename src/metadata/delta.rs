@@ -103,6 +103,13 @@ impl MetadataDelta {
         })
     }
 
+    /// The same partitions by id alone. This touches no reference count, which all shards would contend for.
+    pub fn changed_partition_ids(&self) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.topics.iter().flat_map(|(&topic_id, change)| {
+            change.partitions.iter().map(move |&partition| TopicIdPartition { topic_id, partition })
+        })
+    }
+
     /// Topics that are gone, by id and name.
     pub fn deleted_topics(&self) -> impl Iterator<Item = (Uuid, &Arc<str>)> {
         self.deleted.iter().map(|topic| (topic.id, &topic.name))

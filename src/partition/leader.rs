@@ -71,6 +71,10 @@ impl Partition {
 
     /// True where the removal of lagging followers was proposed.
     pub fn remove_lagging_followers(&self, lag_max: Duration, now: Instant) -> bool {
+        // This runs for all partitions, so it touches as little of an idle one as it can.
+        if self.with_isr(|isr| isr.has_lagging(|| self.written_offset(), lag_max, now)) != Some(true) {
+            return false;
+        }
         let end = self.written_offset();
         self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }

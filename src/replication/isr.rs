@@ -201,6 +201,12 @@ impl Isr {
         true
     }
 
+    /// False where [`Self::remove_lagging`] would change nothing, as in an idle partition.
+    pub fn has_lagging(&self, log_end: impl Fn() -> Offset, lag_max: Duration, now: Instant) -> bool {
+        let is_behind = |it: &FollowerProgress| it.joining || it.log_end != log_end();
+        self.followers.iter().any(|follower| now.since(follower.caught_up_at) > lag_max && is_behind(follower))
+    }
+
     /// True where every in-sync follower has fetched `within` this time.
     pub fn all_fetched(&self, within: Duration, now: Instant) -> bool {
         let mut in_sync = self.followers.iter().filter(|follower| self.committed.contains(&follower.id));

@@ -9,6 +9,7 @@ mod replica_faults;
 #[cfg(test)]
 mod tests;
 mod throttled_replicas;
+mod under_replicated;
 
 pub use compaction::{LogCopy, is_within_delete_retention, tombstone_hold};
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
@@ -16,3 +17,4 @@ pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
 pub use refused_batches::{FirstBatch, RefusedBatches};
 pub use replica_faults::{Repair, ReplicaFault, ReplicaStanding};
 pub use throttled_replicas::ThrottledReplicas;
+pub use under_replicated::UnderReplicated;

@@ -144,3 +144,26 @@ fn throttled_replicas_are_those_that_name_this_broker() {
     assert_eq!(parse("0:1, 1:2,2:22,3:2,,x"), ThrottledReplicas::Partitions([1, 3].into()));
     assert!(parse(" * ").contains(9) && !parse("").contains(0));
 }
+
+#[test]
+fn the_lag_check_has_work_only_where_a_late_follower_is_behind() {
+    let mut isr = leader(&[1, 2, 3], 0);
+    [2, 3].into_iter().for_each(|id| _ = isr.record_fetch(fetch(id, 10), Offset(10), Offset(10), second(1)));
+    let has_work = |end, at| isr.has_lagging(|| Offset(end), LAG_MAX, second(at));
+    assert_eq!([has_work(10, 2), has_work(11, 2), has_work(10, 99), has_work(11, 99)], [false, false, false, true]);
+}
+
+#[test]
+fn a_change_of_another_broker_visits_only_under_replicated_leaders() {
+    let (mut set, topic_id) = (UnderReplicated::default(), Uuid([1; 16]));
+    let id = |partition| TopicIdPartition { topic_id, partition };
+    (0..1000).for_each(|index| set.update(id(index), &registration(&[1, 2, 3], 0), BrokerId(1)));
+    (0..3).for_each(|index| set.update(id(index), &registration(&[1, 2], 1), BrokerId(1)));
+    set.update(id(0), &registration(&[1, 2, 3], 2), BrokerId(1));
+    set.update(id(9), &registration(&[1, 2], 1), BrokerId(2));
+    assert_eq!(set.resolve(|id| Some(id.partition)), [1, 2]);
+    assert_eq!(set.resolve(|id| Some(id.partition).filter(|index| *index != 1)), [2]);
+    assert_eq!(set.resolve(|id| Some(id.partition)), [2]);
+    set.remove_topics([topic_id].into_iter());
+    assert_eq!(set.resolve(|id| Some(id.partition)), [0; 0]);
+}

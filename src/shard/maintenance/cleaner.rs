@@ -5,6 +5,7 @@
 //! bounded steps on background threads, which give way to the cores. With nothing to clean the tasks sleep until a
 //! compacted log closes a segment, or a compaction lag is over: an idle broker has no timer for them.
 
+use super::retention::ids_where;
 use crate::base::local::{Event, join_all};
 use crate::base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use crate::log::cleaner::range::{Cleanable, cleanable};
@@ -140,8 +141,7 @@ impl Shard {
     /// Looks at this core's compacted logs.
     async fn survey(self: Rc<Self>) -> Survey {
         let mut survey = Survey { dirtiest: None, look_again: None };
-        let ids: Vec<_> = self.open_partitions().iter().map(|p| p.id).collect();
-        for id in ids {
+        for id in ids_where(&self, |config| config.compact) {
             let Some(partition) = self.partition(&id).filter(|_| !self.is_cleaning_paused(&id)) else { continue };
             let due = match self.cleanable(&partition).await {
                 Ok(Some(due)) => due,

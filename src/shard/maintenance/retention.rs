@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The least time between two looks at logs that are compacted and deleted from.
 const BACKOFF_MS_MIN: i64 = 100;
+/// Checking a log with nothing to delete costs less than a turn of the loop.
+const LOGS_PER_TURN: usize = 64;
 const MS_PER_DAY: i64 = 86_400_000;
 
 impl Shard {
@@ -35,36 +37,33 @@ impl Shard {
     /// `log.cleaner.backoff.ms`, as Kafka's cleaner does it.
     async fn shorten_compacted_until(self: &Rc<Self>, next: Instant) {
         while !self.is_stopping() && self.now().mono < next {
-            let config = self.live().cleaner.clone();
-            let ids = self.ids_where(|config| config.compact && config.delete);
-            if ids.is_empty() || !config.enable {
+            // The pause comes first, so that a burst of metadata changes costs one pass over the partitions.
+            let backoff = self.live().cleaner.backoff_ms.max(BACKOFF_MS_MIN);
+            runtime::sleep_until(next.min(self.now().mono.plus_ms(backoff))).await;
+            let ids = ids_where(self, |config| config.compact && config.delete);
+            if ids.is_empty() || !self.live().cleaner.enable {
                 // With newer metadata there may be one.
                 or(runtime::sleep_until(next), self.image_taken.listen()).await;
-                continue;
+            } else {
+                self.delete_old_of(ids).await;
             }
-            let backoff = config.backoff_ms.max(BACKOFF_MS_MIN);
-            runtime::sleep_until(next.min(self.now().mono.plus_ms(backoff))).await;
-            self.delete_old_of(ids).await;
         }
-    }
-
-    /// By id: a partition that is deleted meanwhile must not be held.
-    fn ids_where(&self, wanted: impl Fn(&LogConfig) -> bool) -> Vec<TopicIdPartition> {
-        let partitions = self.open_partitions();
-        partitions.iter().filter(|one| one.with_log(|log| wanted(log.config()))).map(|one| one.id).collect()
     }
 
     /// Deletes old segments of this core's logs.
     pub(in crate::shard) async fn delete_all_old(self: Rc<Self>) {
-        self.delete_old_of(self.ids_where(|_| true)).await;
+        let ids = self.partitions.borrow().keys().copied().collect();
+        self.delete_old_of(ids).await;
     }
 
     async fn delete_old_of(self: &Rc<Self>, ids: Vec<TopicIdPartition>) {
-        for id in ids {
+        for (done, id) in (1..).zip(ids) {
             if let Some(partition) = self.partition(&id).filter(|_| !self.is_stopping()) {
                 self.delete_old_segments(&partition).await;
             }
-            runtime::yield_now().await;
+            if done % LOGS_PER_TURN == 0 {
+                runtime::yield_now().await;
+            }
         }
     }
 
@@ -135,4 +134,10 @@ impl Shard {
         self.checkpoint_soon(partition);
         Ok(())
     }
+}
+
+/// By id: a partition that is deleted meanwhile must not be held.
+pub(super) fn ids_where(shard: &Shard, wanted: impl Fn(&LogConfig) -> bool) -> Vec<TopicIdPartition> {
+    let partitions = shard.partitions.borrow();
+    partitions.values().filter(|one| one.with_log(|log| wanted(log.config()))).map(|one| one.id).collect()
 }

@@ -16,7 +16,7 @@ use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
 use crate::replication::RefusedBatches;
 use crate::ring::runtime;
 use crate::shard::failure::dir_of;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, replication};
 use futures_lite::future::or;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -234,13 +234,12 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
         let partition = Rc::new(Partition::attach(detached));
         shard.partitions.borrow_mut().insert(partition.id, partition.clone());
         if shard.is_member() {
-            partition.set_suspect_logs(&shard.replication.suspect_logs);
+            replication::adopt(shard, &partition);
         }
         shard.stats.partitions_moved.update(|n| n + 1);
         shard.holds_files(&partition);
         flush_at.into_iter().for_each(|due| shard.flush_at(&partition, due));
         shard.flush_as_asked(&partition);
-        shard.assign_fetcher(partition.id);
         if partition.with_log(|log| log.config().compact) {
             shard.wake_cleaner();
         }

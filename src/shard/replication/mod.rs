@@ -19,7 +19,7 @@ use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use crate::config::ReplicaSelector;
 use crate::metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, PartitionRegistration};
 use crate::partition::{Partition, SuspectLogs};
-use crate::replication::RefusedBatches;
+use crate::replication::{RefusedBatches, UnderReplicated};
 use crate::ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -42,6 +42,7 @@ pub struct Replication {
     isr_changes: alter_partition::IsrChanges,
     throttles: throttles::Throttles,
     pub(super) refused_batches: RefCell<RefusedBatches>,
+    under_replicated: RefCell<UnderReplicated>,
     /// The last renewal of the session whose expiry was logged.
     isolation_logged: Cell<Option<Instant>>,
 }
@@ -85,7 +86,9 @@ impl Shard {
     /// Makes a partition leader or follower.
     pub(super) fn apply_registration(&self, partition: &Partition, registration: Arc<PartitionRegistration>) {
         let (led, unclean) = (partition.leads(), registration.recovery == LeaderRecoveryState::Recovering);
-        partition.apply(registration, self.shared.identity.node_id, self.now().mono);
+        let node = self.shared.identity.node_id;
+        self.replication.under_replicated.borrow_mut().update(partition.id, &registration, node);
+        partition.apply(registration, node, self.now().mono);
         let Some(epoch) = partition.leads().filter(|_| led.is_none() && self.is_member()) else { return };
         let (name, end) = (&partition.name, partition.end_offset());
         if unclean {
@@ -103,14 +106,21 @@ impl Shard {
     pub(super) fn update_replication(self: &Rc<Self>, delta: &MetadataDelta, settings_changed: bool) {
         let image = self.image();
         self.update_throttled_replicas(&image, delta);
-        delta.changed_partitions(&image).for_each(|(id, ..)| self.assign_fetcher(id));
-        if settings_changed || !delta.brokers.is_empty() {
-            for partition in self.open_partitions() {
-                partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
-                // DeleteRecords does not wait for a fenced follower.
-                partition.watches.fire();
-                self.assign_fetcher(partition.id);
-            }
+        delta.changed_partition_ids().for_each(|id| self.assign_fetcher(id));
+        let under_replicated = &self.replication.under_replicated;
+        under_replicated.borrow_mut().remove_topics(delta.deleted_topics().map(|(id, _)| id));
+        let affected = if settings_changed || delta.brokers.contains(&self.shared.identity.node_id) {
+            self.open_partitions()
+        } else if delta.brokers.is_empty() {
+            Vec::new()
+        } else {
+            under_replicated.borrow_mut().resolve(|id| self.partition(id))
+        };
+        for partition in affected {
+            partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
+            // DeleteRecords does not wait for a fenced follower.
+            partition.watches.fire();
+            self.assign_fetcher(partition.id);
         }
         self.replication.sessions.retry_pending();
     }
@@ -141,7 +151,7 @@ impl Shard {
                 // This broker was paused: its followers' fetches are still in the sockets.
                 continue;
             }
-            for partition in self.open_partitions() {
+            for partition in self.partitions.borrow().values() {
                 partition.suspect_stuck_reader();
                 if partition.remove_lagging_followers(lag_max, now) {
                     self.replication.isr_changes.submit(partition.id);
@@ -163,6 +173,16 @@ impl Shard {
             runtime::sleep(interval).await;
         }
     }
+}
+
+/// On a member: takes over a partition that has come from another core.
+pub(super) fn adopt(shard: &Rc<Shard>, partition: &Partition) {
+    partition.set_suspect_logs(&shard.replication.suspect_logs);
+    if let Some(registration) = shard.borrow_image().partition(&partition.id) {
+        let node = shard.shared.identity.node_id;
+        shard.replication.under_replicated.borrow_mut().update(partition.id, registration, node);
+    }
+    shard.assign_fetcher(partition.id);
 }
 
 /// Whether the controller would accept a follower that fetches with this broker epoch (KIP-841, KIP-903).
