@@ -1,34 +1,22 @@
-//! Buffers to fill: small ones from the allocator, large ones from a pool, so that the pages of a large frame or
+//! Buffers to fill: small ones from the allocator, large ones from the shard's pool, so that the pages of a large frame or
 //! read are not faulted in and zeroed again each time. (Faulting in 1 MiB costs as much as copying it.)
 
+use super::buffer_pool::BufferPool;
 use super::net::Charge;
-use super::process::limits;
+use super::reactor::Core;
 use bytes::Bytes;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Buffers of at least this many bytes are pooled.
 pub const POOLED_BYTES_MIN: usize = 32 << 10;
 /// Larger ones go back to the allocator: they are rare, and their pages dear.
 const POOLED_BYTES_MAX: usize = 4 << 20;
 
-/// The pool: buffers nobody uses, the one used last on top.
-struct Pool {
-    idle: Vec<Vec<u8>>,
-    idle_bytes: usize,
-    /// Counts the buffers taken, so that "not used for a while" can be told.
-    taken: u64,
-}
-
-static POOL: Mutex<Pool> = Mutex::new(Pool { idle: Vec::new(), idle_bytes: 0, taken: 0 });
-/// False while the pool is empty, so that a core can go to sleep without taking its lock.
-static MAY_HAVE_IDLE: AtomicBool = AtomicBool::new(false);
-/// Idle bytes kept at most by the process; a part of a small memory.
-static IDLE_BYTES_MAX: LazyLock<usize> = LazyLock::new(|| limits::part_of_memory(16).min(32 << 20));
-
 /// A buffer being filled. Its memory returns to the pool when it, or the [`Bytes`] made of it, is dropped.
 pub struct Buffer {
     memory: Vec<u8>,
+    /// The pool of the shard that allocated it.
+    pool: Option<Arc<BufferPool>>,
     /// The budget its bytes are charged to, if any.
     charge: Option<Charge>,
 }
@@ -37,20 +25,11 @@ impl Buffer {
     /// An empty buffer with room for at least `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         if !(POOLED_BYTES_MIN..=POOLED_BYTES_MAX).contains(&capacity) {
-            return Self { memory: Vec::with_capacity(capacity), charge: None };
+            return Self { memory: Vec::with_capacity(capacity), pool: None, charge: None };
         }
-        let size = size_class(capacity);
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
-        pool.taken += 1;
-        let fitting = pool.idle.iter().rposition(|memory| memory.capacity() == size);
-        let memory = match fitting {
-            Some(index) => {
-                pool.idle_bytes -= size;
-                pool.idle.remove(index)
-            }
-            None => Vec::with_capacity(size),
-        };
-        Self { memory, charge: None }
+        let (size, pool) = (size_class(capacity), Core::try_with(|core| core.buffer_pool.clone()));
+        let memory = pool.as_ref().map_or_else(|| Vec::with_capacity(size), |pool| pool.take(size));
+        Self { memory, pool, charge: None }
     }
 
     /// Bytes filled.
@@ -119,7 +98,7 @@ impl Buffer {
 
     /// What was filled, without a copy.
     pub fn freeze(self) -> Bytes {
-        if self.charge.is_some() || is_pooled(self.memory.capacity()) {
+        if self.charge.is_some() || self.pool.is_some() {
             Bytes::from_owner(self)
         } else {
             let mut this = self;
@@ -136,17 +115,8 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        let size = self.memory.capacity();
-        if !is_pooled(size) {
-            return;
-        }
-        let mut memory = std::mem::take(&mut self.memory);
-        memory.clear();
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
-        if pool.idle_bytes + size <= *IDLE_BYTES_MAX {
-            pool.idle_bytes += size;
-            pool.idle.push(memory);
-            MAY_HAVE_IDLE.store(true, Ordering::Relaxed);
+        if let Some(pool) = self.pool.take().filter(|_| is_pooled(self.memory.capacity())) {
+            pool.give_back(std::mem::take(&mut self.memory));
         }
     }
 }
@@ -160,31 +130,6 @@ fn size_class(capacity: usize) -> usize {
 
 fn is_pooled(capacity: usize) -> bool {
     (POOLED_BYTES_MIN..=POOLED_BYTES_MAX).contains(&capacity) && size_class(capacity) == capacity
-}
-
-/// How many buffers were ever taken from the pool; `None` when it holds no idle memory to give back.
-pub(crate) fn uses_if_idle_memory() -> Option<u64> {
-    if !MAY_HAVE_IDLE.load(Ordering::Relaxed) {
-        return None;
-    }
-    let pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
-    (pool.idle_bytes > 0).then_some(pool.taken)
-}
-
-/// Bytes the pool keeps that nobody uses.
-pub(crate) fn idle_bytes() -> usize {
-    POOL.lock().unwrap_or_else(PoisonError::into_inner).idle_bytes
-}
-
-/// Gives the pool's idle memory back to the system.
-pub(crate) fn release_idle() {
-    let freed = {
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
-        pool.idle_bytes = 0;
-        MAY_HAVE_IDLE.store(false, Ordering::Relaxed);
-        std::mem::take(&mut pool.idle)
-    };
-    drop(freed);
 }
 
 #[cfg(test)]
@@ -207,5 +152,21 @@ mod tests {
             buffer.extend(&vec![7; size]);
             assert_eq!(buffer.freeze(), vec![7; size]);
         }
+    }
+
+    #[test]
+    fn a_buffer_returns_to_the_shard_that_allocated_it() {
+        use crate::ring::runtime::block_on_test;
+        let idle_bytes = || Core::with(|core| core.buffer_pool.idle_bytes());
+        block_on_test(async {
+            let bytes = Buffer::with_capacity(1 << 20).freeze();
+            let drop_there = async move {
+                drop(Buffer::with_capacity(POOLED_BYTES_MIN));
+                drop(bytes);
+                idle_bytes()
+            };
+            let there = std::thread::spawn(|| block_on_test(drop_there)).join().unwrap();
+            assert_eq!((idle_bytes(), there), (1 << 20, POOLED_BYTES_MIN));
+        });
     }
 }

@@ -14,6 +14,7 @@ pub mod allocator;
 pub mod append;
 mod backend;
 pub mod buffer;
+mod buffer_pool;
 pub mod clock;
 mod cold;
 mod cold_chunks;
@@ -56,5 +57,4 @@ pub mod watchdog;
 
 pub use append::AppendPath;
 pub use backend::Backend;
-pub use pool::set_cores as set_blocking_cores;
 pub use residency::Residency;

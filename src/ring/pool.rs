@@ -1,11 +1,13 @@
 //! The blocking pool: a few threads for what io_uring cannot do, so that no shard ever blocks.
 //!
-//! Threads start when there is work and none is free, and end after ten idle seconds. They do not inherit the
-//! pinning of the shard that started them: they run on the cores given by [`set_cores`], else wherever the process may.
+//! Every eight shards share a group of pools, so the number of threads follows the number of shards and no lock is shared
+//! by all of them. Threads start when there is work and none is free, and end after ten idle seconds. They do not inherit
+//! the pinning of the shard that started them.
 
 use super::doorbell::RemoteWaker;
 use super::process::limits;
 use super::sim;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -13,8 +15,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// More threads than this never run at once; further jobs queue.
+/// The threads of one pool; further jobs queue.
 pub const THREADS_MAX: usize = 16;
+const SHARDS_PER_GROUP: usize = 8;
+/// Beyond 512 shards the groups get larger.
+const GROUPS_MAX: usize = 64;
 /// The threads that match the patterns of clients.
 const PATTERN_THREADS_MAX: usize = 2;
 /// The node has one thread for the expensive parts of requests per so much memory.
@@ -28,52 +33,68 @@ struct State {
     jobs: VecDeque<Job>,
     threads: usize,
     idle: usize,
-    cores: Vec<usize>,
 }
 
-#[derive(Default)]
 struct Pool {
     state: Mutex<State>,
     work: Condvar,
     /// Its threads run only when the cores have nothing better to do.
     gives_way: bool,
-    /// A limit below [`THREADS_MAX`].
-    threads_max: Option<usize>,
+    threads_max: usize,
+}
+
+/// The pools of one group of shards. Each kind of job has its own, so that it never queues behind another kind.
+struct Group {
+    general: Pool,
+    background: Pool,
+    /// For work whose cost a client chooses.
+    requests: Pool,
+    /// For consumers that wait for a disk.
+    reads: Pool,
+    /// For the file calls of the epoll backend.
+    files: Pool,
+}
+
+thread_local! {
+    /// The index of this thread's group, and the number of groups. Threads that are not shards use the first group.
+    static GROUP: Cell<(usize, usize)> = const { Cell::new((0, 1)) };
+}
+
+/// Makes the calling thread use the pools of shard `index` of `shards`.
+pub(super) fn join_group(index: usize, shards: usize) {
+    GROUP.set((index / SHARDS_PER_GROUP % GROUPS_MAX, shards.div_ceil(SHARDS_PER_GROUP).clamp(1, GROUPS_MAX)));
+}
+
+impl Group {
+    fn current() -> &'static Self {
+        static GROUPS: [OnceLock<Box<Group>>; GROUPS_MAX] = [const { OnceLock::new() }; GROUPS_MAX];
+        let (index, groups) = GROUP.get();
+        GROUPS[index].get_or_init(|| {
+            Box::new(Self {
+                general: Pool::new(THREADS_MAX),
+                background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
+                requests: Pool::new(request_threads(limits::part_of_memory(groups))),
+                reads: Pool::new(THREADS_MAX),
+                files: Pool::new(THREADS_MAX),
+            })
+        })
+    }
+}
+
+/// A job may hold a decompressed batch, so a group with a small share of the memory runs fewer at once.
+fn request_threads(memory_bytes: usize) -> usize {
+    (memory_bytes / MEMORY_PER_REQUEST_THREAD).clamp(1, THREADS_MAX)
 }
 
 impl Pool {
-    fn get() -> &'static Self {
-        static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(Self::default)
+    fn new(threads_max: usize) -> Self {
+        Self { state: Mutex::default(), work: Condvar::new(), gives_way: false, threads_max }
     }
 
-    fn background() -> &'static Self {
-        static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(|| Self { gives_way: true, ..Self::default() })
-    }
-
+    /// One for the whole process: it bounds the CPU that patterns can take.
     fn for_patterns() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(|| Self { gives_way: true, threads_max: Some(PATTERN_THREADS_MAX), ..Self::default() })
-    }
-
-    /// A job may hold a decompressed batch, so a small node runs fewer at once.
-    fn for_requests() -> &'static Self {
-        static POOL: OnceLock<Pool> = OnceLock::new();
-        let threads = || limits::part_of_memory(MEMORY_PER_REQUEST_THREAD).clamp(1, THREADS_MAX);
-        POOL.get_or_init(|| Self { threads_max: Some(threads()), ..Self::default() })
-    }
-
-    /// Nothing else queues behind consumers that wait for a disk.
-    fn for_reads() -> &'static Self {
-        static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(Self::default)
-    }
-
-    /// For the file calls of the epoll backend. Appends and syncs must not queue behind recovery or name lookups.
-    fn files() -> &'static Self {
-        static POOL: OnceLock<Pool> = OnceLock::new();
-        POOL.get_or_init(Self::default)
+        POOL.get_or_init(|| Self { gives_way: true, ..Self::new(PATTERN_THREADS_MAX) })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -86,12 +107,12 @@ impl Pool {
         }
         let mut state = self.lock();
         state.jobs.push_back(job);
-        if state.idle < state.jobs.len() && state.threads < self.threads_max.unwrap_or(THREADS_MAX) {
+        if state.idle < state.jobs.len() && state.threads < self.threads_max {
             state.threads += 1;
             let number = state.threads;
             drop(state);
             let builder = std::thread::Builder::new().name(format!("blocking-{number}"));
-            if builder.spawn(move || self.run(number)).is_err() {
+            if builder.spawn(move || self.run()).is_err() {
                 self.lock().threads -= 1;
                 self.run_here_if_nobody_else_does();
             }
@@ -115,9 +136,8 @@ impl Pool {
         }
     }
 
-    fn run(&self, number: usize) {
-        let cores = self.lock().cores.clone();
-        super::process::cores::run_anywhere_or_on(&cores, number);
+    fn run(&self) {
+        super::process::cores::run_anywhere_or_on(&[], 0);
         if self.gives_way {
             super::process::cores::give_way();
         }
@@ -142,20 +162,9 @@ impl Pool {
     }
 }
 
-/// Which cores the pool's threads are pinned to, round robin; none means "wherever the process may run".
-/// Takes effect for threads started later.
-pub fn set_cores(cores: &[usize]) {
-    Pool::get().lock().cores = cores.to_vec();
-    Pool::background().lock().cores = cores.to_vec();
-    Pool::for_patterns().lock().cores = cores.to_vec();
-    Pool::for_requests().lock().cores = cores.to_vec();
-    Pool::for_reads().lock().cores = cores.to_vec();
-    Pool::files().lock().cores = cores.to_vec();
-}
-
 /// Runs a file call of the epoll backend.
 pub(super) fn run_file_call(call: impl FnOnce() + Send + 'static) {
-    Pool::files().submit(Box::new(call));
+    Group::current().files.submit(Box::new(call));
 }
 
 enum Outcome<T> {
@@ -169,12 +178,12 @@ pub struct Blocking<T>(Arc<Mutex<Outcome<T>>>);
 
 /// Runs `job` on the blocking pool. May be called from any thread.
 pub fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::get(), job)
+    run_on(&Group::current().general, job)
 }
 
 /// Runs `job` on threads that give way to everything else in the process: for work that has all the time (compaction).
 pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::background(), job)
+    run_on(&Group::current().background, job)
 }
 
 /// Runs `job` on two threads that give way and take no other jobs: for the patterns of clients.
@@ -185,12 +194,12 @@ pub fn blocking_for_patterns<T: Send + 'static>(job: impl FnOnce() -> T + Send +
 
 /// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
 pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::for_requests(), job)
+    run_on(&Group::current().requests, job)
 }
 
 /// Runs `job`, which reads records into the page cache.
 pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::for_reads(), job)
+    run_on(&Group::current().reads, job)
 }
 
 fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
@@ -268,7 +277,7 @@ mod tests {
 
     #[test]
     fn where_no_thread_can_be_had_the_calling_one_does_all_jobs() {
-        let (pool, done) = (Pool::default(), Arc::new(Mutex::new(Vec::new())));
+        let (pool, done) = (Pool::new(THREADS_MAX), Arc::new(Mutex::new(Vec::new())));
         let here = std::thread::current().id();
         for n in 0..3 {
             let done = done.clone();
@@ -291,5 +300,28 @@ mod tests {
                 assert_eq!(job.await, n);
             }
         });
+    }
+
+    #[test]
+    fn the_number_of_threads_follows_the_number_of_shards() {
+        const SHARDS: usize = 3 * SHARDS_PER_GROUP;
+        let gate = Arc::new(std::sync::RwLock::new(()));
+        let closed = gate.write().unwrap();
+        let (shared, cpus) = (gate.clone(), vec![crate::ring::process::cores::available()[0]; SHARDS]);
+        let config = runtime::RingConfig { ring_entries: 8, receive_buffers: 2, ..Default::default() };
+        let shards = runtime::run_cores(&cpus, config, move |index| {
+            let gate = shared.clone();
+            async move {
+                // Other tests use the first group.
+                let gates = vec![gate; if index < SHARDS_PER_GROUP { 0 } else { THREADS_MAX }];
+                gates.into_iter().for_each(|gate| drop(blocking(move || drop(gate.read()))));
+                &Group::current().general
+            }
+        });
+        let mut pools: Vec<&Pool> = shards.unwrap().join().into_iter().map(Result::unwrap).collect();
+        pools.dedup_by(|a, b| std::ptr::eq(*a, *b));
+        let threads: Vec<_> = pools.iter().skip(1).map(|pool| pool.lock().threads).collect();
+        drop(closed);
+        assert_eq!(threads, [THREADS_MAX; 2]);
     }
 }

@@ -34,7 +34,7 @@ pub fn of_this_core() -> CoreStats {
 
 /// Bytes of large buffers that the process keeps for the next use.
 pub fn pooled_idle_bytes() -> usize {
-    super::buffer::idle_bytes()
+    super::buffer_pool::all_idle_bytes()
 }
 
 #[cfg(test)]

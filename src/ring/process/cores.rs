@@ -24,6 +24,7 @@ pub(crate) fn run_anywhere_or_on(cores: &[usize], number: usize) {
     if let Some(&cpu) = cores.get(number % cores.len().max(1)) {
         return run_on(cpu);
     }
+    super::numa::reset_inherited_policy();
     let mut set = CpuSet::new();
     for &core in available() {
         // Out of range cannot be: the kernel named them.

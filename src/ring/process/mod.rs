@@ -6,6 +6,7 @@ pub mod exec;
 pub mod kernel;
 pub mod limits;
 pub mod notify;
+pub(super) mod numa;
 pub mod output;
 pub mod quotas;
 pub mod signals;

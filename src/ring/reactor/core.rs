@@ -5,6 +5,7 @@ use super::op::Slots;
 use super::{Outcome, Request};
 use crate::base::Instant;
 use crate::ring::activity::Activity;
+use crate::ring::buffer_pool::BufferPool;
 use crate::ring::doorbell::Doorbell;
 use crate::ring::net::{Budget, Receive};
 use crate::ring::packing::Place;
@@ -46,6 +47,7 @@ pub(crate) struct Core {
     to_ring: RefCell<Vec<Arc<Doorbell>>>,
     pub(crate) config: RingConfig,
     pub(crate) buffers: ReceiveBuffers,
+    pub(crate) buffer_pool: Arc<BufferPool>,
     /// Receives that found no buffer, the longest waiting first.
     pub(crate) starved: RefCell<VecDeque<Rc<Receive>>>,
     pub(crate) budget: Arc<Budget>,
@@ -85,6 +87,7 @@ impl Core {
             to_ring: RefCell::default(),
             config,
             buffers,
+            buffer_pool: BufferPool::new(config.idle_buffer_bytes_max),
             starved: RefCell::default(),
             budget: Budget::new(config.large_frames_budget_bytes),
             stopping: Cell::new(false),
@@ -265,12 +268,12 @@ impl Core {
 
     /// Before sleeping: large buffers unused since the last look, long enough ago, are given back.
     fn release_unused_buffers(&self) {
-        let Some(uses) = crate::ring::buffer::uses_if_idle_memory() else { return self.release_at.set(None) };
+        let Some(uses) = self.buffer_pool.uses() else { return self.release_at.set(None) };
         let now = crate::ring::clock::mono();
         let next = match self.release_at.get() {
             Some((at, before)) if before == uses && now < at => Some((at, before)),
             Some((_, before)) if before == uses => {
-                crate::ring::buffer::release_idle();
+                self.buffer_pool.release();
                 None
             }
             _ => Some((now.plus(IDLE_BUFFERS_KEPT_FOR), uses)),

@@ -3,9 +3,9 @@
 use super::RingConfig;
 use crate::base::local;
 use crate::ring::packing::{Packing, Place};
-use crate::ring::process::{cores, limits};
+use crate::ring::process::{cores, limits, numa};
 use crate::ring::reactor::Core;
-use crate::ring::{Backend, epoll, probe, sim, uring};
+use crate::ring::{Backend, epoll, pool, probe, sim, uring};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -77,12 +77,18 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     }
     let backend = probe::chosen().backend;
     let (ready, readiness) = mpsc::channel();
-    let mut threads = Vec::with_capacity(cores.len());
+    let shards = cores.len();
+    let mut threads = Vec::with_capacity(shards);
     for (index, (name, cpu)) in cores.into_iter().enumerate() {
         let (make, ready, packing) = (make.clone(), ready.clone(), packing.clone());
         let body = move || {
             let place = packing.map(|packing| Place::new(packing, index));
             cores::run_anywhere_or_on(cpu.as_slice(), 0);
+            if cpu.is_some() {
+                // Before the rings and buffers exist.
+                numa::prefer_current_node();
+            }
+            pool::join_group(index, shards);
             let outcome = run_one(backend, place, config, &ready, || make(index));
             if let Err(error) = &outcome {
                 // The receiver has gone when everything was up before.
