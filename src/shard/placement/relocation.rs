@@ -16,7 +16,7 @@ use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
 use crate::replication::RefusedBatches;
 use crate::ring::runtime;
 use crate::shard::failure::dir_of;
-use crate::shard::{Shard, ShardIndex, replication};
+use crate::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -234,7 +234,7 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
         let partition = Rc::new(Partition::attach(detached));
         shard.partitions.borrow_mut().insert(partition.id, partition.clone());
         if shard.is_member() {
-            replication::adopt(shard, &partition);
+            shard.replication.adopt(shard, &partition);
         }
         shard.stats.partitions_moved.update(|n| n + 1);
         shard.holds_files(&partition);

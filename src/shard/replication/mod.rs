@@ -47,6 +47,17 @@ pub struct Replication {
     isolation_logged: Cell<Option<Instant>>,
 }
 
+impl Replication {
+    /// On a member: takes over a partition that has come to `shard` from another core.
+    pub(super) fn adopt(&self, shard: &Rc<Shard>, partition: &Partition) {
+        partition.set_suspect_logs(&self.suspect_logs);
+        if let Some(registration) = shard.borrow_image().partition(&partition.id) {
+            self.under_replicated.borrow_mut().update(partition.id, registration, shard.shared.identity.node_id);
+        }
+        shard.assign_fetcher(partition.id);
+    }
+}
+
 /// Counters since the start.
 #[derive(Debug, Default)]
 pub struct ReplicationStats {
@@ -173,16 +184,6 @@ impl Shard {
             runtime::sleep(interval).await;
         }
     }
-}
-
-/// On a member: takes over a partition that has come from another core.
-pub(super) fn adopt(shard: &Rc<Shard>, partition: &Partition) {
-    partition.set_suspect_logs(&shard.replication.suspect_logs);
-    if let Some(registration) = shard.borrow_image().partition(&partition.id) {
-        let node = shard.shared.identity.node_id;
-        shard.replication.under_replicated.borrow_mut().update(partition.id, registration, node);
-    }
-    shard.assign_fetcher(partition.id);
 }
 
 /// Whether the controller would accept a follower that fetches with this broker epoch (KIP-841, KIP-903).
