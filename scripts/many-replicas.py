@@ -81,12 +81,15 @@ class Node:
 
     def connect(self):
         if self.process.poll() is not None:
-            raise RuntimeError((self.directory / "out.log").read_text()[-2000:])
+            raise RuntimeError(self.log_tail())
         try:
             self.stream = socket.create_connection(("127.0.0.1", self.port), timeout=600).makefile("rwb")
         except ConnectionRefusedError:
             return False
         return True
+
+    def log_tail(self):
+        return (self.directory / "out.log").read_text()[-2000:]
 
     def stop(self):
         self.process.terminate()
@@ -138,7 +141,8 @@ class Node:
     def produce(self, topic, partitions, records):
         entry = string(topic) + array(struct.pack(">ii", index, len(records)) + records for index in range(partitions))
         response = self.call(PRODUCE, 3, struct.pack(">hhi", -1, -1, 600_000) + array([entry]))
-        assert not any(error for _, error, _, _ in struct.iter_unpack(">ihqq", response[10 + len(topic) : -4]))
+        errors = {error for _, error, _, _ in struct.iter_unpack(">ihqq", response[10 + len(topic) : -4])}
+        assert errors == {0}, f"error codes {errors}\n{self.log_tail()}"
 
 
 def report(what, value):
