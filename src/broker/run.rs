@@ -121,7 +121,7 @@ pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failur
     let mut startup =
         Startup { peeked: opened.metadata.take(), known_dirs: std::mem::take(&mut opened.known), ..Startup::default() };
     let role = server.config.role;
-    let mut node = NodeResources::new(&server.config, opened, audit, open_files_budget(nofile))?;
+    let mut node = NodeResources::new(&server.config, opened, audit, open_files_budget(nofile, cores.numbers().len()))?;
     let image = startup.peeked.as_ref().map(Peeked::image).filter(|_| role.is_member());
     startup.previous_epoch = storage::member::previous_broker_epoch(node.identity.node_id, image, &node.log_dirs);
     if let Some(session) = session.filter(|session| session.broker_epoch == startup.previous_epoch) {

@@ -183,8 +183,6 @@ impl Log {
     pub fn close_files(&mut self) {
         self.segments.iter_mut().for_each(|s| s.file = None);
         self.hints.close_files();
-        // The log is idle, and an empty queue would keep 1 KB.
-        self.queue.shrink_to_fit();
     }
 
     /// True when nothing is queued and no job is out: the log may be truncated, closed or deleted.

@@ -8,7 +8,6 @@ impl Log {
     /// The first level.
     pub fn prefetch_end(&self) {
         prefetch::value(self.active());
-        prefetch::next_slot(self.queue.as_slices().0);
         self.epochs.prefetch();
         self.hints.prefetch();
         self.suspects.prefetch();

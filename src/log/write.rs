@@ -142,6 +142,8 @@ impl Log {
             undo.extend(batch.undo);
             aborted.extend(batch.aborted);
         }
+        // An empty queue would keep 1 KB per log, which is out of the CPU's caches by the next append anyway.
+        self.queue.shrink_to_fit();
         let mut job = WriteJob {
             prelude: None,
             file: None,

@@ -67,7 +67,7 @@ impl Acks {
     }
 
     fn fail(&mut self, error: ErrorCode, fails: impl Fn(&Waiting) -> bool) {
-        for waiting in [&mut self.written, &mut self.committed] {
+        for waiting in [&mut self.written, &mut self.committed].into_iter().filter(|it| !it.is_empty()) {
             let (failed, kept): (VecDeque<_>, _) = waiting.drain(..).partition(|w| fails(w) || w.answer.is_abandoned());
             *waiting = kept;
             failed.into_iter().for_each(|w| w.answer.send(Err(error)));

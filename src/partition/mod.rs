@@ -70,6 +70,8 @@ pub struct Partition {
     pub counts: Counts,
     /// Its appends and reads since the core last reported its load.
     pub traffic: Cell<u32>,
+    /// The core checks its producers' deadlines.
+    pub is_swept: Cell<bool>,
     state: RefCell<State>,
     checks: checks::Checks,
     writing: Cell<bool>,
@@ -105,6 +107,7 @@ impl Partition {
         Self {
             counts,
             traffic: Cell::new(0),
+            is_swept: Cell::new(false),
             id,
             name,
             watches: Watches::default(),

@@ -45,6 +45,7 @@ impl Partition {
             write_watches,
             counts,
             traffic: _,
+            is_swept: _,
             state,
             checks: _,
             writing: _,

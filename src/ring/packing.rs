@@ -8,8 +8,8 @@ use super::process::cores;
 use crate::base::Instant;
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Between two looks of a core.
@@ -134,7 +134,8 @@ impl Packing {
         if !self.packs {
             return;
         }
-        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        // Another core is deciding just now.
+        let Ok(mut watch) = self.watch.try_lock() else { return };
         let all = self.loads.iter().map(|load| load.spent.load(Ordering::Relaxed)).sum();
         let used = watch.decide(now, all, self.used.load(Ordering::Relaxed), self.cpus.len());
         self.used.store(used, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
 use super::{Shard, removal};
-use crate::base::ErrorCode;
+use crate::base::{ErrorCode, TopicPartition};
 use crate::config::TopicConfig;
 use crate::metadata::{MetadataDelta, MetadataImage, ResourceType};
 use crate::ring::runtime;
@@ -24,9 +24,12 @@ impl Shard {
         let node = self.shared.identity.node_id;
         let resettled = self.take_settings(&image, delta).await;
         let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
-        for (id, name, registration) in
-            delta.changed_partitions(&image).filter(|(id, ..)| self.owner_of(id) == self.index)
-        {
+        // By id first: all cores would contend for the reference counts of names and registrations.
+        for id in delta.changed_partition_ids().filter(|id| self.owner_of(id) == self.index) {
+            let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else {
+                continue;
+            };
+            let (name, registration) = (TopicPartition::new(topic.name.clone(), id.partition), registration.clone());
             let is_replica = registration.replicas.contains(&node);
             reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
@@ -66,15 +69,15 @@ impl Shard {
         let image = self.image();
         let mut known: HashMap<Arc<str>, TopicConfig> = HashMap::new();
         // By id: a partition that the stop closes meanwhile must not be held.
-        let ids: Vec<_> = self.open_partitions().iter().map(|partition| partition.id).collect();
+        let changed: HashSet<_> = topics.iter().filter_map(|name| Some(image.topic_by_name(name)?.id)).collect();
+        let ids: Vec<_> =
+            self.partitions.borrow().keys().filter(|id| all || changed.contains(&id.topic_id)).copied().collect();
         for (done, id) in ids.into_iter().enumerate() {
             let Some(partition) = self.partition(&id) else { continue };
             let topic = &partition.name.topic;
-            if all || topics.contains(&**topic) {
-                let settings = known.entry(topic.clone()).or_insert_with(|| self.topic_config(&image, topic));
-                partition.reconfigure(self.log_config(settings), settings.min_insync_replicas);
-                self.flush_as_asked(&partition);
-            }
+            let settings = known.entry(topic.clone()).or_insert_with(|| self.topic_config(&image, topic));
+            partition.reconfigure(self.log_config(settings), settings.min_insync_replicas);
+            self.flush_as_asked(&partition);
             drop(partition);
             if done % RECONFIGURED_AT_ONCE == RECONFIGURED_AT_ONCE - 1 {
                 runtime::yield_now().await;

@@ -57,7 +57,7 @@ impl Shard {
 
     /// Writes what `partition` accepted, after [`Self::write_begins`]. A write that has to wait goes on in its own task.
     pub(in crate::shard) async fn write(self: &Rc<Self>, partition: Rc<Partition>) {
-        let shard = self.clone();
+        let (shard, id) = (self.clone(), partition.id);
         let mut writing = Box::pin(async move {
             shard.stats.writes.set(shard.stats.writes.get() + 1);
             let written = partition.clone().write_accepted().await;
@@ -69,14 +69,14 @@ impl Shard {
                 shard.flush_as_asked(&partition);
                 shard.handle_disk_full(&partition);
                 if partition.has_waiting_acks() {
-                    shard.sweep_acks();
+                    shard.sweep_acks(&partition);
                 }
             }
         });
         let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;
         if !done {
             runtime::spawn(writing).detach();
-            self.sweep_acks();
+            self.partition(&id).inspect(|partition| self.sweep_acks(partition));
         }
     }
 
@@ -89,7 +89,7 @@ impl Shard {
         }
         if partition.must_flush() {
             runtime::spawn(self.clone().flush(partition.clone())).detach();
-            self.sweep_acks();
+            self.sweep_acks(partition);
         } else if rolled {
             runtime::spawn_background(self.clone().flush(partition.clone())).detach();
         } else {
@@ -134,24 +134,29 @@ impl Shard {
         .detach();
     }
 
-    /// Starts the sweep of producers' deadlines, unless it runs. It ends when nobody waits, so an
-    /// idle broker has no timer.
-    pub(in crate::shard) fn sweep_acks(self: &Rc<Self>) {
-        if self.maintenance.sweeping.replace(true) {
+    /// Checks the deadlines of the partition's producers until none waits. An idle broker has no timer for it.
+    pub(in crate::shard) fn sweep_acks(self: &Rc<Self>, partition: &Partition) {
+        if partition.is_swept.replace(true) {
             return;
         }
+        let mut swept = self.maintenance.swept.borrow_mut();
+        swept.push(partition.id);
+        if swept.len() > 1 {
+            return;
+        }
+        drop(swept);
         let shard = self.clone();
         runtime::spawn(async move {
-            loop {
+            while !shard.maintenance.swept.borrow().is_empty() {
                 runtime::sleep(ACK_SWEEP).await;
-                let waiting: Vec<_> =
-                    shard.partitions.borrow().values().filter(|p| p.has_waiting_acks()).cloned().collect();
                 let now = shard.now().mono;
-                waiting.iter().for_each(|p| p.expire_acks(now));
-                if waiting.is_empty() {
-                    shard.maintenance.sweeping.set(false);
-                    return;
-                }
+                shard.maintenance.swept.borrow_mut().retain(|id| {
+                    shard.partition(id).is_some_and(|partition| {
+                        partition.expire_acks(now);
+                        partition.is_swept.set(partition.has_waiting_acks());
+                        partition.is_swept.get()
+                    })
+                });
             }
         })
         .detach();

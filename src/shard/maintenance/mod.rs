@@ -26,7 +26,8 @@ pub(super) struct Maintenance {
     pub(super) dirty_event: Event,
     /// Partitions whose writes wait until a backup has captured all logs.
     paused_for_backup: RefCell<Vec<Rc<Partition>>>,
-    pub(super) sweeping: Cell<bool>,
+    /// Partitions in which producers may be waiting.
+    swept: RefCell<Vec<TopicIdPartition>>,
     pub(super) checkpointing: Cell<bool>,
     pub(super) open_files: open_files::OpenFiles,
     pub(super) cleaner: cleaner::Cleaner,

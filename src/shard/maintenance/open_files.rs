@@ -9,14 +9,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-/// Descriptors that are not the logs': rings, listeners, the metadata log, what jobs open for a moment.
-const OTHER_FILES: u64 = 64;
+/// Descriptors that are not the logs': the metadata log, and what jobs open for a moment.
+const OTHER_FILES: u64 = 52;
+/// Rings, event descriptors and a listener.
+const FILES_PER_SHARD: u64 = 6;
 /// However low the limit of open files is: with fewer nothing would get done.
 const OPEN_FILES_MIN: u64 = 32;
 
 /// How many files logs may hold open under a limit of `nofile` descriptors: three quarters, as connections need some too.
-pub fn budget(nofile: u64) -> usize {
-    let budget = (nofile.saturating_sub(OTHER_FILES) / 4 * 3).max(OPEN_FILES_MIN);
+pub fn budget(nofile: u64, shards: usize) -> usize {
+    let budget = (nofile.saturating_sub(OTHER_FILES + FILES_PER_SHARD * shards as u64) / 4 * 3).max(OPEN_FILES_MIN);
     usize::try_from(budget).unwrap_or(usize::MAX)
 }
 
@@ -120,14 +122,15 @@ mod tests {
 
     #[test]
     fn the_budget_leaves_descriptors_for_connections() {
-        assert_eq!(budget(20_000), 14_952);
-        assert_eq!(budget(1024), 720);
-        assert_eq!(budget(0), 32);
+        assert_eq!(budget(20_000, 2), 14_952);
+        assert_eq!(budget(1024, 2), 720);
+        assert_eq!(budget(1024, 128), 153);
+        assert_eq!(budget(0, 2), 32);
     }
 
     #[test]
     fn writes_of_all_cores_together_find_their_descriptors() {
-        let max = budget(1024);
+        let max = budget(1024, 2);
         assert_eq!(writes_max(max, 0, 2), 405);
         for open in 0..2 * max {
             let all = open.min(scarce_from(max)) + 2 * writes_max(max, open, 2);

@@ -214,8 +214,8 @@ fn take_if_unused(shard: &Shard, id: TopicIdPartition) -> Option<Partition> {
 /// The wait begins when the job arrives, so before the new core can take metadata that ends the leader epoch.
 fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, producer: Sender<AckResult>) {
     let result = shard.call(to, move |owner| {
-        let waiting = owner.partition(&id).map(|it| it.resume_ack(ack)).ok_or_else(|| owner.why_absent(&id));
-        owner.sweep_acks();
+        let partition = owner.partition(&id).inspect(|partition| owner.sweep_acks(partition));
+        let waiting = partition.map(|it| it.resume_ack(ack)).ok_or_else(|| owner.why_absent(&id));
         async move {
             let Some(result) = waiting? else { return Ok(()) };
             result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
