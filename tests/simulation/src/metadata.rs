@@ -74,14 +74,15 @@ impl Metadata {
             }
             let status = quorum.status();
             let end = status.high_watermark.0;
-            // A leader's own disk may lag. Any log with a batch of its epoch at this offset has the same batches before.
+            // The node's own disk may lag, or may have lost files since it stopped. Any log that has a batch of the node's last
+            // log epoch at this offset has the same batches before it. The election epoch may be later, and have no batch yet.
             for source in nodes.iter().filter(|source| source.is_controller && !source.is_stranger.get()) {
                 if end > self.end_offset() {
                     let bytes = replica_log::bytes(source.machine, METADATA_PARTITION_DIR);
                     let log = record::batches(&bytes).map_while(Result::ok);
                     let log: Vec<_> = log.take_while(|batch| batch.header().next_offset().0 <= end).collect();
                     let is_own = source.id == node.id && node.machine.is_running();
-                    if is_own || log.last().is_some_and(|last| last.header().leader_epoch() == status.epoch) {
+                    if is_own || log.last().is_some_and(|last| last.header().leader_epoch() == status.log_end_epoch) {
                         log.iter().for_each(|batch| self.commit(batch, nodes));
                     }
                 }
