@@ -50,6 +50,7 @@ impl<T: Send> Sender<T> {
     /// # Errors
     /// Gives the item back when the receiver is gone.
     pub fn send(&self, item: T) -> Result<(), T> {
+        super::sim::count_message();
         let waiting = {
             let mut state = self.0.lock();
             if state.receiver_gone {

@@ -351,6 +351,7 @@ impl File {
 
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         world().record(crc32c::crc32c(bytes).into());
+        super::executor::charge_write();
         let fits = self.disk.look(|fs| fs.len_max(self.inode)).saturating_sub(position as usize).min(bytes.len());
         if fits > 0 || bytes.is_empty() {
             self.write(Write::At(position as usize, bytes[..fits].to_vec()))?;

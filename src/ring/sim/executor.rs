@@ -1,6 +1,7 @@
 //! Tasks and cores. As in glommio, a core runs its tasks in the order in which they were woken. Cores take their turns
 //! after random delays, and time jumps from one event to the next.
 
+use super::cpu::{CoreCounts, CpuClock};
 use super::machine::Process;
 use super::{Socket, world};
 use crate::base::{Instant, local};
@@ -40,8 +41,41 @@ struct Core {
     has_turn: bool,
     /// The cores that were started together with it.
     siblings: Range<usize>,
-    cpu_nanos: u64,
+    /// Its last turn left no task runnable.
+    is_drained: bool,
+    cpu: CpuClock,
     load: Load,
+    wake_ups: u64,
+    messages: u64,
+}
+
+impl Core {
+    fn new(process: Process) -> Self {
+        let (runnable, has_turn, siblings, is_drained, cpu, load, wake_ups, messages) = Default::default();
+        Self { process, runnable, has_turn, siblings, is_drained, cpu, load, wake_ups, messages }
+    }
+
+    fn charge(&mut self, cost: Duration) {
+        self.cpu.charge(cost, world().cpu_costs.get().backlog_max, world().now.get());
+    }
+
+    fn cpu_time(&self) -> Duration {
+        self.cpu.used(world().now.get())
+    }
+
+    fn begin_turn(&mut self) {
+        self.has_turn = false;
+        if self.is_drained && !self.cpu.is_busy(world().now.get()) {
+            self.wake_ups += 1;
+            self.charge(world().cpu_costs.get().wake_up);
+        }
+    }
+
+    fn end_turn(&mut self, polls: usize) {
+        self.is_drained = !self.has_turn;
+        self.charge(world().cpu_costs.get().poll * polls as u32);
+        self.load.note(self.cpu_time().as_nanos() as u64, world().now.get());
+    }
 }
 
 struct Slot {
@@ -60,6 +94,16 @@ impl Executor {
 
     pub(super) fn current_process(&self) -> Process {
         self.cores[self.tasks[self.current].core].process
+    }
+
+    /// Those of each core of `process`, without its other threads.
+    pub(super) fn core_counts(&self, process: Process) -> Vec<CoreCounts> {
+        let cores = self.cores.iter().filter(|core| core.process == process && !core.siblings.is_empty());
+        cores.map(|it| CoreCounts { cpu_time: it.cpu_time(), wake_ups: it.wake_ups, messages: it.messages }).collect()
+    }
+
+    fn current_core(&mut self) -> &mut Core {
+        &mut self.cores[self.tasks[self.current].core]
     }
 
     fn wake(&mut self, task: usize) {
@@ -116,21 +160,31 @@ fn turn(core: usize) {
     if let Some(thaw) = process.frozen_until() {
         return executor.borrow_mut().schedule(thaw.plus(super::random_duration(TURN_LATENCY)), Event::Turn(core));
     }
-    executor.borrow_mut().cores[core].has_turn = false;
+    executor.borrow_mut().cores[core].begin_turn();
     let runnable = executor.borrow().cores[core].runnable.len();
     for _ in (0..runnable).take_while(|_| process.is_alive()) {
         let Some(task) = executor.borrow_mut().cores[core].runnable.pop_front() else { return };
         poll(task);
     }
-    let (world, core) = (world(), &mut executor.borrow_mut().cores[core]);
-    core.cpu_nanos += runnable as u64 * world.poll_cost.get().as_nanos() as u64;
-    core.load.note(core.cpu_nanos, world.now.get());
+    executor.borrow_mut().cores[core].end_turn(runnable);
 }
 
-/// The CPU time of the calling core: see [`super::set_poll_cost`].
+/// Charges the calling core for a write to a file.
+pub(super) fn charge_write() {
+    world().executor.borrow_mut().current_core().charge(world().cpu_costs.get().write);
+}
+
+/// Counts a mailbox message of the calling core, if it is simulated.
+#[inline]
+pub fn count_message() {
+    if let Some(world) = super::current() {
+        world.executor.borrow_mut().current_core().messages += 1;
+    }
+}
+
+/// The CPU time of the calling core: see [`super::set_cpu_costs`].
 pub fn cpu_nanos() -> u64 {
-    let executor = world().executor.borrow();
-    executor.cores[executor.tasks[executor.current].core].cpu_nanos
+    world().executor.borrow_mut().current_core().cpu_time().as_nanos() as u64
 }
 
 /// See [`crate::ring::runtime::load_of`].
@@ -170,8 +224,7 @@ fn insert(core: usize, background: bool, future: BoxedLocal<()>) -> usize {
 pub(super) fn spawn_thread(process: Process, future: impl Future<Output = ()> + 'static) {
     let mut executor = world().executor.borrow_mut();
     let core = executor.cores.len();
-    let (runnable, load) = (VecDeque::new(), Load::default());
-    executor.cores.push(Core { process, runnable, has_turn: false, siblings: core..core, cpu_nanos: 0, load });
+    executor.cores.push(Core::new(process));
     drop(executor);
     wake(insert(core, false, Box::pin(future)));
 }

@@ -1,6 +1,6 @@
 //! Machines, the one process that each runs at a time, and the faults that can hit them.
 
-use super::{executor, world};
+use super::{CoreCounts, executor, world};
 use crate::base::Instant;
 use crate::base::local::{self, Event};
 use crate::ring::process::Signal;
@@ -94,6 +94,12 @@ impl Machine {
     /// Whether it has a process.
     pub fn is_running(self) -> bool {
         self.running(|_| ()).is_some()
+    }
+
+    /// The counts of each core of its latest process.
+    pub fn core_counts(self) -> Vec<CoreCounts> {
+        let process = Process { machine: self, number: self.state(|state| state.starts) };
+        world().executor.borrow().core_counts(process)
     }
 
     /// Starts a process, which exits when `main` returns.

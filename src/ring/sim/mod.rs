@@ -7,6 +7,7 @@
 //!
 //! A killed process runs no destructors, so its memory is leaked: give each large simulation a process of its own.
 
+mod cpu;
 mod disk;
 mod executor;
 mod machine;
@@ -15,8 +16,11 @@ mod network;
 #[cfg(test)]
 mod tests;
 
+pub use cpu::{CoreCounts, CpuCosts};
 pub(super) use disk::{Disk, File, disk};
-pub(super) use executor::{Task, cpu_nanos, load_of, spawn, spawn_background, spawn_blocking, spawn_core};
+pub(super) use executor::{
+    Task, count_message, cpu_nanos, load_of, spawn, spawn_background, spawn_blocking, spawn_core,
+};
 pub(super) use machine::stop_signal;
 pub use machine::{Crash, Machine, cores_ended};
 pub(super) use mount::finish_blocking;
@@ -52,7 +56,7 @@ pub(super) struct World {
     random: Cell<u64>,
     trace: Cell<u64>,
     hiccups: Cell<Hiccups>,
-    poll_cost: Cell<Duration>,
+    cpu_costs: Cell<CpuCosts>,
     /// The latest end of a stall among the mounts that the current blocking job has used.
     job_stalled_until: Cell<Instant>,
     executor: RefCell<executor::Executor>,
@@ -140,9 +144,9 @@ pub fn set_hiccups(hiccups: Hiccups) {
     world().hiccups.set(hiccups);
 }
 
-/// Sets the CPU time that cores count for each poll of a task from now on. It decides their load, but delays nothing.
-pub fn set_poll_cost(cost: Duration) {
-    world().poll_cost.set(cost);
+/// Sets the CPU time that cores count from now on. It decides their load, but delays nothing.
+pub fn set_cpu_costs(costs: CpuCosts) {
+    world().cpu_costs.set(costs);
 }
 
 /// The seed's next number below `bound`.

@@ -9,11 +9,14 @@ use std::time::Duration;
 
 /// A core with clients polls some thousand times per second, so these range from idle to saturated.
 const POLL_COSTS_US: &[u64] = &[0, 0, 50, 200, 1000];
+/// Long enough to keep a core saturated between two bursts of requests.
+const BACKLOG_MAX: Duration = Duration::from_millis(500);
 
 /// Runs until it is cancelled.
 pub async fn vary(cluster: Rc<Cluster>) {
     loop {
-        sim::set_poll_cost(Duration::from_micros(pick(POLL_COSTS_US)));
+        let poll = Duration::from_micros(pick(POLL_COSTS_US));
+        sim::set_cpu_costs(sim::CpuCosts { poll, backlog_max: BACKLOG_MAX, ..Default::default() });
         pause(200..3000).await;
         for shard in cluster.nodes.iter().filter(|node| node.machine.is_running()).filter_map(|it| it.broker_shard()) {
             if shard.stats.connections_moved.get() > 0 {
