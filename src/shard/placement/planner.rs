@@ -137,12 +137,17 @@ fn shed(cores: &mut [CoreLoad], from: usize, topic: &TopicLoad, level: f64) -> O
         shift(cores, from, to, topic.load, topic.partitions);
         return Some(TopicMove::whole(topic.topic_id, from, to));
     }
+    let partition_load = topic.load / topic.active.max(1) as f64;
+    // Below the load of one partition, no core would have room for any.
+    let level = level.max(partition_load);
     let (mut left, mut parts) = (topic.load.min(cores[from].load - level), Vec::new());
     // Half an average partition: a smaller part would get none.
-    let part_min = (topic.load / topic.active.max(1) as f64 / 2.0).max(IMBALANCE_MIN / SATURATED_DEMAND);
+    let part_min = (partition_load / 2.0).max(IMBALANCE_MIN / SATURATED_DEMAND);
     for to in others {
         let load = left.min(level - cores[to].load);
-        if load >= part_min && parts.len() + 1 < topic.active {
+        // A part is rounded to whole partitions. If that only swaps the two loads, the partition comes back.
+        let is_improved = cores[to].load + partition_load + IMBALANCE_MIN / 2.0 <= cores[from].load;
+        if load >= part_min && is_improved && parts.len() + 1 < topic.active {
             let part = load / topic.load;
             shift(cores, from, to, load, (topic.partitions as f64 * part) as usize);
             parts.push((ShardIndex(to), part));

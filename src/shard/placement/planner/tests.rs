@@ -161,3 +161,22 @@ fn partitions_are_divided_by_their_traffic() {
     assert_eq!(leaving, ['a', 'c', 'd'].map(|partition| (partition, ShardIndex(1))));
     assert_eq!(TopicMove::whole(Uuid::ZERO, 0, 1).assign(vec![('a', 9), ('b', 0)]).len(), 2);
 }
+
+#[test]
+fn a_saturated_core_with_few_partitions_gives_each_a_core() {
+    for (cores, partitions) in [16, 64].into_iter().flat_map(|cores| (2..10).map(move |it| (cores, it))) {
+        let mut model = Model::new(cores, &[(partitions, 0.01)]);
+        model.settle();
+        model.scale(100.0 * partitions as f64);
+        model.step();
+        assert_eq!(model.cores_of(0).len(), partitions, "{cores} cores");
+    }
+}
+
+#[test]
+fn a_partition_stays_if_its_move_would_only_swap_the_loads_of_two_cores() {
+    let mut cores = Model::new(2, &[(5, 1.3)]).loads();
+    // Noise of the measurement.
+    cores[1].load -= 0.02;
+    assert_eq!(spread(&mut cores), []);
+}
