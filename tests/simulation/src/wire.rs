@@ -2,21 +2,48 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelog::base::ErrorCode;
-use corelog::protocol::{Message, encode_to_bytes};
+use corelog::protocol::messages::{RequestHeader, ResponseHeader};
+use corelog::protocol::{ApiKey, Decoder, Message, Request, encode_to_bytes};
 use corelog::ring::net::Stream;
 
 pub struct Connection {
     stream: Stream,
     received: BytesMut,
+    /// The correlation ids of the last request and the last response.
+    last_request: i32,
+    last_response: i32,
 }
 
 impl Connection {
     pub fn new(stream: Stream) -> Self {
-        Self { stream, received: BytesMut::new() }
+        Self { stream, received: BytesMut::new(), last_request: 0, last_response: 0 }
+    }
+
+    /// `None` when the connection has ended.
+    pub async fn send_request<R: Request>(&mut self, request: &R) -> Option<()> {
+        self.last_request += 1;
+        let (version, correlation_id) = (version::<R>(), self.last_request);
+        let header =
+            RequestHeader { request_api_key: R::KEY, request_api_version: version, correlation_id, client_id: None };
+        self.send([encode(&header, R::API.request_header_version(version)), encode(request, version)]).await
+    }
+
+    /// The response to the oldest request in flight; `None` when the connection has ended.
+    pub async fn receive_response<R: Request>(&mut self) -> Option<R::Response> {
+        let frame = &mut Decoder::new(self.receive().await?);
+        self.last_response += 1;
+        let header = ResponseHeader::decode(frame, R::API.response_header_version(version::<R>()));
+        assert_eq!(header, Ok(ResponseHeader { correlation_id: self.last_response }));
+        Some(R::Response::decode(frame, version::<R>()).expect("a well-formed response"))
+    }
+
+    pub async fn exchange<R: Request>(&mut self, request: &R) -> Option<R::Response> {
+        self.send_request(request).await?;
+        self.receive_response::<R>().await
     }
 
     /// The next frame without its length; `None` when the connection has ended.
-    pub async fn receive(&mut self) -> Option<Bytes> {
+    async fn receive(&mut self) -> Option<Bytes> {
         loop {
             if let Some((len, rest)) = self.received.split_first_chunk()
                 && rest.len() >= u32::from_be_bytes(*len) as usize
@@ -28,9 +55,19 @@ impl Connection {
         }
     }
 
-    pub async fn send(&self, [header, body]: [Bytes; 2]) -> Option<()> {
+    async fn send(&self, [header, body]: [Bytes; 2]) -> Option<()> {
         let len = ((header.len() + body.len()) as u32).to_be_bytes();
         self.stream.send_one([&len[..], &header, &body].concat().into()).await.ok()
+    }
+}
+
+fn version<R: Request>() -> i16 {
+    match R::API {
+        // The last version in which a member gets its id without an error.
+        ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
+        ApiKey::InitProducerId => 5,
+        ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
+        _ => *R::VERSIONS.end(),
     }
 }
 

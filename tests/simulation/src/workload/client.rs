@@ -5,11 +5,11 @@ use crate::cluster::Cluster;
 use crate::history::PartitionHistory;
 use crate::node::PORT;
 use crate::random::{pause, pick};
-use crate::wire::{Connection, encode, status};
+use crate::wire::{Connection, status};
 use corelog::base::{BrokerId, ErrorCode, Uuid};
 use corelog::peer::before;
+use corelog::protocol::Request;
 use corelog::protocol::messages::*;
-use corelog::protocol::{ApiKey, Decoder, Message, Request};
 use corelog::ring::{clock, net};
 use std::cell::RefMut;
 use std::collections::BTreeMap;
@@ -43,7 +43,6 @@ pub struct Client {
     /// Kept until an error, so a deposed leader goes on getting requests.
     topic: Option<metadata_response::MetadataResponseTopic>,
     coordinator: Option<BrokerId>,
-    correlation_id: i32,
 }
 
 #[derive(Clone, Copy)]
@@ -63,8 +62,8 @@ pub enum Coordinator {
 impl Client {
     pub fn new(cluster: &Rc<Cluster>) -> Self {
         let (cluster, timeout_ms) = (cluster.clone(), pick(&[1000, 2000, 5000]));
-        let (avoids_bad_disks, connections, topic, coordinator, correlation_id) = Default::default();
-        Self { cluster, timeout_ms, avoids_bad_disks, connections, topic, coordinator, correlation_id }
+        let (avoids_bad_disks, connections, topic, coordinator) = Default::default();
+        Self { cluster, timeout_ms, avoids_bad_disks, connections, topic, coordinator }
     }
 
     /// For checks with a deadline, in which at most one broker has a disk fault.
@@ -98,23 +97,9 @@ impl Client {
             Some(connection) => connection,
             None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),
         };
-        let version = match R::API {
-            // The last version in which a member gets its id without an error.
-            ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
-            ApiKey::InitProducerId => 5,
-            ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
-            _ => *R::VERSIONS.end(),
-        };
-        self.correlation_id += 1;
-        let correlation_id = self.correlation_id;
-        let header =
-            RequestHeader { request_api_key: R::KEY, request_api_version: version, correlation_id, client_id: None };
-        connection.send([encode(&header, R::API.request_header_version(version)), encode(request, version)]).await?;
-        let frame = &mut Decoder::new(connection.receive().await?);
-        let header = ResponseHeader::decode(frame, R::API.response_header_version(version));
-        assert_eq!(header, Ok(ResponseHeader { correlation_id }));
+        let response = connection.exchange(request).await?;
         self.connections.insert(broker, connection);
-        Some(R::Response::decode(frame, version).expect("a well-formed response"))
+        Some(response)
     }
 
     pub async fn send_to_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ErrorCode> {
