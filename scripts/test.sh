@@ -174,10 +174,11 @@ if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
   short_campaign_counts
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
+  in_background simulation-counts "$target/release/simulation" --counts
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
 scenarios clients "$@"
-if [ "$only" = all ]; then collect simulation quorum rustfmt clippy packaging; scenarios packages packages; fi
+if [ "$only" = all ]; then collect simulation simulation-counts quorum rustfmt clippy packaging; scenarios packages packages; fi
 finish

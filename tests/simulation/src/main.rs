@@ -2,6 +2,7 @@
 
 mod campaign;
 mod cluster;
+mod counts;
 mod coverage;
 mod disks;
 mod faults;
@@ -28,6 +29,8 @@ use tracing_subscriber::fmt::format::Writer;
 
 /// Ends a seed in which a task spins.
 const CPU_SECONDS_MAX: u64 = 60;
+/// The same for `--counts`, with room for a debug build.
+const COUNTS_CPU_SECONDS_MAX: u64 = 600;
 
 /// Runs simulated clusters under faults and checks their invariants.
 #[derive(Parser)]
@@ -41,15 +44,24 @@ struct Arguments {
     /// Give every seed this situation, instead of letting it choose.
     #[arg(long)]
     situation: Option<situation::Situation>,
+    /// Count hops, wake-ups and mailbox messages per request at rising loads, without faults.
+    #[arg(long, conflicts_with = "situation")]
+    counts: bool,
+    /// The sizes of the nodes for --counts.
+    #[arg(long, requires = "counts", value_delimiter = ',', default_value = "1,16,64,128")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=128))]
+    shards: Vec<u16>,
     #[command(flatten)]
     campaign: campaign::Options,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let Some(seed) = arguments.seed else { return campaign::run(&arguments.campaign, arguments.situation) };
+    let seed = arguments.seed.or(arguments.counts.then_some(1));
+    let Some(seed) = seed else { return campaign::run(&arguments.campaign, arguments.situation) };
     HASH_SEED.store(seed, Ordering::Relaxed);
-    let _ = setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX);
+    let cpu_seconds_max = if arguments.counts { COUNTS_CPU_SECONDS_MAX } else { CPU_SECONDS_MAX };
+    let _ = setrlimit(Resource::RLIMIT_CPU, cpu_seconds_max, cpu_seconds_max);
     if let Some(level) = arguments.log {
         let prefix: fn(&mut Writer<'_>) -> std::fmt::Result =
             |line| write!(line, "{:8.4} {:11}", sim::elapsed().as_secs_f64(), sim::Machine::current().address());
@@ -61,6 +73,9 @@ fn main() -> ExitCode {
         report(panic);
         std::process::exit(1);
     }));
+    if arguments.counts {
+        return counts::run(seed, &arguments.shards);
+    }
     // A new thread draws new keys for its hash maps.
     let simulate = move || {
         let trace = sim::run(seed, scenario::run(seed, arguments.situation));
