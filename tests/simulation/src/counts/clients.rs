@@ -91,7 +91,6 @@ async fn produce(mut connection: Connection, topic_id: Uuid, index: usize, start
     let mut last_offsets = [-1; PARTITIONS];
     for round in (0..).take_while(|_| !progress.is_stopping.get()) {
         runtime::sleep_until(start.plus(ROUND * round + TURN * index as u32)).await;
-        // A partition keeps its time in the round only if its producer does not change.
         let first = index * PARTITIONS_PER_TURN;
         let requests =
             [first, first + PARTITIONS_PER_REQUEST - OVERLAP].map(|from| from..from + PARTITIONS_PER_REQUEST);

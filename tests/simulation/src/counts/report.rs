@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// The cores' reports to the balancer are hops too.
 const LIGHT_HOPS_PER_REQUEST_MAX: f64 = 0.05;
-/// Noise may cause a late correction. A partition that goes back and forth moves ten times per second.
-const PARTITIONS_MOVED_MAX: u64 = 2;
+/// Eight partitions get two batches per round. Noise may make their cores correct an imbalance late, once each.
+const PARTITIONS_MOVED_MAX: u64 = 8;
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
