@@ -60,13 +60,23 @@ impl BufferPool {
 
     /// Frees the idle buffers.
     pub fn release(&self) {
-        // They are freed outside the lock.
-        let _released = std::mem::take(&mut *lock(&self.state));
+        let released = std::mem::take(&mut *lock(&self.state));
+        released.idle.into_iter().for_each(free_pages);
     }
 
     pub fn idle_bytes(&self) -> usize {
         lock(&self.state).idle_bytes
     }
+}
+
+/// The allocator would keep the pages of a buffer in the middle of its heap.
+fn free_pages(mut memory: Vec<u8>) {
+    /// A multiple of every page size.
+    const PAGE_BYTES: usize = 64 << 10;
+    let skipped = memory.as_ptr().align_offset(PAGE_BYTES);
+    let Some(pages) = memory.spare_capacity_mut().get_mut(skipped..) else { return };
+    // SAFETY: these whole pages lie within the spare capacity, whose content does not matter.
+    unsafe { libc::madvise(pages.as_mut_ptr().cast(), pages.len() / PAGE_BYTES * PAGE_BYTES, libc::MADV_DONTNEED) };
 }
 
 /// The idle bytes of all shards.

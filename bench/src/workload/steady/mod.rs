@@ -48,7 +48,7 @@ pub struct Steady {
     #[arg(long, default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
     /// Seconds of load before that, in which the broker can move partitions and connections between its cores.
-    #[arg(long, default_value_t = 3.0, value_parser = seconds)]
+    #[arg(long, default_value_t = 7.0, value_parser = seconds)]
     warm_up_seconds: f64,
 }
 
