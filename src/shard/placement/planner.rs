@@ -20,6 +20,8 @@ const SATURATED_DEMAND: f64 = 4.0;
 const IMBALANCE_MIN: f64 = 0.1;
 /// Gathering fills cores up to this load.
 const GATHER_TO: f64 = 0.3;
+/// The same for the parts of one topic. Together they cost less, since they no longer wake each other.
+const MERGE_TO: f64 = 0.45;
 /// The same when all cores are about that busy, which may be only because they wake each other.
 const GATHER_TO_MAX: f64 = 0.5;
 /// Gathering stops at this many partitions on a core: they have to leave quickly in a burst.
@@ -170,6 +172,7 @@ pub fn gather(cores: &mut [CoreLoad]) -> Vec<TopicMove> {
         if is_cooling_down || parts.iter().map(|(_, part)| part.traffic).sum::<u64>() < GATHER_TRAFFIC_MIN {
             continue;
         }
+        let level = if parts.len() > 1 { level.max(MERGE_TO) } else { level };
         let single = single_core_for(cores, parts, level);
         let mut receivers = Vec::new();
         for (index, (from, part)) in parts.iter().enumerate() {

@@ -88,6 +88,13 @@ fn a_light_topic_gathers_on_the_last_core_although_waking_inflates_its_load() {
 }
 
 #[test]
+fn a_topic_that_is_light_only_once_it_is_gathered_gathers() {
+    let mut model = Model { wake_cost: 0.1, ..Model::new(2, &[(100, 0.15)]) };
+    model.settle();
+    assert_eq!(model.cores_of(0), [1].into());
+}
+
+#[test]
 fn a_burst_that_needs_all_cores_gets_them_in_three_rounds_and_leaves_them_again() {
     for cores in [2, 16, 64, 128] {
         let mut model = Model::new(cores, &[(1024, 0.01)]);
