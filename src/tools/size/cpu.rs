@@ -26,7 +26,7 @@ const TLS_SEND: f64 = 0.81 - 0.16;
 /// To measure it, run `bench campaign bench/campaigns/batch-cost.toml`. Its two rows have the same records and requests,
 /// and differ in batches. Each batch is appended once and fetched once, so the cost is half of the difference in CPU
 /// microseconds per second (1% of a core is 10,000), divided by the difference in batches per second.
-pub const BATCH_MICROSECONDS: f64 = 3.0;
+pub const BATCH_MICROSECONDS: f64 = 5.8;
 
 impl Measured {
     /// Fits a cost per byte and a cost per request through the two measurements.
