@@ -80,7 +80,7 @@ pub struct CoreFacts {
     pub connections_moved: u64,
     /// Partitions that came from another core.
     pub partitions_moved: u64,
-    /// Moves for which the gates closed, and the partition stayed.
+    /// Moves between cores that paused requests and were then abandoned.
     pub moves_in_vain: u64,
     pub connections_refused: u64,
     pub authentications: AuthenticationCounts,

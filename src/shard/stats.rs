@@ -37,7 +37,7 @@ pub struct ShardStats {
     pub connections_moved: Cell<u64>,
     /// Partitions that came from another core, whose connections here ask them.
     pub partitions_moved: Cell<u64>,
-    /// On the first core: times all cores closed their gates for a partition that stayed all the same.
+    /// On the first core: moves between cores that paused requests and were then abandoned.
     pub moves_in_vain: Cell<u64>,
     /// Connections refused by a limit.
     pub connections_refused: Cell<u64>,

@@ -50,7 +50,7 @@ pub struct Waits {
 }
 
 impl Waits {
-    /// On an owner: the fetch of that core with that number has no partitions here any more.
+    /// On an owner: removes the watch of a fetch that has no partitions on this core any more.
     pub(super) fn remove_watch(&self, key: (ShardIndex, u64)) {
         self.watches.borrow_mut().remove(&key);
     }

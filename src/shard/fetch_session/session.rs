@@ -109,7 +109,7 @@ pub struct Session {
     pub(super) uses_ids: bool,
     slots: HashMap<Key, usize>,
     entries: IdMap<usize, Entry>,
-    /// The slots of all pending partitions, and of some that were pending after the last request began.
+    /// The slots of all pending partitions. Idle and forgotten ones stay in it until `pending_count` removes them.
     listed: Vec<usize>,
     next_slot: usize,
     next_order: u64,

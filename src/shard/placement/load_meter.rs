@@ -29,7 +29,7 @@ pub struct LoadMeter {
     traffic_began: Event,
     /// The traffic of each partition in the last report.
     reported: RefCell<Vec<(TopicIdPartition, u32)>>,
-    /// Partitions came or went, so the load so far says nothing about the future.
+    /// Partitions moved to or from this core, so the measurement has to start again.
     changed: Event,
 }
 

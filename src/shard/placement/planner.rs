@@ -75,7 +75,7 @@ impl TopicMove {
 
     /// Chooses a core for each of `partitions`, given with their traffic. Returns those that leave.
     pub fn assign<P: Copy>(&self, mut partitions: Vec<(P, u32)>) -> Vec<(P, ShardIndex)> {
-        // One more, so that idle partitions are divided too.
+        // Idle partitions have weight 1, so that they are divided too.
         let weight = |traffic: u32| f64::from(traffic) + 1.0;
         let total: f64 = partitions.iter().map(|(_, traffic)| weight(*traffic)).sum();
         let stays = (self.from, 1.0 - self.to.iter().map(|(_, part)| part).sum::<f64>());
@@ -159,7 +159,7 @@ fn shed(cores: &mut [CoreLoad], from: usize, topic: &TopicLoad, level: f64) -> O
     (!parts.is_empty()).then_some(TopicMove { topic_id: topic.topic_id, from: ShardIndex(from), to: parts })
 }
 
-/// Brings each topic onto fewer or later cores, so repeated calls end. Leaves the expected loads in `cores`.
+/// Moves each topic to fewer or higher-numbered cores, so the placement converges. Leaves the expected loads in `cores`.
 pub fn gather(cores: &mut [CoreLoad]) -> Vec<TopicMove> {
     let level = (mean_load(cores) + IMBALANCE_MIN).clamp(GATHER_TO, GATHER_TO_MAX);
     let mut topics: BTreeMap<Uuid, Vec<(usize, TopicLoad)>> = BTreeMap::new();

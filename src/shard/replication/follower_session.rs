@@ -38,7 +38,7 @@ pub struct FollowerSession {
     key: SessionKey,
     wait: Rc<FetchWait>,
     owners: BTreeMap<ShardIndex, Owner>,
-    /// By which its partitions were given to `owners`. Behind the core's after a move, until the next round.
+    /// The table that assigned its partitions to `owners`. After a move it is out of date until the next round.
     placed_by: Arc<Owners>,
     refreshed_at: Option<Instant>,
 }
