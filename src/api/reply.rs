@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 
 /// Holds the produce or fetch response for a few partitions.
 const USUAL_BYTES: usize = 256;
+/// What a fetch response has for a partition beside its records.
+const PARTITION_BYTES: usize = 48;
 
 /// The outcome of one request.
 pub enum Reply {
@@ -123,7 +125,7 @@ impl Response {
         version: i16,
         mut files: VecDeque<FileRange>,
     ) -> Result<Self, Close> {
-        let mut encoder = Encoder::with_capacity(USUAL_BYTES);
+        let mut encoder = Encoder::with_capacity(USUAL_BYTES + files.len() * PARTITION_BYTES);
         message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
         let mut parts = Vec::with_capacity(files.len() * 2 + 1);
         for part in encoder.finish() {

@@ -227,7 +227,7 @@ impl Log {
         let (undo, aborted) = note_producer(&mut self.producers, header, max_timestamp, marker);
         self.charge_producers();
         self.accepted.advance(&meta, self.config.index_interval_bytes);
-        self.queue.push_back(Queued::Batch(QueuedBatch { head: parts.0, rest: parts.1, meta, undo, aborted }));
+        self.enqueue(QueuedBatch { head: parts.0, rest: parts.1, meta, undo, aborted });
     }
 
     /// Queues a roll: the next batch begins the segment `base`.

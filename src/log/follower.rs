@@ -5,7 +5,7 @@ use super::core::Log;
 use super::error::AppendError;
 use super::segment::BatchMeta;
 use super::walk::place_of;
-use super::write::{Queued, QueuedBatch};
+use super::write::QueuedBatch;
 use crate::base::{LeaderEpoch, Now, Offset, TimestampMs};
 use crate::record::legacy::{LegacyEntry, LegacyError, is_legacy};
 use crate::record::{BatchError, BatchView, HEADER_LEN};
@@ -120,7 +120,7 @@ impl Log {
         }
         self.accepted.advance(&meta, self.config.index_interval_bytes);
         let batch = QueuedBatch { head: bytes, rest: Bytes::new(), meta, undo: None, aborted: None };
-        self.queue.push_back(Queued::Batch(batch));
+        self.enqueue(batch);
     }
 
     /// The largest timestamp in the last segment that has records.

@@ -20,9 +20,7 @@ impl Log {
         prefetch::next_slot(active.offset_index.tail());
         prefetch::next_slot(active.time_index.tail());
         if let Some(entry) = producer.and_then(|producer| self.producers.get(producer)) {
-            let (older, newer) = entry.batches.as_slices();
-            prefetch::value(older);
-            prefetch::value(newer);
+            prefetch::value(entry);
         }
     }
 }

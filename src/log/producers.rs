@@ -9,13 +9,13 @@ use crate::base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, 
 use crate::record::BatchHeader;
 use crate::record::control::EndTxnMarker;
 use crate::record::header::sequence_plus;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use arrayvec::ArrayVec;
+use std::collections::BTreeMap;
 
 /// How many of a producer's last batches are kept to recognise repeats.
 pub const BATCHES_KEPT: usize = 5;
 /// The memory of one producer with all its batches.
-const PRODUCER_BYTES: usize =
-    footprint::slot(size_of::<(i64, ProducerEntry)>()) + footprint::block(BATCHES_KEPT * size_of::<ProducerBatch>());
+const PRODUCER_BYTES: usize = footprint::slot(size_of::<(i64, usize)>()) + footprint::block(size_of::<ProducerEntry>());
 /// A log with this many producers cannot take the last part of the budget, so a flood of ids spares other partitions.
 const MANY_PRODUCERS: usize = 1_000;
 
@@ -51,7 +51,7 @@ pub struct ProducerEntry {
     /// The newest epoch seen.
     pub epoch: ProducerEpoch,
     /// The last batches of that epoch, oldest first; at most [`BATCHES_KEPT`].
-    pub batches: VecDeque<ProducerBatch>,
+    pub batches: ArrayVec<ProducerBatch, BATCHES_KEPT>,
     /// The epoch of the transaction coordinator that wrote the last marker; -1 before one.
     pub coordinator_epoch: i32,
     /// The timestamp of the last batch or marker.
@@ -66,7 +66,7 @@ impl ProducerEntry {
     fn empty() -> Self {
         Self {
             epoch: ProducerEpoch(-1),
-            batches: VecDeque::new(),
+            batches: ArrayVec::new(),
             coordinator_epoch: -1,
             last_timestamp: TimestampMs::NONE,
             txn_first_offset: None,
@@ -76,7 +76,7 @@ impl ProducerEntry {
 
     /// The last sequence number; -1 when none is known.
     pub fn last_sequence(&self) -> i32 {
-        self.batches.back().map_or(-1, |b| b.last_sequence)
+        self.batches.last().map_or(-1, |b| b.last_sequence)
     }
 
     fn set_epoch(&mut self, epoch: ProducerEpoch) {
@@ -87,12 +87,10 @@ impl ProducerEntry {
     }
 
     fn add(&mut self, batch: ProducerBatch) {
-        if self.batches.len() == BATCHES_KEPT {
-            self.batches.pop_front();
+        if self.batches.is_full() {
+            self.batches.remove(0);
         }
-        // Doubling would leave room for eight.
-        self.batches.reserve_exact(BATCHES_KEPT.saturating_sub(self.batches.len()));
-        self.batches.push_back(batch);
+        self.batches.push(batch);
     }
 }
 
@@ -140,7 +138,8 @@ pub enum Checked {
 /// All producers of one log. Owned by the partition's shard.
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
-    entries: HashMap<i64, ProducerEntry>,
+    /// A tree, because clients choose the ids: a hash that resists them costs more than searching a few nodes.
+    entries: BTreeMap<i64, Box<ProducerEntry>>,
     /// First offsets of open transactions.
     open: BTreeMap<i64, i64>,
     /// First and last offsets of ended transactions that the high watermark has not passed.
@@ -152,12 +151,12 @@ pub struct Producers {
 impl Producers {
     /// The entry of one producer.
     pub fn get(&self, producer: ProducerId) -> Option<&ProducerEntry> {
-        self.entries.get(&producer.0)
+        self.entries.get(&producer.0).map(Box::as_ref)
     }
 
-    /// All of them, in no order.
+    /// All of them, by id.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.entries.iter().map(|(id, entry)| (ProducerId(*id), entry))
+        self.entries.iter().map(|(id, entry)| (ProducerId(*id), &**entry))
     }
 
     /// How many there are.
@@ -198,31 +197,34 @@ impl Producers {
         if let Some(first) = entry.txn_first_offset {
             self.open.insert(first.0, producer.0);
         }
-        self.entries.insert(producer.0, entry);
+        self.entries.insert(producer.0, Box::new(entry));
     }
 
     /// True where a producer may have written batches before the few that are known of it.
     pub fn lack_earlier_batches(&self) -> bool {
         let short = self.entries.values().filter(|entry| entry.batches.len() < BATCHES_KEPT);
-        short.filter_map(|entry| entry.batches.front()).any(|oldest| oldest.first_sequence() != 0)
+        short.filter_map(|entry| entry.batches.first()).any(|oldest| oldest.first_sequence() != 0)
     }
 
     /// Takes note of a batch of the log, if it comes right before the oldest that is known of its producer.
     pub fn add_earlier(&mut self, header: &BatchHeader) {
         if let Some(entry) = self.entries.get_mut(&header.producer_id().0)
-            && let Some(oldest) = entry.batches.front().copied()
+            && let Some(oldest) = entry.batches.first().copied()
             && entry.batches.len() < BATCHES_KEPT
             && entry.epoch == header.producer_epoch()
             && !header.is_control()
             && header.base_sequence() >= 0
             && sequence_plus(header.last_sequence(), 1) == oldest.first_sequence()
         {
-            entry.batches.push_front(ProducerBatch {
-                last_sequence: header.last_sequence(),
-                last_offset: header.last_offset(),
-                offset_delta: header.last_offset_delta(),
-                timestamp: header.max_timestamp(),
-            });
+            entry.batches.insert(
+                0,
+                ProducerBatch {
+                    last_sequence: header.last_sequence(),
+                    last_offset: header.last_offset(),
+                    offset_delta: header.last_offset_delta(),
+                    timestamp: header.max_timestamp(),
+                },
+            );
         }
     }
 
@@ -280,7 +282,7 @@ impl Producers {
     /// Whether a data batch may be appended (`ProducerAppendInfo.maybeValidateDataBatch`). Changes nothing.
     pub fn check(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<Checked, AppendError> {
         let producer = header.producer_id();
-        let entry = self.entries.get(&producer.0);
+        let entry = self.get(producer);
         if origin == AppendOrigin::Client
             && let Some(batch) = entry.and_then(|entry| repeat_of(entry, header))
         {
@@ -351,8 +353,8 @@ impl Producers {
     /// Takes note of a data batch at `base`. `timestamp` is its largest.
     pub fn append(&mut self, header: &BatchHeader, base: Offset, timestamp: TimestampMs) -> Undo {
         let producer = header.producer_id();
-        let before = self.entries.get(&producer.0).cloned();
-        let entry = self.entries.entry(producer.0).or_insert_with(ProducerEntry::empty);
+        let before = self.get(producer).cloned();
+        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
         entry.set_epoch(header.producer_epoch());
         entry.add(ProducerBatch {
             last_sequence: header.last_sequence(),
@@ -380,9 +382,9 @@ impl Producers {
         timestamp: TimestampMs,
     ) -> (Undo, Option<CompletedTxn>) {
         let producer = header.producer_id();
-        let before = self.entries.get(&producer.0).cloned();
+        let before = self.get(producer).cloned();
         self.verifying.written(header);
-        let entry = self.entries.entry(producer.0).or_insert_with(ProducerEntry::empty);
+        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
         entry.set_epoch(header.producer_epoch());
         entry.coordinator_epoch = marker.coordinator_epoch;
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
@@ -406,7 +408,7 @@ impl Producers {
             self.open.insert(first.0, undo.producer.0);
         }
         match undo.before {
-            Some(entry) => self.entries.insert(undo.producer.0, entry),
+            Some(entry) => self.entries.insert(undo.producer.0, Box::new(entry)),
             None => self.entries.remove(&undo.producer.0),
         };
     }
@@ -443,7 +445,6 @@ impl Producers {
             let silent_since = *entry.silent_since.get_or_insert(now);
             entry.txn_first_offset.is_some() || silent_since.plus_ms(expiration_ms) > now
         });
-        footprint::shrink(&mut self.entries);
         self.verifying.expire(now, expiration_ms);
     }
 

@@ -2,8 +2,8 @@
 
 use super::producers::{ProducerBatch, ProducerEntry, Producers};
 use crate::base::{Offset, ProducerEpoch, ProducerId, TimestampMs};
+use arrayvec::ArrayVec;
 use bytes::{Buf, BufMut};
-use std::collections::VecDeque;
 
 const VERSION: i16 = 1;
 const HEAD_LEN: usize = 10;
@@ -19,7 +19,7 @@ pub fn encode(producers: &Producers) -> Vec<u8> {
     out.put_u32(0);
     out.put_i32(entries.len() as i32);
     for (id, entry) in entries {
-        let last = entry.batches.back();
+        let last = entry.batches.last();
         out.put_i64(id.0);
         out.put_i16(entry.epoch.0);
         out.put_i32(entry.last_sequence());
@@ -65,9 +65,9 @@ pub fn entries(bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
         let last_timestamp = TimestampMs(rest.get_i64());
         let coordinator_epoch = rest.get_i32();
         let txn_first = rest.get_i64();
-        let mut batches = VecDeque::new();
+        let mut batches = ArrayVec::new();
         if last_offset.0 >= 0 {
-            batches.push_back(ProducerBatch { last_sequence, last_offset, offset_delta, timestamp: last_timestamp });
+            batches.push(ProducerBatch { last_sequence, last_offset, offset_delta, timestamp: last_timestamp });
         }
         let txn_first_offset = (txn_first >= 0).then_some(Offset(txn_first));
         let silent_since = None;
@@ -94,7 +94,7 @@ mod tests {
             };
             let entry = ProducerEntry {
                 epoch: ProducerEpoch(i as i16),
-                batches: if i == 1 { VecDeque::new() } else { VecDeque::from([batch]) },
+                batches: if i == 1 { ArrayVec::new() } else { ArrayVec::from_iter([batch]) },
                 coordinator_epoch: -1,
                 last_timestamp: TimestampMs(5000),
                 txn_first_offset: (i == 2).then_some(Offset(90)),

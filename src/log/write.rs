@@ -13,6 +13,7 @@ use crate::ring::errno;
 use crate::ring::file::{File, OpenMode};
 use crate::ring::runtime;
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +32,15 @@ pub enum Queued {
     },
     /// A batch.
     Batch(QueuedBatch),
+}
+
+impl Queued {
+    fn batch(&mut self) -> Option<&mut QueuedBatch> {
+        match self {
+            Self::Batch(batch) => Some(batch),
+            Self::Roll { .. } => None,
+        }
+    }
 }
 
 /// A batch ready to be written.
@@ -87,8 +97,8 @@ pub struct WriteJob {
     file: Option<File>,
     position: u64,
     parts: Vec<Bytes>,
-    batches: Vec<BatchMeta>,
-    undo: Vec<Undo>,
+    /// The batches, without their bytes. Usually the log's whole queue, so taking them allocates nothing.
+    batches: VecDeque<Queued>,
     /// Transactions aborted in the job's segment.
     aborted: Vec<AbortedTxn>,
     /// Bytes of the offset and the time index that the prelude writes.
@@ -117,6 +127,14 @@ impl Log {
         self.unsynced.topic_id_first = self.unsynced.created;
     }
 
+    /// Most writes have one batch, and a queue would start with room for four.
+    pub(super) fn enqueue(&mut self, batch: QueuedBatch) {
+        if self.queue.is_empty() {
+            self.queue.reserve_exact(1);
+        }
+        self.queue.push_back(Queued::Batch(batch));
+    }
+
     /// Takes what is queued, up to the next roll, as one job. `None` when nothing is queued or a job is out.
     pub fn take_write(&mut self) -> Option<WriteJob> {
         if self.writing || self.queue.is_empty() || self.backup_hold == BackupHold::SegmentsAndWrites {
@@ -131,30 +149,22 @@ impl Log {
             },
             _ => None,
         };
-        let (mut parts, mut batches, mut undo, mut aborted) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        while let Some(Queued::Batch(_)) = self.queue.front() {
-            let Some(Queued::Batch(batch)) = self.queue.pop_front() else { break };
-            parts.push(batch.head);
-            if !batch.rest.is_empty() {
-                parts.push(batch.rest);
-            }
-            batches.push(batch.meta);
-            undo.extend(batch.undo);
-            aborted.extend(batch.aborted);
-        }
-        // An empty queue would keep 1 KB per log, which is out of the CPU's caches by the next append anyway.
-        self.queue.shrink_to_fit();
-        let mut job = WriteJob {
-            prelude: None,
-            file: None,
-            position: 0,
-            parts,
-            batches,
-            undo,
-            aborted,
-            index_bytes: (0, 0),
-            roll,
+        let next_roll = self.queue.iter().position(|queued| matches!(queued, Queued::Roll { .. }));
+        // An emptied queue would keep its memory, which is out of the CPU's caches by the next append anyway.
+        let mut batches = match next_roll {
+            Some(count) => self.queue.drain(..count).collect(),
+            None => std::mem::take(&mut self.queue),
         };
+        let (mut parts, mut aborted) = (Vec::with_capacity(2 * batches.len()), Vec::new());
+        for batch in batches.iter_mut().filter_map(Queued::batch) {
+            parts.push(std::mem::take(&mut batch.head));
+            if !batch.rest.is_empty() {
+                parts.push(std::mem::take(&mut batch.rest));
+            }
+            aborted.extend(batch.aborted.take());
+        }
+        let mut job =
+            WriteJob { prelude: None, file: None, position: 0, parts, batches, aborted, index_bytes: (0, 0), roll };
         job.prelude = self.prepare(&mut job);
         self.writing = true;
         Some(job)
@@ -229,7 +239,7 @@ impl Log {
         Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled, lost_first_batches }
     }
 
-    fn job_written(&mut self, job: WriteJob) {
+    fn job_written(&mut self, mut job: WriteJob) {
         let interval = self.config.index_interval_bytes;
         let active = self.active_mut();
         active.offset_index.tail_written::<OffsetEntry>(job.index_bytes.0);
@@ -249,20 +259,16 @@ impl Log {
         if !job.aborted.is_empty() {
             active.txn_index = TxnIndexState::Entries(active.txn_entries() + job.aborted.len() as u32);
         }
-        for batch in &job.batches {
-            active.batch_written(batch, interval);
+        for batch in job.batches.iter_mut().filter_map(Queued::batch) {
+            active.batch_written(&batch.meta, interval);
         }
         let (base, next, size) = (active.base, active.written.next, active.written.size);
         self.hints.note_end(base, next, size);
     }
 
     fn roll_back(&mut self, job: WriteJob) -> Vec<FirstSequence> {
-        let queued = self.queue.drain(..).filter_map(|q| match q {
-            Queued::Batch(batch) => batch.undo,
-            Queued::Roll { .. } => None,
-        });
-        let mut undo = job.undo;
-        undo.extend(queued);
+        let lost = job.batches.into_iter().chain(self.queue.drain(..));
+        let undo: Vec<Undo> = lost.filter_map(|mut queued| queued.batch()?.undo.take()).collect();
         let first_batches = undo.iter().filter_map(Undo::first_sequence).collect();
         for one in undo.into_iter().rev() {
             self.producers.undo(one);

@@ -41,14 +41,25 @@ impl Batch {
         header.put(&mut self.copied);
         match body {
             Response::Memory(bytes) => self.push_bytes(bytes),
-            Response::Parts(parts) => parts.into_iter().for_each(|part| match part {
+            Response::Parts(parts) => self.push_parts(parts),
+        }
+    }
+
+    fn push_parts(&mut self, parts: Vec<Part>) {
+        if parts.len() > 1 {
+            self.parts.reserve(parts.len());
+        }
+        for part in parts {
+            match part {
+                // After a file range there is nothing to join it with.
+                part @ Part::Bytes(_) if self.copied.is_empty() => self.parts.push(part),
                 Part::Bytes(bytes) => self.push_bytes(bytes),
                 Part::File { len: 0, .. } => {}
                 file @ Part::File { .. } => {
                     self.close_copied();
                     self.parts.push(file);
                 }
-            }),
+            }
         }
     }
 

@@ -3,13 +3,15 @@
 use super::Partition;
 use crate::base::ProducerId;
 use crate::ring::prefetch;
+use arrayvec::ArrayVec;
 
 /// So many partitions fit the second-level cache together with their batches.
 pub const PREFETCHED_MAX: usize = 64;
 
 /// Prepares an append of the given producer, a write or a read. Each pass needs what the one before has loaded.
 pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Option<ProducerId>)>) {
-    let partitions: Vec<_> = partitions.inspect(|(partition, _)| prefetch::value(*partition)).collect();
+    let first_pass = partitions.take(PREFETCHED_MAX).inspect(|(partition, _)| prefetch::value(*partition));
+    let partitions: ArrayVec<_, PREFETCHED_MAX> = first_pass.collect();
     for (partition, _) in &partitions {
         let state = partition.state.borrow();
         state.log.prefetch_end();

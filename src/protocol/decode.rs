@@ -80,6 +80,7 @@ impl Decoder {
     }
 
     /// Bytes not read yet.
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.frame.len().saturating_sub(self.at)
     }
@@ -95,6 +96,7 @@ impl Decoder {
     }
 
     /// True inside a message whose version has compact lengths and tagged fields.
+    #[inline]
     pub fn flexible(&self) -> bool {
         self.flexible
     }
@@ -111,6 +113,7 @@ impl Decoder {
         Ok(bytes)
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         if length > self.remaining() {
             return Err(DecodeError::Truncated);
@@ -180,12 +183,14 @@ impl Decoder {
     }
 
     /// A compact length: the length plus one, as Java's signed number. What is below zero is null.
+    #[inline]
     fn compact_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let length = (self.uvarint()? as i32).wrapping_sub(1);
         Ok(usize::try_from(length).ok())
     }
 
     /// A length or count of 4 bytes (compact: a varint). Any below zero is null, as for Kafka.
+    #[inline]
     pub(super) fn long_length(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.flexible {
             return self.compact_length();
@@ -245,6 +250,7 @@ impl Decoder {
     }
 
     /// Bytes that may be null where `null_allowed`.
+    #[inline]
     pub fn opt_bytes(&mut self, null_allowed: bool) -> Result<Option<Bytes>, DecodeError> {
         let bytes = match self.long_length()? {
             Some(length) => Some(self.take(length)?),
@@ -340,6 +346,7 @@ impl Decoder {
     }
 
     /// Begins the tagged fields of a struct; none outside flexible versions.
+    #[inline]
     pub fn tags(&mut self) -> Result<Tags, DecodeError> {
         let left = if self.flexible { self.uvarint()? as i32 } else { 0 };
         Ok(Tags { left, size: 0 })
@@ -383,6 +390,7 @@ pub struct Tags {
 
 impl Tags {
     /// The next tag, or `None` behind the last; the value before it must have been read or skipped.
+    #[inline]
     pub fn next(&mut self, d: &mut Decoder) -> Result<Option<u32>, DecodeError> {
         if self.left <= 0 {
             return Ok(None);

@@ -41,8 +41,9 @@ impl Part {
 /// What has been written so far.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    parts: Vec<Part>,
-    out: BytesMut,
+    /// Shared bytes and gaps, each with its position in `out`.
+    parts: Vec<(usize, Part)>,
+    out: Vec<u8>,
     /// Bytes so far, with parts and gaps.
     length: usize,
     /// Only count.
@@ -62,7 +63,7 @@ impl Encoder {
 
     /// An encoder with room for `capacity` bytes (see `Message::size`).
     pub fn with_capacity(capacity: usize) -> Self {
-        Self { out: BytesMut::with_capacity(capacity), ..Self::default() }
+        Self { out: Vec::with_capacity(capacity), ..Self::default() }
     }
 
     /// An encoder that writes a message of `size` bytes in one piece.
@@ -94,9 +95,20 @@ impl Encoder {
     }
 
     /// The parts in order; none is empty.
-    pub fn finish(mut self) -> Vec<Part> {
-        self.close_part();
-        self.parts
+    pub fn finish(self) -> Vec<Part> {
+        let (out, mut start) = (Bytes::from(self.out), 0);
+        let mut parts = Vec::with_capacity(2 * self.parts.len() + 1);
+        for (position, part) in self.parts {
+            if position > start {
+                parts.push(Part::Bytes(out.slice(start..position)));
+            }
+            parts.push(part);
+            start = position;
+        }
+        if start < out.len() {
+            parts.push(Part::Bytes(if start == 0 { out } else { out.slice(start..) }));
+        }
+        parts
     }
 
     /// All in one piece.
@@ -105,7 +117,7 @@ impl Encoder {
     /// [`EncodeError::Gap`] where it has a gap.
     pub fn into_bytes(self) -> Result<Bytes, EncodeError> {
         if self.parts.is_empty() {
-            return Ok(self.out.freeze());
+            return Ok(self.out.into());
         }
         let mut whole = BytesMut::with_capacity(self.length);
         for part in self.finish() {
@@ -126,12 +138,6 @@ impl Encoder {
         self.flexible = flexible;
     }
 
-    fn close_part(&mut self) {
-        if !self.out.is_empty() {
-            self.parts.push(Part::Bytes(self.out.split().freeze()));
-        }
-    }
-
     #[inline]
     fn put(&mut self, bytes: &[u8]) {
         self.length += bytes.len();
@@ -144,16 +150,14 @@ impl Encoder {
         if self.counting || self.contiguous || bytes.len() < SHARE_FROM {
             return self.put(bytes);
         }
-        self.close_part();
         self.length += bytes.len();
-        self.parts.push(Part::Bytes(bytes.clone()));
+        self.parts.push((self.out.len(), Part::Bytes(bytes.clone())));
     }
 
     fn gap(&mut self, length: u32) {
         self.length += length as usize;
         if !self.counting && length > 0 {
-            self.close_part();
-            self.parts.push(Part::Gap(length));
+            self.parts.push((self.out.len(), Part::Gap(length)));
         }
     }
 
@@ -212,6 +216,10 @@ impl Encoder {
     /// An unsigned variable-length number.
     #[inline]
     pub fn uvarint(&mut self, value: u32) {
+        if value < 0x80 { self.put(&[value as u8]) } else { self.long_uvarint(value) }
+    }
+
+    fn long_uvarint(&mut self, value: u32) {
         self.length += varint::len_u32(value);
         if !self.counting {
             varint::put_u32(&mut self.out, value);
@@ -219,6 +227,7 @@ impl Encoder {
     }
 
     /// A length or count: 4 bytes, in flexible versions a varint of it plus one; null is -1 or 0.
+    #[inline]
     fn long_length(&mut self, length: Option<usize>) -> Result<(), EncodeError> {
         let value = match length {
             Some(length) => {
@@ -379,11 +388,13 @@ impl Encoder {
     }
 
     /// The number of tagged fields that follow.
+    #[inline]
     pub fn tag_count(&mut self, count: u32) {
         self.uvarint(count);
     }
 
     /// Ends a struct that has no tagged fields.
+    #[inline]
     pub fn no_tags(&mut self) {
         if self.flexible {
             self.uvarint(0);

@@ -17,11 +17,29 @@ pub fn next_slot<T>(elements: &[T]) {
     range(elements.as_ptr_range().end.cast(), size_of::<T>());
 }
 
+/// Yields `items`, and calls `prefetch` before each group of `group_size`. A group of one gains nothing and is left out.
+pub fn in_groups<T>(items: Vec<T>, group_size: usize, mut prefetch: impl FnMut(&[T])) -> impl Iterator<Item = T> {
+    let (mut items, mut left_in_group) = (items.into_iter(), 0);
+    std::iter::from_fn(move || {
+        if left_in_group == 0 {
+            left_in_group = items.len().min(group_size);
+            if left_in_group > 1 {
+                prefetch(&items.as_slice()[..left_in_group]);
+            }
+        }
+        left_in_group = left_in_group.saturating_sub(1);
+        items.next()
+    })
+}
+
 /// Any address is allowed.
 #[inline]
 pub(super) fn range(start: *const u8, bytes: usize) {
-    let before = start.addr() % CACHE_LINE_BYTES;
-    (0..before + bytes).step_by(CACHE_LINE_BYTES).for_each(|at| line(start.wrapping_sub(before).wrapping_add(at)));
+    if bytes > 0 {
+        // The number of lines does not depend on the address, so the loop is unrolled for a type's size.
+        (0..bytes.div_ceil(CACHE_LINE_BYTES)).for_each(|at| line(start.wrapping_add(at * CACHE_LINE_BYTES)));
+        line(start.wrapping_add(bytes - 1));
+    }
 }
 
 #[inline]
@@ -38,4 +56,17 @@ fn line(address: *const u8) {
     }
     #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
     let _ = address;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_cover_the_items_in_order() {
+        let mut groups = Vec::new();
+        let items: Vec<_> = in_groups((0..7).collect(), 3, |group| groups.push(group.to_vec())).collect();
+        assert_eq!(items, [0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!(groups, [[0, 1, 2], [3, 4, 5]]);
+    }
 }

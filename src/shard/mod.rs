@@ -38,6 +38,7 @@ pub use control::ControllerFacts;
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
+pub use partitions::prefetch_partitions;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
 pub use requester::Requester;

@@ -10,6 +10,13 @@ use crate::ring::runtime;
 use bytes::Bytes;
 use std::rc::Rc;
 
+/// Prepares appends of these batches, or reads where they are empty: see [`crate::ring::prefetch`].
+pub fn prefetch_partitions<'a>(shard: &Shard, batches: impl Iterator<Item = (TopicIdPartition, &'a [u8])>) {
+    let partitions = shard.partitions.borrow();
+    let producer = |records| BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id);
+    prefetch_all(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
+}
+
 impl Shard {
     /// The partition when this core owns it and has it open.
     pub fn partition(&self, id: &TopicIdPartition) -> Option<Rc<Partition>> {
@@ -26,13 +33,6 @@ impl Shard {
         } else {
             ErrorCode::UnknownTopicOrPartition
         }
-    }
-
-    /// Prepares appends of these batches, or reads where they are empty: see [`crate::ring::prefetch`].
-    pub fn prefetch<'a>(&self, batches: impl Iterator<Item = (TopicIdPartition, &'a [u8])>) {
-        let partitions = self.partitions.borrow();
-        let producer = |records| BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id);
-        prefetch_all(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
     }
 
     /// The ordered step of a client's produce.

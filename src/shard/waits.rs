@@ -72,11 +72,9 @@ impl Shard {
         let home = self.index;
         for owner in owners {
             if *owner == home {
-                self.waits.watches.borrow_mut().remove(&(home, id));
+                self.waits.remove_watch((home, id));
             } else {
-                self.post(*owner, move |shard| {
-                    shard.waits.watches.borrow_mut().remove(&(home, id));
-                });
+                self.post(*owner, move |shard| shard.waits.remove_watch((home, id)));
             }
         }
     }

@@ -21,9 +21,10 @@ use crate::protocol::messages::produce_response::{
 use crate::protocol::{Str, decode_request};
 use crate::record::BatchHeader;
 use crate::record::header::MAGIC_V2;
+use crate::ring::prefetch;
 use crate::router::{self, Item};
 use crate::security::acl::{Operation, ResourceType};
-use crate::shard::Shard;
+use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -280,15 +281,12 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
     let now = shard.now();
     // The order of a partition's batches forbids a yield, so what exceeds the time slice is queued.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
-    let (mut begun, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
-    while items.len() > 0 {
-        if has_several {
-            shard.prefetch(items.as_slice().iter().take(PREFETCHED_MAX).map(|item| (item.id, &*item.ask.records)));
-        }
-        for mut item in items.by_ref().take(PREFETCHED_MAX) {
-            item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
-            begun.push((item.slot, item.id, shard.append(&item.id, item.ask, now)));
-        }
+    let mut begun = Vec::with_capacity(items.len());
+    let load =
+        |group: &[Item<AppendAsk>]| prefetch_partitions(&shard, group.iter().map(|it| (it.id, &*it.ask.records)));
+    for mut item in prefetch::in_groups(items, PREFETCHED_MAX, load) {
+        item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
+        begun.push((item.slot, item.id, shard.append(&item.id, item.ask, now)));
     }
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {

@@ -25,7 +25,7 @@ pub struct LastRecord {
 /// The last records of all producers of a log, by producer id.
 pub fn last_records(producers: &Producers) -> HashMap<i64, LastRecord> {
     let last = producers.iter().map(|(id, entry)| {
-        (id.0, LastRecord { data: entry.batches.back().map(|b| b.last_offset), epoch: entry.epoch })
+        (id.0, LastRecord { data: entry.batches.last().map(|b| b.last_offset), epoch: entry.epoch })
     });
     last.collect()
 }

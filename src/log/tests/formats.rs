@@ -11,7 +11,7 @@ use crate::log::txn_index::AbortedTxn;
 use crate::log::{LogDir, snapshot};
 use crate::record::legacy_records::LegacyView;
 use crate::record::{BatchBuilder, BatchHeader, Compression};
-use std::collections::VecDeque;
+use arrayvec::ArrayVec;
 
 const STORAGE: &str = include_str!("../../../docs/STORAGE_FORMAT.md");
 
@@ -171,7 +171,7 @@ fn a_snapshot_is_as_the_tables_say() {
         ProducerBatch { last_sequence: 12, last_offset: Offset(99), offset_delta: 2, timestamp: TimestampMs(5000) };
     let entry = ProducerEntry {
         epoch: ProducerEpoch(3),
-        batches: VecDeque::from([last]),
+        batches: ArrayVec::from_iter([last]),
         coordinator_epoch: -1,
         last_timestamp: TimestampMs(5000),
         txn_first_offset: Some(Offset(90)),

@@ -54,7 +54,7 @@ fn kafkas_directory_is_read_as_it_is() {
     assert!(seen.windows(2).all(|w| w[0].1 + 1 == w[1].0));
     assert_eq!(log.end_of_epoch(LeaderEpoch(0)).end_offset, Offset(900));
     let producer = log.producers().get(ProducerId(0)).unwrap();
-    assert_eq!((producer.last_sequence(), producer.batches.back().unwrap().first_sequence()), (899, 897));
+    assert_eq!((producer.last_sequence(), producer.batches.last().unwrap().first_sequence()), (899, 897));
     assert_eq!(log.producers().get(ProducerId(0)).unwrap().last_timestamp, TimestampMs(1_795_256_037_345));
 }
 

@@ -9,6 +9,7 @@ use crate::ring::process::limits;
 use crate::ring::reactor::{Core, FileCall, Keep, SendParts};
 use crate::ring::watchdog;
 use bytes::Bytes;
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -55,34 +56,21 @@ impl File {
         parts.retain(|part| !part.is_empty());
         while !parts.is_empty() {
             let begun = crate::ring::clock::mono();
-            let core = Core::try_with(Clone::clone);
-            let (result, vectors) = match (self.0.device.path(begun), core) {
-                (AppendPath::Ring, Some(core)) => {
+            let ring = matches!(self.0.device.path(begun), AppendPath::Ring).then(|| Core::try_with(Clone::clone));
+            let result = match ring.flatten() {
+                Some(core) => {
                     let vectors = SendParts::new(parts);
                     let iovecs = vectors.iovecs();
                     let write = FileCall::Write { vectors: iovecs.as_ptr(), count: iovecs.len() as u32, position: pos };
                     let (result, keep) = self.by_ring(&core, write, Keep::Parts(vectors)).await;
                     let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
+                    parts = vectors.rest(0);
                     match errno::of(result) {
-                        Err(e) if errno::is_without_worker(&e) => (self.plain_write(&vectors, pos), vectors),
-                        result => (result, vectors),
+                        Err(e) if errno::is_without_worker(&e) => self.plain_write(&parts, pos),
+                        result => result,
                     }
                 }
-                _ => {
-                    let vectors = SendParts::new(parts);
-                    let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
-                    let result = watchdog::watched(self.fd(), || {
-                        if self.0.device.reserves_blocks {
-                            self.reserve_ahead(pos, vectors.len());
-                        }
-                        self.plain_write(&vectors, pos)
-                    });
-                    let waited = || waits.map(|before| limits::thread_waits() != before);
-                    let ended = crate::ring::clock::mono();
-                    self.0.device.plain_write_took(begun, ended, waited);
-                    LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
-                    (result, vectors)
-                }
+                None => self.timed_write(&parts, pos, begun),
             };
             let done = match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -91,9 +79,25 @@ impl File {
                 Err(e) => return Err(e),
             };
             pos += done as u64;
-            parts = vectors.rest(done);
+            SendParts::skip(&mut parts, done);
         }
         Ok(())
+    }
+
+    /// A write on the core. Its duration tells the device whether the next ones have to leave the core.
+    fn timed_write(&self, parts: &[Bytes], pos: u64, begun: Instant) -> io::Result<usize> {
+        let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
+        let result = watchdog::watched(self.fd(), || {
+            if self.0.device.reserves_blocks {
+                self.reserve_ahead(pos, parts.iter().map(Bytes::len).sum());
+            }
+            self.plain_write(parts, pos)
+        });
+        let waited = || waits.map(|before| limits::thread_waits() != before);
+        let ended = crate::ring::clock::mono();
+        self.0.device.plain_write_took(begun, ended, waited);
+        LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
+        result
     }
 
     /// Before an append of `len` bytes at `pos`: sees to it that its blocks are reserved.
@@ -108,11 +112,11 @@ impl File {
         self.0.reserved_to.store(reserved, Ordering::Relaxed);
     }
 
-    fn plain_write(&self, vectors: &SendParts, pos: u64) -> io::Result<usize> {
+    fn plain_write(&self, parts: &[Bytes], pos: u64) -> io::Result<usize> {
         // It may take long: who waits for this core's turn to end does not wait for it.
         Core::try_with(|core| core.ring_others());
-        let iovecs = vectors.iovecs();
-        // SAFETY: the vectors point into `parts`, which `vectors` owns and which outlives the call.
+        let iovecs: SmallVec<[libc::iovec; 8]> = SendParts::describe(parts).collect();
+        // SAFETY: the vectors point into `parts`, which outlives the call.
         let n = unsafe { libc::pwritev(self.fd(), iovecs.as_ptr(), iovecs.len() as i32, pos as i64) };
         errno::of_call(n)
     }

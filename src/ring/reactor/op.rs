@@ -54,17 +54,19 @@ pub(crate) const IOVECS_MAX: usize = 1024;
 impl SendParts {
     /// The first [`IOVECS_MAX`] of `parts`, described for the kernel.
     pub(crate) fn new(parts: Vec<Bytes>) -> Box<Self> {
-        let iovecs = parts
-            .iter()
-            .take(IOVECS_MAX)
-            .map(|part| libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() })
-            .collect();
+        let iovecs = Self::describe(&parts).collect();
         // SAFETY: all zeroes is a valid msghdr: no name, no control data, no vectors.
         let header = unsafe { std::mem::zeroed() };
         let mut this = Box::new(Self { parts, iovecs, header });
         this.header.msg_iov = this.iovecs.as_mut_ptr();
         this.header.msg_iovlen = this.iovecs.len() as _;
         this
+    }
+
+    /// The vectors for the first [`IOVECS_MAX`] of `parts`. They are valid as long as the parts are.
+    pub(crate) fn describe(parts: &[Bytes]) -> impl Iterator<Item = libc::iovec> {
+        let describe = |part: &Bytes| libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() };
+        parts.iter().take(IOVECS_MAX).map(describe)
     }
 
     /// For `sendmsg`.
@@ -77,14 +79,15 @@ impl SendParts {
         &self.iovecs
     }
 
-    /// Bytes described.
-    pub(crate) fn len(&self) -> usize {
-        self.iovecs.iter().map(|part| part.iov_len).sum()
+    /// What is left after `done` bytes went out.
+    pub(crate) fn rest(mut self, done: usize) -> Vec<Bytes> {
+        Self::skip(&mut self.parts, done);
+        self.parts
     }
 
-    /// What is left after `done` bytes went out.
-    pub(crate) fn rest(mut self, mut done: usize) -> Vec<Bytes> {
-        let whole = self.parts.iter().take_while(|part| {
+    /// Removes `done` bytes from the front of `parts`.
+    pub(crate) fn skip(parts: &mut Vec<Bytes>, mut done: usize) {
+        let whole = parts.iter().take_while(|part| {
             let fits = part.len() <= done;
             if fits {
                 done -= part.len();
@@ -92,13 +95,12 @@ impl SendParts {
             fits
         });
         let whole = whole.count();
-        self.parts.drain(..whole);
+        parts.drain(..whole);
         if done > 0
-            && let Some(first) = self.parts.first_mut()
+            && let Some(first) = parts.first_mut()
         {
             *first = first.slice(done..);
         }
-        self.parts
     }
 }
 

@@ -107,9 +107,10 @@ impl Entry {
 pub struct Session {
     pub(super) epoch: i32,
     pub(super) uses_ids: bool,
-    slots: HashMap<Key, usize>,
+    /// Clients choose the keys, so the hash has a random seed.
+    slots: HashMap<Key, usize, foldhash::fast::RandomState>,
     entries: IdMap<usize, Entry>,
-    /// The slots of all pending partitions. Idle and forgotten ones stay in it until `pending_count` removes them.
+    /// The slots of all pending partitions. Idle and forgotten ones stay in it until `pending` removes them.
     listed: Vec<usize>,
     next_slot: usize,
     next_order: u64,
@@ -126,7 +127,7 @@ impl Session {
         Self {
             epoch: 1,
             uses_ids,
-            slots: HashMap::new(),
+            slots: HashMap::default(),
             entries: IdMap::default(),
             listed: Vec::new(),
             next_slot: 0,
@@ -196,13 +197,6 @@ impl Session {
 
     /// The pending partitions, in the order in which they are served.
     pub fn pending(&mut self) -> impl Iterator<Item = Pending> {
-        self.pending_count();
-        self.listed.sort_by_cached_key(|slot| self.entries.get(slot).map(|entry| entry.order));
-        self.listed.iter().filter_map(|slot| Some(self.entries.get(slot)?.pending(*slot)))
-    }
-
-    /// How many these are.
-    pub fn pending_count(&mut self) -> usize {
         self.listed.retain(|slot| {
             self.entries.get_mut(slot).is_some_and(|entry| {
                 entry.is_listed = !entry.is_idle();
@@ -210,6 +204,12 @@ impl Session {
             })
         });
         self.listed.shrink_to(2 * self.entries.len());
+        self.listed.sort_by_cached_key(|slot| self.entries.get(slot).map(|entry| entry.order));
+        self.listed.iter().filter_map(|slot| Some(self.entries.get(slot)?.pending(*slot)))
+    }
+
+    /// At least as many as these are.
+    pub fn pending_max(&self) -> usize {
         self.listed.len()
     }
 

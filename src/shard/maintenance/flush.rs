@@ -7,7 +7,7 @@
 
 use crate::base::Instant;
 use crate::partition::{Partition, prefetch_all};
-use crate::ring::runtime;
+use crate::ring::{prefetch, runtime};
 use crate::shard::Shard;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
@@ -42,12 +42,8 @@ impl Shard {
             }
             // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
             runtime::let_others_run().await;
-            let mut dirty = self.maintenance.dirty.take().into_iter();
-            for step in 0.. {
-                if step % PREFETCHED_WRITES == 0 && dirty.len() > 1 {
-                    prefetch_all(dirty.as_slice().iter().take(PREFETCHED_WRITES).map(|it| (&**it, None)));
-                }
-                let Some(partition) = dirty.next() else { break };
+            let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, None)));
+            for partition in prefetch::in_groups(self.maintenance.dirty.take(), PREFETCHED_WRITES, load) {
                 self.write_begins().await;
                 partition.set_dirty(false);
                 self.write(partition).await;

@@ -12,8 +12,8 @@ use crate::protocol::Records;
 use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use crate::replication::FetchPosition;
-use crate::ring::runtime;
-use crate::shard::Shard;
+use crate::ring::{prefetch, runtime};
+use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use futures_lite::future::or;
 use std::collections::BTreeMap;
@@ -43,19 +43,16 @@ impl Shard {
     ) -> Result<(), PeerError> {
         let (mut out_of_range, mut writing, mut bytes) = (Vec::new(), Vec::new(), 0);
         for topic in response.responses {
-            let mut partitions = topic.partitions.into_iter();
-            for step in 0.. {
-                if step % PREFETCHED_MAX == 0 && partitions.len() > 1 {
-                    let next = partitions.as_slice().iter().take(PREFETCHED_MAX);
-                    let id = |partition| TopicIdPartition { topic_id: topic.topic_id, partition };
-                    self.prefetch(next.map(|data| (id(data.partition_index), records_of(data))));
-                }
-                let Some(data) = partitions.next() else { break };
+            let id_of =
+                |data: &PartitionData| TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
+            let load =
+                |group: &[PartitionData]| prefetch_partitions(self, group.iter().map(|it| (id_of(it), records_of(it))));
+            for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
                     runtime::yield_now().await;
                 }
-                let id = TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
+                let id = id_of(&data);
                 let Some(position) = fetcher.session.borrow().requested(&id) else { continue };
                 let Some(partition) = self.follower_at((id, position)) else {
                     self.retry_partition(fetcher, id, "the log changed during the fetch");

@@ -10,7 +10,7 @@ use crate::config::ReplicaSelector;
 use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::replication::{FetchPosition, FollowerFetch};
 use crate::shard::placement::locations::Owners;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, prefetch_partitions};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -218,7 +218,7 @@ impl Shard {
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
                 let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| entries.by_slot.get(slot));
-                self.prefetch(next.map(|entry| (entry.id, &[][..])));
+                prefetch_partitions(self, next.map(|entry| (entry.id, &[][..])));
             }
             let Some(entry) = entries.by_slot.get_mut(&slot) else { continue };
             let Some((position, max_bytes)) = entry.fetch else {

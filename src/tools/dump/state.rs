@@ -25,7 +25,7 @@ pub fn dump_producers(path: &Path, out: &mut Lines<'_>) -> Result<(), DumpError>
             out.optional("currentTxnFirstOffset", entry.txn_first_offset.map(|offset| offset.0)),
             int("lastTimestamp", entry.last_timestamp.0),
         ];
-        if let Some(batch) = entry.batches.front() {
+        if let Some(batch) = entry.batches.first() {
             fields.extend([
                 int("firstSequence", batch.first_sequence()),
                 int("lastSequence", batch.last_sequence),

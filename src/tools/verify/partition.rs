@@ -111,7 +111,7 @@ fn producers(path: &Path, offset: Offset, end: Option<Offset>, report: &mut Repo
         report.finding(path, format_args!("the snapshot is beyond the log end offset {}", end.unwrap_or_default()));
     }
     for (id, entry) in entries {
-        let last = entry.batches.back().map(|batch| batch.last_offset).max(entry.txn_first_offset);
+        let last = entry.batches.last().map(|batch| batch.last_offset).max(entry.txn_first_offset);
         if last.is_some_and(|last| last >= offset) {
             report.finding(
                 path,

@@ -22,7 +22,7 @@ fn conditions(ctx: &RequestContext, request: &FetchRequest) -> ReadConditions {
     }
 }
 
-/// Makes pending what has to be read. Returns how many partitions are pending.
+/// Makes pending what has to be read. Returns how many partitions are pending at most.
 pub fn wake_partitions(ctx: &RequestContext, request: &FetchRequest) -> usize {
     let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
     let Some((session, kept)) = sessions.with_watch(request.session_id) else { return 0 };
@@ -36,7 +36,7 @@ pub fn wake_partitions(ctx: &RequestContext, request: &FetchRequest) -> usize {
     kept.take_if(|kept| kept.watch.registrations() > session.partition_count() * REGISTRATIONS_PER_PARTITION);
     let Some(kept) = kept else {
         session.refresh(false);
-        return session.pending_count();
+        return session.pending_max();
     };
     // A report from another core may be on its way, and a fetch that does not wait would miss committed records.
     let may_wait = request.max_wait_ms > 0 && request.min_bytes > 0;
@@ -45,7 +45,7 @@ pub fn wake_partitions(ctx: &RequestContext, request: &FetchRequest) -> usize {
         session.refresh(true);
         (kept.conditions, kept.refreshed_at) = (conditions, ctx.now.mono);
     }
-    session.pending_count()
+    session.pending_max()
 }
 
 /// The watch of the plan's session, or a new one. `respond::answer` gives it back.

@@ -108,8 +108,9 @@ impl Plan {
             SessionPlan::Incremental(id, added) => (id, Some(added)),
         };
         if let Some(session) = sessions.get_mut(session_id) {
-            plan.partitions.reserve_exact(session.pending_count());
-            plan.partitions.extend(session.pending().map(Planned::from));
+            let pending = session.pending();
+            plan.partitions.reserve_exact(pending.size_hint().1.unwrap_or_default());
+            plan.partitions.extend(pending.map(Planned::from));
             (plan.session_id, plan.session_epoch) = (session_id, session.epoch());
         }
         (plan.incremental, plan.added) = (added.is_some(), added.unwrap_or(plan.partitions.len()));

@@ -8,10 +8,10 @@ use crate::api::pace::Pace;
 use crate::base::Instant;
 use crate::base::local::join_all;
 use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
-use crate::ring::runtime;
+use crate::ring::{prefetch, runtime};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
-use crate::shard::{CallFuture, Shard};
+use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use futures_lite::future;
 use std::rc::Rc;
 
@@ -140,13 +140,9 @@ async fn read_here(
     let (mut left, mut nothing_yet) = (max_bytes, true);
     let mut answers = Vec::with_capacity(items.len());
     let mut pace = Pace::default();
-    let mut items = items.into_iter();
-    for step in 0.. {
+    let load = |group: &[Item<PartitionRead>]| prefetch_partitions(shard, group.iter().map(|it| (it.id, &[][..])));
+    for (step, Item { slot: index, id, ask: read }) in prefetch::in_groups(items, PREFETCHED_MAX, load).enumerate() {
         pace.yield_if_due_at_step(step).await;
-        if step % PREFETCHED_MAX == 0 && items.len() > 1 {
-            shard.prefetch(items.as_slice().iter().take(PREFETCHED_MAX).map(|item| (item.id, &[][..])));
-        }
-        let Some(Item { slot: index, id, ask: read }) = items.next() else { break };
         let Some(partition) = shard.partition(&id) else {
             let absent = || {
                 let error = shard.why_absent(&id);
