@@ -2,7 +2,7 @@
 //!
 //! A [`Log`] has one owner (its partition's shard); nothing in it blocks. Appending is two steps:
 //!
-//! 1. `append_as_leader` validates, assigns offsets and queues: the batch is *accepted*.
+//! 1. `check` validates, and `append_checked` assigns offsets and queues: the batch is *accepted*.
 //! 2. `take_write` hands out everything queued as one [`WriteJob`] (one is in flight per log); the shard awaits
 //!    `job.run()` without holding the log, then gives the job back to `complete_write`: the batches are *written*
 //!    (in the page cache, readable). `begin_flush` / `complete_flush` make them *flushed* (on the device).

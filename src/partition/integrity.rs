@@ -1,5 +1,6 @@
 //! Finding damage in an open log. Reads only raise a suspicion, which a task of the core then verifies.
 
+use super::tracked::Scan;
 use super::{Fetched, Partition};
 use crate::base::local::Event;
 use crate::base::{ErrorCode, Offset, TopicIdPartition};
@@ -139,15 +140,20 @@ impl Partition {
 
     /// A read from `offset` has returned records.
     pub(super) fn note_served(&self, offset: Offset) {
+        self.state.set_due(Scan::Readers);
         self.integrity.state.lowest_read.update(|lowest| Some(lowest.map_or(offset, |lowest| lowest.min(offset))));
     }
 
     /// Batches are sent without being read, so a wrong checksum shows only as a follower or consumer that fetches the same
     /// offset again and again. To be called periodically.
-    pub fn suspect_stuck_reader(&self) {
+    pub(super) fn suspect_stuck_reader(&self) {
         let (lowest, before) = (self.integrity.state.lowest_read.take(), self.integrity.state.repeated_read.get());
         let periods = before.filter(|(at, _)| Some(*at) == lowest).map_or(1, |(_, periods)| periods.saturating_add(1));
         self.integrity.state.repeated_read.set(lowest.map(|at| (at, periods)));
+        if lowest.is_some() {
+            // A period without reads ends the repetition.
+            self.state.set_due(Scan::Readers);
+        }
         if let Some(at) = lowest.filter(|_| periods == 2) {
             self.suspect(at..at.plus(1));
         }

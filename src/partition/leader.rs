@@ -1,6 +1,7 @@
 //! What only the leader does for replication: it serves its followers' fetches and keeps the ISR.
 
 use super::state::Role;
+use super::tracked::Scan;
 use super::{Fetched, Partition, ReadAsk, read};
 use crate::base::{BrokerId, ErrorCode, Instant, Offset};
 use crate::log::FirstSequence;
@@ -69,14 +70,16 @@ impl Partition {
         fetched
     }
 
-    /// True where the removal of lagging followers was proposed.
-    pub fn remove_lagging_followers(&self, lag_max: Duration, now: Instant) -> bool {
-        // This runs for all partitions, so it touches as little of an idle one as it can.
-        if self.with_isr(|isr| isr.has_lagging(|| self.written_offset(), lag_max, now)) != Some(true) {
+    /// The periodic check for stuck readers and lagging followers. True where the removal of followers was proposed.
+    pub fn check_readers(&self, lag_max: Duration, now: Instant) -> bool {
+        if !self.state.take_due(Scan::Readers) {
             return false;
         }
+        self.suspect_stuck_reader();
         let end = self.written_offset();
-        self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
+        // Changing the ISR makes the next check due, so a follower that is behind is watched until it is late.
+        self.with_isr(|isr| isr.has_follower_behind(end)) == Some(true)
+            && self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }
 
     /// True where every replica that could be elected in this leader's place has fetched from it `within` this time.

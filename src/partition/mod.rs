@@ -30,6 +30,7 @@ mod state;
 mod swap;
 #[cfg(test)]
 mod tests;
+mod tracked;
 mod transfer;
 mod unreadable;
 mod watch;
@@ -53,8 +54,9 @@ use crate::base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TimestampMs
 use crate::log::{Guard, Log, LogConfig, Seen};
 use crate::metadata::PartitionRegistration;
 use state::{Role, State};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::sync::Arc;
+use tracked::{Scan, Tracked};
 
 /// A partition this core owns. Shared by the tasks of its core, never held across an await inside.
 pub struct Partition {
@@ -72,7 +74,7 @@ pub struct Partition {
     pub traffic: Cell<u32>,
     /// The core checks its producers' deadlines.
     pub is_swept: Cell<bool>,
-    state: RefCell<State>,
+    state: Tracked<State>,
     checks: checks::Checks,
     writing: Cell<bool>,
     dirty: Cell<bool>,
@@ -100,10 +102,10 @@ impl Partition {
     /// Takes over an open log; [`apply`](Self::apply) gives it a role.
     pub fn new(id: TopicIdPartition, name: TopicPartition, log: Log, min_isr: i32) -> Self {
         let counts = Counts::new(log.end_offset());
-        Self::with_state(id, name, RefCell::new(State::new(log, min_isr)), counts)
+        Self::with_state(id, name, State::new(log, min_isr), counts)
     }
 
-    fn with_state(id: TopicIdPartition, name: TopicPartition, state: RefCell<State>, counts: Counts) -> Self {
+    fn with_state(id: TopicIdPartition, name: TopicPartition, state: State, counts: Counts) -> Self {
         Self {
             counts,
             traffic: Cell::new(0),
@@ -111,7 +113,7 @@ impl Partition {
             id,
             name,
             watches: Watches::default(),
-            state,
+            state: Tracked::new(state),
             checks: checks::Checks::default(),
             writing: Cell::new(false),
             dirty: Cell::new(false),
@@ -147,6 +149,9 @@ impl Partition {
 
     /// True where an offset of the checkpoint files has changed since the last call.
     pub fn take_checkpoint_due(&self) -> bool {
+        if !self.state.take_due(Scan::Checkpoint) {
+            return false;
+        }
         let state = self.state.borrow();
         let offsets = Some([state.high_watermark, state.log.flushed_offset(), state.log.start_offset()]);
         self.checkpointed.replace(offsets) != offsets

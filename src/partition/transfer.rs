@@ -7,7 +7,7 @@ use super::unreadable::Unreadable;
 use super::{Counts, Partition, append};
 use crate::base::local::{Receiver, Sender};
 use crate::base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
 /// What [`Partition::attach`] needs.
 pub struct DetachedPartition {
@@ -89,7 +89,7 @@ impl Partition {
             integrity: Integrity::with(detached.integrity),
             held_up_until: Cell::new(detached.held_up_until),
             checkpointed: Cell::new(detached.checkpointed),
-            ..Self::with_state(detached.id, detached.name, RefCell::new(state), detached.counts)
+            ..Self::with_state(detached.id, detached.name, state, detached.counts)
         }
     }
 

@@ -201,10 +201,9 @@ impl Isr {
         true
     }
 
-    /// False where [`Self::remove_lagging`] would change nothing, as in an idle partition.
-    pub fn has_lagging(&self, log_end: impl Fn() -> Offset, lag_max: Duration, now: Instant) -> bool {
-        let is_behind = |it: &FollowerProgress| it.joining || it.log_end != log_end();
-        self.followers.iter().any(|follower| now.since(follower.caught_up_at) > lag_max && is_behind(follower))
+    /// False where [`Self::remove_lagging`] would change nothing at any time, as in an idle partition.
+    pub fn has_follower_behind(&self, log_end: Offset) -> bool {
+        self.followers.iter().any(|follower| follower.joining || follower.log_end != log_end)
     }
 
     /// True where every in-sync follower has fetched `within` this time.

@@ -146,13 +146,12 @@ fn throttled_replicas_are_those_that_name_this_broker() {
 }
 
 #[test]
-fn the_lag_check_has_work_only_where_a_late_follower_is_behind_or_joining() {
+fn the_lag_check_has_work_only_where_a_follower_is_behind_or_joining() {
     let mut isr = leader(&[1, 2, 3], 0);
     [2, 3].into_iter().for_each(|id| _ = isr.record_fetch(fetch(id, 10), Offset(10), Offset(10), second(1)));
-    let has_work = |isr: &Isr, end, at| isr.has_lagging(|| Offset(end), LAG_MAX, second(at));
-    assert_eq!([has_work(&isr, 10, 2), has_work(&isr, 11, 2), has_work(&isr, 10, 99)], [false, false, true]);
+    assert!(isr.has_follower_behind(Offset(10)), "they are joining");
     assert!(!isr.remove_lagging(Offset(10), LAG_MAX, second(99)), "silent followers only stop joining");
-    assert_eq!([has_work(&isr, 10, 99), has_work(&isr, 11, 99)], [false, true]);
+    assert_eq!([10, 11].map(|end| isr.has_follower_behind(Offset(end))), [false, true]);
 }
 
 #[test]

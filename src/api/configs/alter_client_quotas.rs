@@ -1,5 +1,4 @@
-//! AlterClientQuotas (key 49, v0-1): limits of users, client ids and addresses (KIP-546). They are kept and described;
-//! nobody is held to them yet.
+//! AlterClientQuotas (key 49, v0-1): limits of users, client ids and addresses (KIP-546).
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;

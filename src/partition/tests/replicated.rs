@@ -8,6 +8,7 @@ use crate::partition::{FollowerError, LeaderOffsets};
 use crate::record::control::EndTxnMarker;
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use std::time::Duration;
 
 fn elect(partition: &Partition, leader: i32, leader_epoch: i32) {
     let (replicas, isr, partition_epoch) = (vec![1, 2], vec![1, 2], leader_epoch);
@@ -184,5 +185,16 @@ fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
         let leader = LeaderOffsets { high_watermark: Offset(3), log_start: Offset(2) };
         let appended = follower.append_fetched(&batch.build(), leader, now());
         assert!(matches!(appended, Err(FollowerError::StartsInsideBatch(Offset(1)))), "{appended:?}");
+    });
+}
+
+#[test]
+fn a_follower_that_stays_behind_is_removed_although_the_partition_no_longer_changes() {
+    with_follower(i64::MAX, async |partition| {
+        elect(&partition, 1, 6);
+        drop(produce(&partition, RequiredAcks::Leader));
+        partition.clone().write_accepted().await.unwrap();
+        let check = |second: i64| partition.check_readers(Duration::from_secs(30), now().mono.plus_ms(second * 1000));
+        assert_eq!([1, 10, 20, 31].map(check), [false, false, false, true]);
     });
 }

@@ -163,8 +163,7 @@ impl Shard {
                 continue;
             }
             for partition in self.partitions.borrow().values() {
-                partition.suspect_stuck_reader();
-                if partition.remove_lagging_followers(lag_max, now) {
+                if partition.check_readers(lag_max, now) {
                     self.replication.isr_changes.submit(partition.id);
                 }
             }
