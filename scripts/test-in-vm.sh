@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Runs the scenarios on Debian's kernel in a virtual machine, for what depends on the kernel or on the number of CPUs.
+#   scripts/test-in-vm.sh CPUS [ARGS...]     ARGS go to pytest. Run scripts/test.sh first, which builds and installs what they need.
+# The guest sees this machine's files read-only, and has no network but loopback. Needs root on Debian for x86-64.
+# KERNEL_PACKAGE names the kernel and MEMORY its memory. The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+cpus=${1:?the number of CPUs}; shift
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); vm=$target/test-tools/vm; mkdir -p "$vm"
+modules=(9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay)
+
+install_tools() {
+  [ -x /usr/bin/qemu-system-x86_64 ] && [ -x /bin/busybox ] && hash cpio depmod 2>/dev/null ||
+    apt-get install -y -q --no-install-recommends qemu-system-x86 busybox-static cpio kmod
+  [ ! -d "$vm/kernel" ] || return 0
+  local newest; newest=$(apt-cache pkgnames linux-image- | grep -vE 'cloud|rt-' | grep 'amd64-unsigned$' | sort -V | tail -1)
+  (cd "$vm" && apt-get download -q "${KERNEL_PACKAGE:-$newest}" && dpkg -x linux-image-*.deb kernel && rm linux-image-*.deb)
+  [ -e "$vm/kernel/lib" ] || ln -s usr/lib "$vm/kernel/lib"
+  depmod -b "$vm/kernel" "$(ls "$vm/kernel/lib/modules")"
+}
+
+write_initramfs() {
+  local root=$vm/initramfs version; version=$(ls "$vm/kernel/lib/modules")
+  rm -rf "$root"; mkdir -p "$root"/{bin,dev,host,disk,new}; cp /bin/busybox "$root/bin/"
+  modprobe -d "$vm/kernel" -S "$version" --show-depends -a "${modules[@]}" | awk '$1 == "insmod" && !seen[$2]++ { print $2 }' |
+    while read -r file; do
+      local name; name=$(basename "$file" .xz); xz -dcf "$file" >"$root/$name"; echo "$name" >>"$root/modules"
+    done
+  {
+    printf 'export %q\n' "PATH=$PATH" LC_ALL=C.UTF-8 HOME=/root PYTHONDONTWRITEBYTECODE=1 "CARGO_TARGET_DIR=$target" \
+      "CORELOG_BIN=${CORELOG_BIN:-$target/release/corelog}"
+    printf 'mount --bind %q /lib/modules\n' "$vm/kernel/lib/modules"
+    printf 'mkdir -p %q && mount --bind /var/scratch %q\n' "$target/test-scratch" "$target/test-scratch"
+    printf 'cd %q && ulimit -n 200000 && uname -r && nproc\n' "$PWD/tests"
+    printf '%q ' "$target/test-tools/venv/bin/python" -m pytest "$@"
+    printf '\necho "pytest exited with $?"\n'
+  } >"$root/run"
+  cat >"$root/init" <<'INIT'
+#!/bin/busybox sh
+/bin/busybox --install -s /bin
+for module in $(cat /modules); do insmod "/$module"; done
+mount -t devtmpfs dev /dev
+mount -t 9p -o trans=virtio,version=9p2000.L,msize=512000,cache=loose,ro host /host
+mount -t ext4 /dev/vda /disk && mkdir /disk/upper /disk/work /disk/scratch
+mount -t overlay -o lowerdir=/host,upperdir=/disk/upper,workdir=/disk/work root /new
+mkdir -p /new/var/scratch /new/lib/modules && mount --bind /disk/scratch /new/var/scratch
+mount -t proc proc /new/proc; mount -t sysfs sys /new/sys; mount -t devtmpfs dev /new/dev
+mkdir /new/dev/shm /new/dev/pts; mount -t tmpfs shm /new/dev/shm; mount -t devpts pts /new/dev/pts; ln -s /proc/self/fd /new/dev/fd
+ip link set lo up; hostname localhost
+cp /run /new/var/scratch.sh
+chroot /new /bin/bash /var/scratch.sh </dev/null 2>&1 | cat
+poweroff -f
+INIT
+  chmod +x "$root/init"
+  (cd "$root" && find . | cpio --quiet -o -H newc) >"$vm/initramfs.cpio"
+}
+
+install_tools
+write_initramfs "$@"
+trap 'rm -f "$vm/disk"' EXIT
+truncate -s 20G "$vm/disk" && mkfs.ext4 -q -F "$vm/disk"
+qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu max -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
+  -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1" \
+  -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
+  -drive "file=$vm/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tee "$vm/console.log"
+grep -q 'pytest exited with 0' "$vm/console.log"
