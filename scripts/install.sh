@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs, upgrades or removes corelog without a package (docs/INSTALL.md). Nothing is formatted or started.
+# Installs, upgrades or removes corelog without a package (docs/start/INSTALL.md). Nothing is formatted or started.
 #   install.sh --prefix DIR [options]   for the whole machine, e.g. --prefix /usr/local
 #   install.sh --home [options]         for this user, without root, into ~/.local
 #     --uninstall      removes what was installed; data, properties and the user stay

@@ -2,7 +2,7 @@
 """Measures one broker with many replicas: memory, idle CPU, the CPU of small metadata changes, stop and start.
 
 Starts its own nodes on loopback, in a directory under TMPDIR that it removes.
-docs/LARGE_MACHINES.md has the results.
+docs/operate/LARGE_MACHINES.md has the results.
 """
 
 import argparse

@@ -22,7 +22,7 @@ from harness.paths import CORELOG, ROOT
 from harness.process import free_port, run, until_listens
 
 API_VERSIONS = 18
-#: Keys that another page explains, by prefix.
+#: Keys that a page of the security chapter explains, by prefix.
 EXPLAINED_IN = {"sasl.kerberos.": "KERBEROS.md", "sasl.": "SASL.md", "ssl.": "TLS.md"}
 
 
@@ -63,7 +63,7 @@ def keys_page(node):
     texts, keys = dict(tsv("documentation")), tsv("broker_configs")
 
     def description(name):
-        links = (f"See [{file}](../{file})." for prefix, file in EXPLAINED_IN.items() if name.startswith(prefix))
+        links = (f"See [{file}](../security/{file})." for prefix, file in EXPLAINED_IN.items() if name.startswith(prefix))
         return prose(described[name].documentation if name in described else texts.get(name)) or next(links, "")
 
     def broker_table(own):
@@ -78,11 +78,11 @@ def keys_page(node):
     header = ["Key", "Type", "Default"]
     return page(
         "Configuration keys",
-        "[Configuration](../CONFIGURATION.md) explains the file, the [defaults that differ](../CONFIGURATION.md#defaults) from these,\n"
-        "and the [exceptions](../CONFIGURATION.md#changes-at-run-time) among the keys that DescribeConfigs reports as dynamic.",
+        "[Configuration](../operate/CONFIGURATION.md) explains the file, the [defaults that differ](../operate/CONFIGURATION.md#defaults) from these,\n"
+        "and the [exceptions](../operate/CONFIGURATION.md#changes-at-run-time) among the keys that DescribeConfigs reports as dynamic.",
         "## corelog's own keys", broker_table(own=True),
         "## Broker and controller keys",
-        "The keys of the [authorizer](../AUTHORIZATION.md) and of [throttles](../REPLICATION.md#settings) are on their own pages.",
+        "The keys of the [authorizer](../security/AUTHORIZATION.md) and of [throttles](../cluster/REPLICATION.md#settings) are on their own pages.",
         broker_table(own=False),
         "## Keys without effect", "These are validated, and named in one warning at startup if set.", names("later"),
         "## Keys that refuse the start", "corelog does not start if one of these differs from its default.", names("guard"),
@@ -106,7 +106,7 @@ def metric_families(node):
 
 def metrics_page(node, controller):
     families = metric_families(controller) | metric_families(node)
-    parts = ["[Monitoring](../MONITORING.md) explains the labels and what to watch. A family has samples only where it applies."]
+    parts = ["[Monitoring](../operate/MONITORING.md) explains the labels and what to watch. A family has samples only where it applies."]
     for prefix in sorted({name.split("_")[0] + "_" for name in families}):
         rows = [row for name, row in sorted(families.items()) if name.startswith(prefix)]
         parts += [f"## `{prefix}*`", table(["Name", "Type", "Description"], rows)]
@@ -140,7 +140,7 @@ def commands_page():
     others = [[code(script), prose(text)] for script, _, command, text in scripts if command not in commands]
     return page(
         "Commands",
-        "`corelog COMMAND --help` lists the flags. [Tools](../TOOLS.md) has the differences from Kafka's scripts.",
+        "`corelog COMMAND --help` lists the flags. See also [Tools](../operate/TOOLS.md) and their [differences from Kafka's](../start/DIFFERENCES.md#tools).",
         table(["Command", "Kafka's script", "Purpose"], rows),
         "## Scripts without a command", table(["Script", "Purpose or successor"], others),
     )

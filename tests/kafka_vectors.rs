@@ -1,5 +1,5 @@
 //! Messages that Apache Kafka itself (4.3.1, and 3.9.1 for the versions 4.x dropped) read and wrote back unchanged.
-//! `tests/vectors/Recode.java` made the file out of random messages; docs/PROTOCOL.md says how to make it anew.
+//! `tests/vectors/Recode.java` made the file from random messages; docs/internals/PROTOCOL.md says how to remake it.
 
 mod codec_support;
 

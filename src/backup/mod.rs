@@ -1,4 +1,4 @@
-//! `corelog backup` and `corelog restore` (docs/BACKUP.md). Blocking; errors are sentences for the operator.
+//! `corelog backup` and `corelog restore` (docs/operate/BACKUP.md). Blocking; errors are sentences for the operator.
 //!
 //! A backup is a manifest and one directory in Kafka's format for each log directory. A running node captures its logs
 //! as hard links (`shard::maintenance::backup`); the command copies from those, with its own permissions and priority.

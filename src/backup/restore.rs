@@ -52,7 +52,7 @@ fn check_node(config: &Config, manifest: &Manifest, cluster_node: bool) -> Resul
     }
     if !manifest.standalone && !cluster_node {
         return Err("The backup is of one node of a cluster. Restoring it into a running cluster can lose committed \
-                    data: read \"Clusters\" in docs/BACKUP.md, then add --cluster-node"
+                    data: read \"Clusters\" in docs/operate/BACKUP.md, then add --cluster-node"
             .into());
     }
     Ok(())

@@ -1,5 +1,5 @@
 //! Kafka's command line tools without a JVM, with the flags, output and exit codes of Kafka's scripts.
-//! Each tool has a file in a folder by subject and a line in [`table`]. docs/TOOLS.md lists the differences.
+//! Each tool has a file in a folder by subject and a line in [`table`]. See docs/operate/TOOLS.md.
 
 mod connect;
 mod groups;

@@ -112,7 +112,7 @@ pub struct RecoverQuorumArguments {
     /// Only show what would be done
     #[arg(long, group = "mode")]
     pub dry_run: bool,
-    /// Change the metadata log. Read "A majority of voters is lost" in docs/CONTROLLERS.md first
+    /// Change the metadata log. Read "A majority of voters is lost" in docs/cluster/CONTROLLERS.md first
     #[arg(long, group = "mode")]
     pub execute: bool,
 }

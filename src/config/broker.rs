@@ -454,7 +454,7 @@ fn receive_buffer_bytes(s: &Settings) -> i32 {
 }
 
 /// What sockets ask for where `socket.send.buffer.bytes` is not given; the kernel gives no more than its `net.core.wmem_max`.
-/// While a fetch leaves, the core is woken whenever a third of the buffer is free (docs/TUNING.md).
+/// While a fetch leaves, the core is woken whenever a third of the buffer is free (docs/operate/TUNING.md).
 pub const OWN_SEND_BUFFER_BYTES: i32 = 400 << 10;
 
 fn send_buffer_bytes(s: &Settings) -> i32 {

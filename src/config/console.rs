@@ -1,4 +1,4 @@
-//! `corelog.console.*`: whether the web console is served, and to whom (docs/CONSOLE.md).
+//! `corelog.console.*`: whether the web console is served, and to whom (docs/operate/CONSOLE.md).
 
 use super::admin_access::is_host_name;
 use super::{AdminAccess, Listeners, Settings};

@@ -1,4 +1,4 @@
-//! `corelog.logging.*`: the server's own log (docs/LOGGING.md).
+//! `corelog.logging.*`: the server's own log (docs/operate/LOGGING.md).
 
 use super::Config;
 use super::settings::Settings;

@@ -39,7 +39,7 @@ pub struct RestoreArguments {
     /// Do not verify the backup first; restores what is left of a damaged one
     #[arg(long)]
     pub no_verify: bool,
-    /// Allow restoring a broker or controller of a cluster (see docs/BACKUP.md)
+    /// Allow restoring a broker or controller of a cluster (see docs/operate/BACKUP.md)
     #[arg(long)]
     pub cluster_node: bool,
 }

@@ -1,4 +1,4 @@
-//! How a member of a cluster replicates (docs/REPLICATION.md).
+//! How a member of a cluster replicates (docs/cluster/REPLICATION.md).
 
 use super::dynamic::Dynamic;
 use super::settings::Settings;

@@ -1,4 +1,4 @@
-//! The container image's entry point, `corelog env:` (docs/CONTAINERS.md).
+//! The container image's entry point, `corelog env:` (docs/start/CONTAINERS.md).
 //!
 //! `env:` stands wherever a properties file does, so every command in the container sees the node's configuration and
 //! no file with secrets has to be written.

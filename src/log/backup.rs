@@ -1,4 +1,4 @@
-//! A log's part in a backup: its state at one instant, kept as hard links in a staging directory (docs/BACKUP.md).
+//! A log's part in a backup: its state at one instant, as hard links in a staging directory (docs/operate/BACKUP.md).
 
 use super::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
 use super::core::Log;

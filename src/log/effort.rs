@@ -26,7 +26,7 @@ impl Effort {
         let full = (packed as u64).saturating_mul(EXPANSION_MAX).max(UNPACKED_ALWAYS);
         match self {
             Self::Full => full,
-            // Measured: docs/STORAGE.md#validation.
+            // Measured: docs/internals/STORAGE.md#validation.
             Self::Turn => match codec {
                 Compression::Gzip => 256 << 10,
                 Compression::Zstd => 512 << 10,

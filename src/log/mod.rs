@@ -12,8 +12,8 @@
 //! ```
 //!
 //! What has to look into files is split the same way: `read` and the look-ups by timestamp return an owned object
-//! whose async `run` borrows nothing, so that nobody holds the log across an await. `docs/STORAGE.md` has the states
-//! and the recovery, `docs/STORAGE_FORMAT.md` the files.
+//! whose async `run` borrows nothing, so that nobody holds the log across an await.
+//! `docs/internals/STORAGE.md` has the states and the recovery, `docs/internals/STORAGE_FORMAT.md` the files.
 
 pub mod aborted;
 pub mod append;

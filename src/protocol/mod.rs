@@ -1,5 +1,5 @@
 //! Kafka's wire protocol: the messages generated from `schema/`, and what reads and writes them.
-//! docs/PROTOCOL.md describes the schema format and the generator (`codegen/`, run by build.rs).
+//! docs/internals/PROTOCOL.md describes the schema format and the generator (`codegen/`, run by build.rs).
 
 pub mod api_key;
 mod array;

@@ -219,7 +219,7 @@ impl<H: QuorumHost> Driver<H> {
             return Err(format!(
                 "{conflict}. The quorum was recovered from a shorter metadata log than this broker's. To give up the \
                  changes that only this broker has, remove {dir}; read \"A majority of voters is lost\" in \
-                 docs/CONTROLLERS.md first"
+                 docs/cluster/CONTROLLERS.md first"
             ));
         }
         let why = format!(

@@ -1,4 +1,4 @@
-//! The metadata quorum (KIP-595, KIP-630, KIP-853, KIP-996; docs/RAFT.md).
+//! The metadata quorum (KIP-595, KIP-630, KIP-853, KIP-996; docs/internals/RAFT.md).
 //!
 //! On a controller `replica` decides, without I/O, and `quorum` performs. A broker never votes and stores only committed
 //! records: `observer` decides whom it asks for what, and `driver` sends its requests and keeps its copy of the log.

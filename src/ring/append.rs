@@ -25,7 +25,7 @@ pub enum AppendPath {
 }
 
 impl AppendPath {
-    /// The better one on this kind of file system, as measured (docs/FAST_PATHS.md).
+    /// The better one on this kind of file system, as measured (docs/internals/FAST_PATHS.md).
     pub fn for_fs(kind: &FsKind) -> Self {
         match kind {
             FsKind::Ext4 | FsKind::Xfs | FsKind::Tmpfs => Self::Plain,

@@ -2,7 +2,7 @@
 //! (`SharePartition` of Kafka 4.3, KIP-932, KIP-1222, KIP-1206).
 //!
 //! Pure: offsets of fetched batches, acknowledgements and the time come in; what is acquired, and what is to be
-//! persisted, goes out. Nothing is read or written here. See docs/COORDINATORS.md.
+//! persisted, goes out. Nothing is read or written here. See docs/internals/COORDINATORS.md.
 
 mod acknowledge;
 mod acquire;

@@ -384,7 +384,8 @@ fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
     let what = if fs::exists(path) { what } else { "does not exist and" };
     let told = format!("Log directory {} {what} is not formatted (no readable {META_PROPERTIES})", path.display());
     if config.role != Role::Standalone {
-        let new_cluster = if config.role.has_controller() { "\nFor a new cluster see docs/CONTROLLERS.md" } else { "" };
+        let new_cluster =
+            if config.role.has_controller() { "\nFor a new cluster see docs/cluster/CONTROLLERS.md" } else { "" };
         let command = format_command(config, "ID");
         return format!(
             "{told}. If a disk is not mounted there, mount it. Otherwise format it, with the cluster.id in a controller's \

@@ -25,7 +25,7 @@ pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config,
         return Err(format!(
             "controller.quorum.voters names the nodes {static_voters:?}, but node {own} has been the only voter: the new \
              voters could overwrite its metadata. Name only this node, upgrade to kraft.version=1 and add the others with \
-             kafka-metadata-quorum.sh add-controller (docs/CONTROLLERS.md)"
+             kafka-metadata-quorum.sh add-controller (docs/cluster/CONTROLLERS.md)"
         ));
     }
     if has_no_voters && (previous == [own] || !given.joins_quorum) {

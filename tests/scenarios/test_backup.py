@@ -1,4 +1,4 @@
-"""`corelog backup`, `verify` and `restore` (docs/BACKUP.md)."""
+"""`corelog backup`, `verify` and `restore` (docs/operate/BACKUP.md)."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/DURABILITY.md.
+"""Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/operate/DURABILITY.md.
 
 Except on a loop device, a lost page cache is imitated by kill -9 and cutting the end off a segment."""
 

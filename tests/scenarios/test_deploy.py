@@ -1,4 +1,4 @@
-"""docs/INSTALL.md, tried: XFS in a loop-mounted file, install, format, start, write, read, upgrade, uninstall."""
+"""docs/start/INSTALL.md, tried: XFS in a loop-mounted file, install, format, start, write, read, upgrade, uninstall."""
 
 import os
 import shutil

@@ -68,8 +68,16 @@ def test_pages_named_in_code_and_paths_named_in_pages_exist():
     assert_none_missing(f"{file}: {name}" for file, name in named if not manual.resolves(name, ROOT / "README.md"))
 
 
+def test_sections_named_in_messages_exist():
+    """Messages name a section as `"Its heading" in PAGE`, possibly across a line break of the string."""
+    texts = (re.sub(r"\\\n *", "", file.read_text()).replace('\\"', '"') for file in FILES if file.suffix == ".rs")
+    named = [found for text in texts for found in re.findall(r'"([^"\n]+)" in ' + manual.NAMED_PAGE.pattern, text)]
+    assert named
+    assert_none_missing(f"{page}: {title}" for title, page in named if f"# {title}\n" not in (ROOT / page).read_text())
+
+
 def test_each_row_of_the_durability_table_names_scenarios_that_exist():
-    table, tests = (re.findall(r"^\| (\d+) \|(.*)", part, re.MULTILINE) for part in (DOCS / "DURABILITY.md").read_text().split("## Tests"))
+    table, tests = (re.findall(r"^\| (\d+) \|(.*)", part, re.MULTILINE) for part in (DOCS / "operate" / "DURABILITY.md").read_text().split("## Tests"))
     named = [(row, *name) for row, text in tests for name in re.findall(r"`(\w+\.py)::(\w+)`", text)]
     assert table and {row for row, _ in table} == {row for row, *_ in named}
     assert_none_missing(name for _, file, name in named if f"def {name}(" not in (ROOT / "tests" / "scenarios" / file).read_text())
@@ -81,9 +89,15 @@ def test_the_index_lists_every_page():
     assert set(DOCS.rglob("*.md")) - listed == {index}
 
 
+def test_the_compatibility_page_has_the_text_of_its_template():
+    parts = re.split(r"@[A-Z]+@", (ROOT / "tests" / "compat" / "page.md").read_text())
+    page = (DOCS / "start" / "COMPATIBILITY.md").read_text()
+    assert re.fullmatch(".*".join(map(re.escape, parts)), page, re.DOTALL), "edit the template, and run scripts/compat.sh"
+
+
 def test_the_reference_is_what_the_program_generates(tmp_path):
     run([sys.executable, str(ROOT / "scripts" / "reference.py"), str(tmp_path)])
-    assert sorted(os.listdir(tmp_path)) == sorted(os.listdir(DOCS / "reference"))
+    assert set(os.listdir(tmp_path)) == set(os.listdir(DOCS / "reference")) - {"GLOSSARY.md"}
     for page in tmp_path.iterdir():
         assert (DOCS / "reference" / page.name).read_text().splitlines() == page.read_text().splitlines(), "run scripts/reference.py"
 
@@ -95,7 +109,7 @@ def test_metrics_named_in_pages_exist():
 
 
 def test_the_sizing_examples_show_the_real_output(shell):
-    for example in manual.blocks("docs/SIZING.md", "console"):
+    for example in manual.blocks("docs/operate/SIZING.md", "console"):
         command, *shown = example.replace("\\\n", "").removesuffix("...\n").splitlines()
         assert shell(command.removeprefix("$ "))[: len(shown)] == shown
 
@@ -125,19 +139,19 @@ def test_the_cluster_of_the_readme(shell):
 
 
 def test_the_first_steps_and_the_commands_that_build_on_them(shell):
-    pages = ("FIRST_STEPS", "CONFIGURATION", "RETENTION", "GROUPS", "SHARE", "TRANSACTIONS", "MONITORING")
+    pages = "start/FIRST_STEPS operate/CONFIGURATION clients/RETENTION clients/GROUPS clients/SHARE clients/TRANSACTIONS operate/MONITORING".split()
     lines = shell(START_NODE + "".join(commands(f"docs/{page}.md", "running-node") for page in pages))
     assert {"alice\tbook", "bob\tlamp", "hello"} <= set(lines)
 
 
 def test_a_node_with_a_properties_file(shell):
-    lines = shell(commands("docs/FIRST_STEPS.md", "bare-metal-walk") + UNTIL_STOPPED)
+    lines = shell(commands("docs/start/FIRST_STEPS.md", "bare-metal-walk") + UNTIL_STOPPED)
     assert [line for line in lines if line in ("AAA", "BBB")] == ["AAA", "BBB"]
 
 
 def test_a_large_record_end_to_end(shell):
-    assert shell(START_NODE + commands("docs/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
+    assert shell(START_NODE + commands("docs/clients/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
 
 
 def test_the_secured_node(shell):
-    assert "hello" in shell(commands("docs/SECURITY.md", "secured-node") + UNTIL_STOPPED)
+    assert "hello" in shell(commands("docs/security/SECURITY.md", "secured-node") + UNTIL_STOPPED)

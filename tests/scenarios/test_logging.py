@@ -1,4 +1,4 @@
-"""The server's log: formats, levels, outputs, the limit on repeats (docs/LOGGING.md)."""
+"""The server's log: formats, levels, outputs, the limit on repeats (docs/operate/LOGGING.md)."""
 
 import json
 import os

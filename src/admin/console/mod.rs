@@ -1,4 +1,4 @@
-//! The web console (docs/CONSOLE.md): static files and a JSON API under `/console/` of the admin listener.
+//! The web console (docs/operate/CONSOLE.md): static files and a JSON API under `/console/` of the admin listener.
 //!
 //! A request passes [`gate`] (Host and Origin), then [`login`] (who it is from). A view then acts as that principal
 //! through a [`Caller`]. Work that grows with the data runs on the blocking pool, one job at a time.

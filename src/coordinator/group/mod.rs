@@ -3,7 +3,7 @@
 //!
 //! In: requests, outcomes of appends, time. Out: [`Effects`], that is records to append and
 //! answers. It reads no clock and draws no random number; timers run on the monotonic clock, what
-//! is written into records is wall time. See docs/COORDINATORS.md.
+//! is written into records is wall time. See docs/internals/COORDINATORS.md.
 
 mod admin;
 mod budget;

@@ -2,7 +2,7 @@
 //! come in each partition (`ShareCoordinatorShard` of Kafka 4.3).
 //!
 //! A state takes effect twice: for later requests when it is taken, for readers when its record is committed. A failed
-//! append takes the first back, and what was decided on it is not written either. See docs/COORDINATORS.md.
+//! append takes the first back, and what was decided on it is not written either. See docs/internals/COORDINATORS.md.
 
 mod combine;
 mod machine;

@@ -1,8 +1,8 @@
 //! The transaction coordinator of one partition of `__transaction_state`, as a pure state machine
 //! (`TransactionCoordinator`, `TransactionStateManager`, `TransactionMarkerChannelManager` of Kafka 4.3).
 //!
-//! In: requests, outcomes of appends, producer ids and markers written, time. Out: [`Effects`]. docs/COORDINATORS.md
-//! tells the whole story.
+//! In: requests, outcomes of appends, producer ids and markers written, time. Out: [`Effects`].
+//! See docs/internals/COORDINATORS.md.
 
 mod add;
 mod config;

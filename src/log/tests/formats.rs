@@ -1,4 +1,4 @@
-//! The tables of docs/STORAGE_FORMAT.md, "Byte by byte", against what is written.
+//! The tables of docs/internals/STORAGE_FORMAT.md, "Byte by byte", against what is written.
 
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition, Uuid};
 use crate::config::meta_properties::MetaProperties;
@@ -13,7 +13,7 @@ use crate::record::legacy_records::LegacyView;
 use crate::record::{BatchBuilder, BatchHeader, Compression};
 use std::collections::VecDeque;
 
-const STORAGE: &str = include_str!("../../../docs/STORAGE_FORMAT.md");
+const STORAGE: &str = include_str!("../../../docs/internals/STORAGE_FORMAT.md");
 
 /// What stands behind the bold title, up to the next one.
 fn section(title: &str) -> &'static str {

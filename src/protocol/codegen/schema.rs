@@ -1,4 +1,4 @@
-//! Reads the compact message schema (format: docs/PROTOCOL.md).
+//! Reads the compact message schema (format: docs/internals/PROTOCOL.md).
 
 use super::versions::Versions;
 

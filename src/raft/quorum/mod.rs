@@ -147,7 +147,10 @@ impl Quorum {
                 Action::Rewrite(rewrite) => state.disk.rewrite = Some((rewrite, state.replica.election().epoch)),
                 Action::Recovered => tracing::info!("the metadata log is up to date; this controller may vote"),
                 Action::LeaderRefused(why) | Action::Superseded(why) => {
-                    tracing::error!(dir = %self.dir.display(), "{why}. Nothing was changed; see docs/RAFT.md");
+                    tracing::error!(
+                        dir = %self.dir.display(),
+                        "{why}. Nothing was changed; see docs/cluster/RESTORING_A_VOTER.md"
+                    );
                     state.last_error = Some(why);
                 }
             }

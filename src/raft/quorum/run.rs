@@ -16,7 +16,7 @@ const IDLE_CONNECTIONS_MAX: usize = 16;
 const RECOVERY_WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
 const SUPERSEDED: &str = "another quorum has replaced the one in this controller's metadata log, so it takes no part. \
-                          Stop it, empty its metadata log and add it as a new voter (docs/CONTROLLERS.md)";
+                          Stop it, empty its metadata log and add it as a new voter (docs/cluster/CONTROLLERS.md)";
 
 /// What was last logged or told to the host.
 #[derive(Default)]
@@ -152,7 +152,7 @@ impl Quorum {
             tracing::warn!(
                 dir = %self.dir.display(),
                 "this controller's metadata log is new or restored, and it is waiting for the other voters. Start them; \
-                 if they are lost, see \"Restored and emptied disks\" in docs/RAFT.md"
+                 if they are lost, see \"Restored and emptied disks\" in docs/cluster/RESTORING_A_VOTER.md"
             );
         }
     }

@@ -31,7 +31,7 @@ pub struct QuorumStatus {
     pub observers: usize,
     /// The latest voters are not known to be committed; false except on the leader.
     pub uncommitted_voter_change: bool,
-    /// The disk is new or was restored, and the replica has not caught up yet (docs/RAFT.md).
+    /// The disk is new or was restored, and the replica has not caught up yet (docs/cluster/RESTORING_A_VOTER.md).
     pub recovering: bool,
     /// A write waits for disk space.
     pub disk_full: bool,

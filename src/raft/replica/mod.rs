@@ -1,4 +1,5 @@
-//! One replica of the metadata log as a pure state machine: `step(now, event) -> actions`. docs/RAFT.md has the rules.
+//! One replica of the metadata log as a pure state machine: `step(now, event) -> actions`.
+//! docs/internals/RAFT.md has the rules.
 //!
 //! `tests/quorum` compiles this folder by itself, so it imports nothing but ids, time and error codes from `base`.
 

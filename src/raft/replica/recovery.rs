@@ -1,5 +1,6 @@
 //! A replica whose disk is empty or was restored. It may have forgotten votes and acknowledged records, so it neither
-//! votes nor acknowledges until the other voters have shown it what it could have promised (docs/RAFT.md).
+//! votes nor acknowledges until the other voters have shown it what it could have promised
+//! (docs/cluster/RESTORING_A_VOTER.md).
 
 use super::outbox::Channel;
 use super::{Action, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};

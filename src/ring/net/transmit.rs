@@ -18,7 +18,7 @@ use std::time::Duration;
 /// How the bytes of a fetch leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum FetchPath {
-    /// The cheaper one for this size, as measured (docs/FAST_PATHS.md).
+    /// The cheaper one for this size, as measured (docs/internals/FAST_PATHS.md).
     #[default]
     Auto,
     /// `sendfile(2)` for what is in the page cache, read and send for the rest.

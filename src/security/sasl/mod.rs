@@ -1,4 +1,5 @@
-//! The broker's side of SASL (docs/SASL.md): the mechanisms, what each listener enables, and one connection's session.
+//! The broker's side of SASL (docs/security/SASL.md): the mechanisms, what each listener enables, and one
+//! connection's session.
 
 mod gs2;
 mod listener;

@@ -1,4 +1,5 @@
-//! TLS by Kafka's `ssl.*` keys: key stores and trust stores in, rustls configurations and principals out (docs/TLS.md).
+//! TLS by Kafka's `ssl.*` keys (docs/security/TLS.md): key and trust stores in, rustls configurations and
+//! principals out.
 //! Loading reads files and blocks.
 
 mod certificate;

@@ -1,5 +1,5 @@
 //! A member's replicas that cannot do their job: finding them, and repairing them on their core.
-//! `broker::member::repairs` says when. See docs/UNHEALTHY_REPLICAS.md.
+//! `broker::member::repairs` says when. See docs/cluster/UNHEALTHY_REPLICAS.md.
 
 mod detection;
 mod faults;

@@ -1,4 +1,4 @@
-//! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/SIZING.md).
+//! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/operate/SIZING.md).
 
 mod cpu;
 mod plan;

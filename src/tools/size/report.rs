@@ -126,7 +126,7 @@ fn division(plan: &Plan) -> Vec<Row> {
 fn notes(plan: &Plan) -> Vec<String> {
     let mut notes = Vec::new();
     if plan.input.replicas == 1 {
-        notes.push("With one replica, a failed disk loses its records (docs/DURABILITY.md).".to_owned());
+        notes.push("With one replica, a failed disk loses its records (docs/operate/DURABILITY.md).".to_owned());
     }
     if plan.replica_bytes() > plan.input.disk_bytes / 4.0 {
         let replica = size(plan.replica_bytes());
@@ -135,12 +135,12 @@ fn notes(plan: &Plan) -> Vec<String> {
         ));
     }
     if plan.demand.batch_bytes > BATCH_BYTES_DEFAULT_MAX {
-        notes.push("These batches exceed the default max.message.bytes (docs/LARGE_RECORDS.md).".to_owned());
+        notes.push("These batches exceed the default max.message.bytes (docs/clients/LARGE_RECORDS.md).".to_owned());
     }
     if plan.demand.batch_bytes * plan.input.partitions_per_request < SMALL_REQUEST_BYTES {
         notes.push("For batches this small, CPU is probably overestimated and network underestimated.".to_owned());
     }
-    notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/SIZING.md).".to_owned());
+    notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/operate/SIZING.md).".to_owned());
     notes
 }
 
