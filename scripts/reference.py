@@ -2,7 +2,7 @@
 """Regenerates docs/reference/ from a built corelog: $CORELOG_BIN, else target/release/corelog.
 
 It starts a standalone node and a controller on free loopback ports and asks them for their keys, metrics and APIs.
-Ranges and support of keys, which no API returns, come from the tables that the binary embeds (src/config/*.tsv).
+Ranges and support of keys, which no API returns, come from the tables that the binary embeds (src/config/src/*.tsv).
 """
 
 import argparse
@@ -48,7 +48,7 @@ def page(title, *parts):
 
 
 def tsv(name):
-    lines = (ROOT / "src" / "config" / f"{name}.tsv").read_text().splitlines()
+    lines = (ROOT / "src" / "config" / "src" / f"{name}.tsv").read_text().splitlines()
     return [line.split("\t") for line in lines if not line.startswith("#")]
 
 

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 what=${1:-all}
 wanted() { [ "$what" = all ] || [ "$what" = "$1" ]; }
 if wanted bytes; then
-  LOG_FAULT_STEP=1 cargo test --release --lib -- log::tests::faults --nocapture
+  LOG_FAULT_STEP=1 cargo test --release -p corelog-log --lib -- tests::faults --nocapture
   FAULTS_ALL=1 cargo test --release --test wire -- faulty_files --nocapture
 fi
 if wanted devices; then FAILING_DEVICES=25 scripts/test.sh clients scenarios/test_failing_device.py -rP; fi

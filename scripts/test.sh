@@ -149,18 +149,19 @@ step "Debian packages" packages
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
-# Always both packages: each alone gives dependencies other features, and the broker would be compiled again.
-both=(-p corelog -p bench)
+# Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
+workspace=(--workspace --exclude corelog-clients)
 # At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
-nice cargo build --release "${both[@]}" -p simulation -p quorum-simulation --bin corelog --bin simulation --bin quorum-simulation \
+nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation \
   >"$logs/release-build.log" 2>&1 & release=$!
 if [ "$only" = packages ]; then
   step "release build" wait "$release"; step "python packages" wait "$python"
   start_packaging; collect packaging; scenarios packages packages "$@"; finish
 fi
 if [ "$only" = all ]; then
-  step "debug build" cargo build "${both[@]}" --bins --tests
-  rust_tests rust "${both[@]}"
+  tested=("${workspace[@]}" --exclude simulation --exclude quorum-simulation)
+  step "debug build" cargo build "${tested[@]}" --bins --tests
+  rust_tests rust "${tested[@]}"
 fi
 step "librdkafka" librdkafka
 step "franz-go" franz_go

@@ -1,20 +1,22 @@
 //! Arguments -> configuration -> broker; every failure is a sentence on standard error and exit code 1.
 
+#![forbid(unsafe_code)]
+
 use clap::{CommandFactory, FromArgMatches};
-use corelog::backup;
 use corelog::broker;
-use corelog::commands::{self, TOOLS};
-use corelog::config::arguments::{Arguments, Command, RestartArguments};
-use corelog::config::node_arguments::NodeArguments;
-use corelog::config::tool_arguments::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
-use corelog::config::{Config, ConfigError, Given, Outside};
-use corelog::container;
-use corelog::doctor;
-use corelog::ring::allocator::Allocator;
-use corelog::ring::{clock, fs};
-use corelog::storage;
-use corelog::tools::dump::{self, DumpError, DumpRequest, Streams};
-use corelog::tools::verify::{self, VerifyRequest};
+use corelog_cli::arguments::node::NodeArguments;
+use corelog_cli::arguments::tool::{DoctorArguments, DumpArguments, TakeoverArguments, VerifyArguments};
+use corelog_cli::arguments::{Arguments, Command, RestartArguments};
+use corelog_cli::backup;
+use corelog_cli::commands::{self, TOOLS};
+use corelog_cli::container;
+use corelog_cli::doctor;
+use corelog_cli::storage;
+use corelog_cli::tools::dump::{self, DumpError, DumpRequest, Streams};
+use corelog_cli::tools::verify::{self, VerifyRequest};
+use corelog_config::{Config, ConfigError, Given, Outside};
+use corelog_ring::allocator::Allocator;
+use corelog_ring::{clock, fs};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -24,7 +26,7 @@ use std::process::ExitCode;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    corelog::security::kerberos::select_config_file();
+    corelog_security::kerberos::select_config_file();
     let words = match commands::command_line() {
         Ok(words) => words,
         Err(successor) => return tell(&successor, false),
@@ -69,7 +71,7 @@ fn main() -> ExitCode {
         Some(Command::Takeover(arguments)) => takeover(&arguments),
         Some(Command::Doctor(arguments)) => examine(arguments),
         Some(Command::Size(arguments)) => {
-            corelog::tools::size::run(&arguments).map_or_else(|why| tell(&why, false), |report| tell(&report, true))
+            corelog_cli::tools::size::run(&arguments).map_or_else(|why| tell(&why, false), |report| tell(&report, true))
         }
         Some(Command::Restart(arguments)) => restart(arguments),
         Some(Command::Status(node)) => on_node(&node, broker::restart::ask_status),
@@ -195,7 +197,7 @@ fn verify(arguments: VerifyArguments) -> ExitCode {
 
 fn takeover(arguments: &TakeoverArguments) -> ExitCode {
     let load = |file: &Path| load(Some(file.to_owned()), Vec::new());
-    match storage::takeover::run(arguments, &load, clock::now().wall) {
+    match corelog_cli::takeover::run(arguments, &load, clock::now().wall) {
         Ok(done) => {
             let text = done.lines.join("\n") + "\n";
             print(&text, if done.clear { ExitCode::SUCCESS } else { ExitCode::FAILURE })

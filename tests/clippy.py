@@ -8,7 +8,8 @@ from collections import Counter, defaultdict
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-PACKAGES = ("corelog", "bench", "simulation", "quorum-simulation")
+# corelog-clients would build librdkafka.
+PACKAGES = ("--workspace", "--exclude=corelog-clients")
 
 
 def findings(output):
@@ -22,7 +23,7 @@ def findings(output):
 
 
 def main():
-    command = ["cargo", "clippy", *(f"--package={name}" for name in PACKAGES), "--all-targets", "--message-format=json"]
+    command = ["cargo", "clippy", *PACKAGES, "--all-targets", "--message-format=json"]
     clippy = subprocess.run(command, cwd=HERE.parent, stdout=subprocess.PIPE, text=True)
     known = Counter((HERE / "clippy-known.txt").read_text().splitlines())
     new = {key: messages for key, messages in findings(clippy.stdout).items() if len(messages) > known[key]}

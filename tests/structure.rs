@@ -1,10 +1,15 @@
-//! The structure of the source, as `src/lib.rs` draws it, is kept: imports point down, `unsafe` and system
-//! calls stand only in `ring`, and no file grows over 800 lines.
+//! The structure that docs/ARCHITECTURE.md draws is kept. Cargo proves the direction of imports between crates. These
+//! tests check the rest: the order inside a crate, `unsafe` and system calls only in `ring`, and the size of crates and files.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 const LINES_MAX: usize = 800;
+const CRATE_PERCENT_MAX: usize = 30;
+/// The package at the top of the repository: `src/main.rs`, `src/lib.rs` and `src/broker`.
+const ROOT_CRATE: &str = "corelog";
 
 /// What only `ring` may name, outside of tests: system calls, clocks, threads and the runtime.
 const ONLY_IN_RING: &[&str] = &[
@@ -27,10 +32,21 @@ const ONLY_IN_RING: &[&str] = &[
     "OpenOptions",
 ];
 
-/// The folders of a module, from the bottom up.
+/// The modules of a crate, from the bottom up. `*` stands for all that are not named.
+const MODULES: &[(&str, &[&str])] = &[
+    ("base", &["*", "pattern"]),
+    ("security", &["*", "quota", "audit", "transport"]),
+    ("cluster", &["peer", "raft", "replication", "controller"]),
+    ("coordinator", &["share_partition", "*"]),
+    ("server", &["partition", "telemetry", "shard", "router", "api", "network"]),
+    ("http", &["http_server", "admin"]),
+    ("cli", &["arguments", "doctor", "client", "storage", "takeover", "tools", "backup", "container", "commands"]),
+];
+
+/// The folders of a crate or module, from the bottom up.
 const FOLDERS: &[(&str, &[&str])] = &[
     (
-        "api",
+        "server/api",
         &[
             "controller",
             "topics",
@@ -46,12 +62,12 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "audit",
         ],
     ),
-    ("controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
-    ("coordinator", &["share", "transaction", "group"]),
+    ("cluster/controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
+    ("coordinator", &["share_partition", "share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),
     (
-        "shard",
+        "server/shard",
         &[
             "fetch_session",
             "security",
@@ -66,30 +82,59 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Modules that take time and randomness as arguments, and do no I/O.
-const PURE: &[&str] = &["record", "protocol", "pattern", "quota", "replication", "share", "controller", "telemetry"];
+/// Crates and modules that take time and randomness as arguments, and do no I/O.
+const PURE: &[&str] = &[
+    "record",
+    "protocol",
+    "base/pattern",
+    "security/quota",
+    "cluster/replication",
+    "cluster/controller",
+    "coordinator/share_partition",
+    "server/telemetry",
+];
 
+#[derive(Clone)]
 struct Source {
     path: PathBuf,
     text: String,
 }
 
 impl Source {
-    /// The top-level module the file belongs to: `src/log/segment.rs` to `log`.
-    fn module(&self) -> String {
-        let below = self.path.strip_prefix("src").unwrap_or(&self.path);
-        let first = below.iter().next().unwrap_or_default().to_string_lossy();
-        first.trim_end_matches(".rs").to_owned()
+    /// The crate the file belongs to: `src/log/src/segment.rs` to `log`.
+    fn krate(&self) -> &str {
+        self.split_path().0
+    }
+
+    /// The top-level module in its crate: `src/server/src/api/table.rs` to `api`.
+    fn module(&self) -> &str {
+        self.split_path().1.split(['/', '.']).next().unwrap_or_default()
+    }
+
+    /// The crate, and the path inside its sources.
+    fn split_path(&self) -> (&str, &str) {
+        let below = self.path.to_str().and_then(|path| path.strip_prefix("src/")).expect("a path below src/");
+        below.split_once("/src/").unwrap_or((ROOT_CRATE, below))
     }
 
     /// The text without comments, strings, and what is compiled for tests only.
     fn code(&self) -> String {
-        without_tests(&without_comments_and_strings(&self.text))
+        without_tests(&self.code_with_tests())
+    }
+
+    /// The text without comments and strings. Support for other crates' tests is marked like tests.
+    fn code_with_tests(&self) -> String {
+        without_comments_and_strings(&self.text.replace("cfg(any(test, feature = \"test-support\"))", "cfg(test)"))
     }
 }
 
 /// All files under `src/`, but those that only tests compile.
 fn sources() -> Vec<Source> {
+    static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
+    SOURCES.clone()
+}
+
+fn read_sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
     collect(&root.join("src"), &mut found);
@@ -100,9 +145,9 @@ fn sources() -> Vec<Source> {
             path: path.strip_prefix(root).expect("below the root").to_owned(),
         })
         .collect();
-    let for_tests: Vec<PathBuf> = sources.iter().flat_map(|source| test_modules(source)).collect();
+    let for_tests: Vec<PathBuf> = sources.iter().flat_map(test_modules).collect();
     // The code generator runs inside build.rs and is no part of the broker.
-    sources.retain(|source| !source.path.starts_with("src/protocol/codegen"));
+    sources.retain(|source| !source.path.starts_with("src/protocol/codegen") && !source.path.ends_with("build.rs"));
     sources.retain(|source| !for_tests.iter().any(|path| source.path.starts_with(path)));
     assert!(sources.len() > 10, "src/ was not found");
     sources
@@ -121,7 +166,7 @@ fn collect(directory: &Path, found: &mut Vec<PathBuf>) {
 
 /// Files and directories of modules declared `#[cfg(test)] mod name;`.
 fn test_modules(source: &Source) -> Vec<PathBuf> {
-    let code = without_comments_and_strings(&source.text);
+    let code = source.code_with_tests();
     let stem = source.path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let parent = source.path.parent().expect("a file has a parent");
     let below = if matches!(stem.as_str(), "mod" | "lib" | "main") { parent.to_owned() } else { parent.join(stem) };
@@ -129,7 +174,7 @@ fn test_modules(source: &Source) -> Vec<PathBuf> {
         .skip(1)
         .filter_map(|rest| {
             let (head, _) = rest.split_once(';')?;
-            let name = head.trim().trim_start_matches("pub(crate) ").strip_prefix("mod ")?;
+            let name = head.trim().trim_start_matches("pub(crate) ").trim_start_matches("pub ").strip_prefix("mod ")?;
             (!name.contains('{')).then(|| below.join(name.trim()))
         })
         .flat_map(|module| [module.with_extension("rs"), module])
@@ -266,25 +311,33 @@ fn has_word(line: &str, word: &str) -> bool {
     })
 }
 
-/// The modules from the bottom up: the map in the documentation of `src/lib.rs`.
-fn layers() -> Vec<String> {
-    let lib = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lib.rs")).expect("src/lib.rs");
-    let map =
-        lib.split("//! ```text").nth(1).and_then(|rest| rest.split("//! ```").next()).expect("a map in src/lib.rs");
-    map.lines()
-        .filter_map(|line| line.strip_prefix("//! "))
-        .filter(|line| !line.starts_with(' '))
-        .filter_map(|line| line.split_whitespace().next())
-        .map(str::to_owned)
-        .collect()
+/// `server/api` to `src/server/src/api`.
+fn directory_of(module: &str) -> String {
+    let (krate, module) = module.split_once('/').unwrap_or((module, ""));
+    format!("src/{krate}/src/{module}")
 }
 
-/// `path: what` for each import of a module above the importing one.
-fn imports_that_point_up(sources: &[Source], layers: &[String]) -> Vec<String> {
-    let layer = |module: &str| layers.iter().position(|name| name == module);
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
+}
+
+/// The crates in `src/` and their manifests.
+fn crates() -> BTreeMap<String, String> {
+    let names: BTreeSet<_> = sources().iter().map(|source| source.krate().to_owned()).collect();
+    let names = names.into_iter().filter(|name| name != ROOT_CRATE);
+    names.map(|name| (name.clone(), read(&format!("src/{name}/Cargo.toml")))).collect()
+}
+
+/// `path: what` for each import of a later module of `krate`, and for each module that `order` lacks.
+fn imports_that_point_up(sources: &[Source], krate: &str, order: &[&str]) -> Vec<String> {
+    let position = |module: &str| order.iter().position(|name| *name == module);
+    let layer = |module: &str| position(module).or_else(|| position("*"));
     let mut wrong = Vec::new();
-    for source in sources {
-        let Some(own) = layer(&source.module()) else { continue };
+    for source in sources.iter().filter(|source| source.krate() == krate && source.module() != "lib") {
+        let Some(own) = layer(source.module()) else {
+            wrong.push(format!("{}: its module is not listed", source.path.display()));
+            continue;
+        };
         for name in imports(&source.code()) {
             if layer(name).is_some_and(|used| used > own) {
                 wrong.push(format!("{}: crate::{name}", source.path.display()));
@@ -297,8 +350,9 @@ fn imports_that_point_up(sources: &[Source], layers: &[String]) -> Vec<String> {
 /// `path: what` for each import of a later folder of `parent`, and for each folder that `order` lacks.
 fn folder_imports_that_point_up(sources: &[Source], parent: &str, order: &[&str]) -> Vec<String> {
     let mut wrong = Vec::new();
+    let absolute: String = parent.split('/').skip(1).map(|name| format!("{name}::")).collect();
     for source in sources {
-        let below = source.path.strip_prefix(Path::new("src").join(parent)).ok();
+        let below = source.path.strip_prefix(directory_of(parent)).ok();
         let Some(folder) = below.and_then(|path| path.parent()?.iter().next()) else { continue };
         let Some(own) = order.iter().position(|name| *name == folder) else {
             wrong.push(format!("{}: its folder is not listed", source.path.display()));
@@ -306,7 +360,7 @@ fn folder_imports_that_point_up(sources: &[Source], parent: &str, order: &[&str]
         };
         let depth = below.map_or(0, |path| path.iter().count() - usize::from(path.ends_with("mod.rs")));
         let code = source.code();
-        for prefix in [format!("crate::{}::", parent.replace('/', "::")), "super::".repeat(depth)] {
+        for prefix in [format!("crate::{absolute}"), "super::".repeat(depth)] {
             let upward = names_after(&code, &prefix).into_iter().filter(|name| order[own + 1..].contains(name));
             wrong.extend(upward.map(|name| format!("{}: {name}", source.path.display())));
         }
@@ -317,7 +371,7 @@ fn folder_imports_that_point_up(sources: &[Source], parent: &str, order: &[&str]
 /// `path:line: what` for each use of something that only `ring` may name.
 fn uses_outside_ring(sources: &[Source], words: &[&str]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for source in sources.iter().filter(|source| source.module() != "ring") {
+    for source in sources.iter().filter(|source| source.krate() != "ring") {
         for (number, line) in source.code().lines().enumerate() {
             for word in words.iter().filter(|word| has_word(line, word)) {
                 wrong.push(format!("{}:{}: {word}", source.path.display(), number + 1));
@@ -328,20 +382,55 @@ fn uses_outside_ring(sources: &[Source], words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn the_map_in_lib_rs_names_every_module() {
-    let layers = layers();
-    for source in sources() {
-        let module = source.module();
-        assert!(
-            matches!(module.as_str(), "lib" | "main") || layers.contains(&module),
-            "{module} is not in src/lib.rs's map"
-        );
+fn the_map_names_every_crate_after_its_dependencies() {
+    let page = read("docs/ARCHITECTURE.md");
+    let row = |name: &str| page.find(&format!("\n| `{name}` |")).unwrap_or_else(|| panic!("{name} is not in the map"));
+    for (name, manifest) in crates() {
+        for used in manifest.lines().filter_map(|line| line.strip_prefix("corelog-")?.split(['.', ' ']).next()) {
+            assert!(row(&used.replace('-', "_")) < row(&name), "{name} depends on {used}");
+        }
+        assert!(row(&name) < row(ROOT_CRATE));
     }
 }
 
 #[test]
-fn imports_point_down() {
-    let wrong = imports_that_point_up(&sources(), &layers());
+fn cargo_test_runs_the_tests_of_every_crate() {
+    let root = read("Cargo.toml");
+    for name in crates().keys() {
+        assert!(root.contains(&format!("\n    \"src/{name}\",")), "{name} is not in default-members");
+    }
+    // The crates set `doctest = false`, which saves a run of rustdoc for each.
+    for source in sources() {
+        let fences = source.text.lines().filter_map(|line| line.split_once("/ ```").or(line.split_once("! ```")));
+        assert!(fences.step_by(2).all(|(_, language)| language == "text"), "{}: a doc test", source.path.display());
+    }
+}
+
+#[test]
+fn test_support_is_enabled_only_for_tests() {
+    for manifest in crates().into_values().chain([read("Cargo.toml")]) {
+        for section in manifest.split("\n[").filter(|section| section.contains("\"test-support\"")) {
+            assert!(section.starts_with("dev-dependencies]"), "{section}");
+        }
+    }
+}
+
+#[test]
+fn no_crate_has_more_than_30_percent_of_the_lines() {
+    let sources = sources();
+    let mut lines = BTreeMap::<&str, usize>::new();
+    for source in &sources {
+        *lines.entry(source.krate()).or_default() +=
+            source.code().lines().filter(|line| !line.trim().is_empty()).count();
+    }
+    let total: usize = lines.values().sum();
+    assert!(lines.values().all(|count| count * 100 <= total * CRATE_PERCENT_MAX), "{lines:?} of {total}");
+}
+
+#[test]
+fn imports_between_the_modules_of_a_crate_point_down() {
+    let sources = sources();
+    let wrong: Vec<_> = MODULES.iter().flat_map(|(name, order)| imports_that_point_up(&sources, name, order)).collect();
     assert!(wrong.is_empty(), "imports that point up:\n{}", wrong.join("\n"));
 }
 
@@ -355,24 +444,38 @@ fn imports_between_the_folders_of_a_module_point_down() {
 
 #[test]
 fn pure_modules_do_not_use_the_ring() {
-    for source in sources().iter().filter(|source| PURE.contains(&source.module().as_str())) {
-        assert!(!imports(&source.code()).contains(&"ring"), "{}", source.path.display());
+    let sources = sources();
+    for name in PURE {
+        let files: Vec<_> = sources.iter().filter(|source| source.path.starts_with(directory_of(name))).collect();
+        assert!(!files.is_empty(), "{name} was not found");
+        for source in files {
+            assert!(!has_word(&source.code(), "corelog_ring"), "{}", source.path.display());
+        }
     }
 }
 
 #[test]
 fn only_the_tools_ask_brokers_as_a_client() {
-    for source in sources().iter().filter(|source| !matches!(source.module().as_str(), "client" | "commands")) {
+    for source in sources() {
         let code = source.code();
-        let used: Vec<_> = imports(&code).into_iter().filter(|name| matches!(*name, "client" | "commands")).collect();
-        assert!(used.is_empty(), "{}: {used:?}", source.path.display());
+        let used = match (source.krate(), source.module()) {
+            ("cli", "client" | "commands") | (ROOT_CRATE, "lib" | "main") => continue,
+            ("cli", _) => imports(&code),
+            _ => names_after(&code, "corelog_cli::"),
+        };
+        assert!(!used.contains(&"client") && !used.contains(&"commands"), "{}", source.path.display());
     }
 }
 
 #[test]
-fn unsafe_stands_only_in_ring() {
-    let wrong = uses_outside_ring(&sources(), &["unsafe"]);
-    assert!(wrong.is_empty(), "unsafe outside src/ring:\n{}", wrong.join("\n"));
+fn all_crates_but_ring_forbid_unsafe() {
+    assert!(read("Cargo.toml").contains("[workspace.lints.rust]\nunsafe_code = \"forbid\""));
+    for (name, manifest) in crates() {
+        assert!(name == "ring" || manifest.contains("[lints]\nworkspace = true"), "{name}");
+    }
+    for root in ["src/lib.rs", "src/main.rs"] {
+        assert!(read(root).contains("\n#![forbid(unsafe_code)]"), "{root}");
+    }
 }
 
 #[test]
@@ -397,39 +500,52 @@ fn no_file_is_longer_than_800_lines() {
 /// The checks above see what they must: planted violations are found, look-alikes are not.
 #[test]
 fn planted_violations_are_found_and_look_alikes_are_not() {
-    let layers: Vec<String> = ["base", "ring", "log", "api"].map(String::from).to_vec();
     let source = |path: &str, text: &str| Source { path: path.into(), text: text.into() };
 
     let up = [
-        source("src/log/segment.rs", "use crate::{base::Offset, api::{table, x}};"),
-        source("src/base/mod.rs", "fn f() -> crate::log::Log { todo!() }"),
-        source("src/api/table.rs", "use crate::log::Log; // and base"),
+        source("src/server/src/shard/stop.rs", "use crate::{partition::Partition, api::{table, x}};"),
+        source("src/server/src/partition/mod.rs", "fn f() -> crate::shard::Shard { todo!() }"),
+        source("src/server/src/api/table.rs", "use crate::shard::Shard; // and partition"),
+        source("src/server/src/new.rs", ""),
         source(
-            "src/log/mod.rs",
+            "src/server/src/shard/mod.rs",
             "// crate::api\nconst A: &str = \"crate::api\";\n#[cfg(test)]\nmod tests { use crate::api::x; }",
         ),
     ];
-    assert_eq!(imports_that_point_up(&up, &layers), ["src/log/segment.rs: crate::api", "src/base/mod.rs: crate::log"]);
+    assert_eq!(
+        imports_that_point_up(&up, "server", &["partition", "shard", "api"]),
+        [
+            "src/server/src/shard/stop.rs: crate::api",
+            "src/server/src/partition/mod.rs: crate::shard",
+            "src/server/src/new.rs: its module is not listed"
+        ]
+    );
+    assert_eq!(imports_that_point_up(&up, "server", &["*", "api"]), ["src/server/src/shard/stop.rs: crate::api"]);
 
     let folders = [
-        source("src/api/a/mod.rs", "use super::b::X;"),
-        source("src/api/a/x.rs", "use crate::api::{b::X, table}; use super::b;"),
-        source("src/api/b/x.rs", "use crate::api::a::X;"),
+        source("src/server/src/api/a/mod.rs", "use super::b::X;"),
+        source("src/server/src/api/a/x.rs", "use crate::api::{b::X, table}; use super::b;"),
+        source("src/server/src/api/b/x.rs", "use crate::api::a::X;"),
+        source("src/log/src/a/x.rs", "use crate::b::X;"),
     ];
     assert_eq!(
-        folder_imports_that_point_up(&folders, "api", &["a", "b"]),
-        ["src/api/a/mod.rs: b", "src/api/a/x.rs: b"]
+        folder_imports_that_point_up(&folders, "server/api", &["a", "b"]),
+        ["src/server/src/api/a/mod.rs: b", "src/server/src/api/a/x.rs: b"]
     );
+    assert_eq!(folder_imports_that_point_up(&folders, "log", &["a", "b"]), ["src/log/src/a/x.rs: b"]);
 
     let calls = [
-        source("src/log/mod.rs", "let a = 'x'; let q = '\"'; fn f<'a>() {}\nlet t = std::time::Instant::now();"),
-        source("src/log/b.rs", "#![forbid(unsafe_code)]\nlet r = r#\"unsafe \"#; unsafe { f() }"),
-        source("src/ring/mod.rs", "unsafe { libc::close(1) }"),
+        source("src/log/src/lib.rs", "let a = 'x'; let q = '\"'; fn f<'a>() {}\nlet t = std::time::Instant::now();"),
+        source("src/log/src/b.rs", "#![forbid(unsafe_code)]\nlet r = r#\"unsafe \"#; unsafe { f() }"),
+        source("src/ring/src/lib.rs", "unsafe { libc::close(1) }"),
         source(
-            "src/log/c.rs",
+            "src/log/src/c.rs",
             "#[cfg(test)]\nmod tests { fn f() { std::fs::read(\"x\"); } }\nlet x = std::fs::read(p);",
         ),
     ];
-    assert_eq!(uses_outside_ring(&calls, &["unsafe"]), ["src/log/b.rs:2: unsafe"]);
-    assert_eq!(uses_outside_ring(&calls, ONLY_IN_RING), ["src/log/mod.rs:2: Instant::now", "src/log/c.rs:3: std::fs"]);
+    assert_eq!(uses_outside_ring(&calls, &["unsafe"]), ["src/log/src/b.rs:2: unsafe"]);
+    assert_eq!(
+        uses_outside_ring(&calls, ONLY_IN_RING),
+        ["src/log/src/lib.rs:2: Instant::now", "src/log/src/c.rs:3: std::fs"]
+    );
 }

@@ -1,15 +1,15 @@
 //! The running node's side of `corelog backup`, on the thread of the control socket.
 
 use super::Handle;
-use crate::backup::STAGED;
-use crate::base::Uuid;
-use crate::ring::runtime;
+use corelog_base::Uuid;
+use corelog_cli::backup::STAGED;
+use corelog_ring::runtime;
 use std::sync::mpsc;
 
 /// Stages the backup and returns the answer. `arguments` are its id and the number of directories that the command knows.
 pub fn stage(node: &Handle, arguments: &str) -> String {
     let (id, known) = arguments.split_once(' ').unwrap_or_default();
-    let dirs = crate::storage::all_dirs(&node.shared.config).len();
+    let dirs = corelog_log_dirs::all_dirs(&node.shared.config).len();
     if known.parse() != Ok(dirs) {
         return format!("the node uses {dirs} directories; give the command the node's own log.dirs");
     }

@@ -1,17 +1,17 @@
 //! The log lines that describe the node at startup.
 
 use super::cores::Cores;
-use crate::config::Role;
-use crate::config::meta_properties::META_PROPERTIES;
-use crate::doctor;
-use crate::network::BoundListener;
-use crate::ring::Residency;
-use crate::ring::append::AppendPath;
-use crate::ring::file::{File, OpenMode};
-use crate::ring::fs::{self, FsKind};
-use crate::ring::probe;
-use crate::ring::process::quotas::Quotas;
-use crate::shard::SharedServices;
+use corelog_cli::doctor;
+use corelog_config::Role;
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_ring::Residency;
+use corelog_ring::append::AppendPath;
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs::{self, FsKind};
+use corelog_ring::probe;
+use corelog_ring::process::quotas::Quotas;
+use corelog_server::network::BoundListener;
+use corelog_server::shard::SharedServices;
 use std::path::Path;
 
 /// Says what starts, where, and on what.

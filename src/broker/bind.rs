@@ -2,10 +2,10 @@
 //! being shared with another process.
 
 use super::Failure;
-use crate::config::ListenerConfig;
-use crate::network::BoundListener;
-use crate::ring::net::{self, Reservation};
-use crate::shard::Endpoint;
+use corelog_config::ListenerConfig;
+use corelog_ring::net::{self, Reservation};
+use corelog_server::network::BoundListener;
+use corelog_server::shard::Endpoint;
 
 /// Addresses held until all cores listen on them.
 pub struct Held {

@@ -1,7 +1,7 @@
 //! Which CPUs get a shard: `corelog.cores`, within what the process may run on and the CPU quota of its control group.
 
 use super::Failure;
-use crate::config::CoreSelection;
+use corelog_config::CoreSelection;
 
 /// CPU numbers, one per shard.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Creates the topics that a container's variables name.
 
 use super::Handle;
-use crate::base::ErrorCode;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::ring::runtime;
-use crate::shard::{Requester, Shard};
+use corelog_base::ErrorCode;
+use corelog_protocol::messages::create_topics_request::CreatableTopic;
+use corelog_ring::runtime;
+use corelog_server::shard::{Requester, Shard};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Starts and ends the process's log.
 
-use crate::base::logging::{self, Destination, Format, LevelMap};
-use crate::base::{Instant, file_text};
-use crate::config::Config;
-use crate::config::logging::{LogOutput, LoggingConfig};
-use crate::ring::process::output;
-use crate::ring::process::sink::{self, Sink};
-use crate::ring::{clock, fs};
+use corelog_base::logging::{self, Destination, Format, LevelMap};
+use corelog_base::{Instant, file_text};
+use corelog_config::Config;
+use corelog_config::logging::{LogOutput, LoggingConfig};
+use corelog_ring::process::output;
+use corelog_ring::process::sink::{self, Sink};
+use corelog_ring::{clock, fs};
 use std::path::Path;
 
 const LEVELS_FILE_BYTES_MAX: u64 = 64 << 10;

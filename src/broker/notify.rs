@@ -2,9 +2,9 @@
 
 use super::Handle;
 use super::startup::unless_ending;
-use crate::ring::process::notify::NotifySocket;
-use crate::ring::runtime;
-use crate::shard::{Ending, Shard};
+use corelog_ring::process::notify::NotifySocket;
+use corelog_ring::runtime;
+use corelog_server::shard::{Ending, Shard};
 use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::Arc;

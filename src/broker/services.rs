@@ -2,23 +2,23 @@
 
 use super::Failure;
 use super::bind::{self, Held};
-use crate::audit::AuditLog;
-use crate::base::request_budget::RequestBudget;
-use crate::base::state_budget::{self, StateBudget};
-use crate::base::{BrokerId, Uuid};
-use crate::config::{Config, LiveSettings};
-use crate::log::dir::LogDir;
-use crate::log::dirs::LogDirs;
-use crate::ring::mailbox::Sender;
-use crate::ring::process;
-use crate::ring::process::limits;
-use crate::security::jaas::JavaOptions;
-use crate::security::outbound::Outbound;
-use crate::security::sasl::SaslConfig;
-use crate::security::tls::TlsListeners;
-use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
-use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_registry};
-use crate::storage::Opened;
+use corelog_base::request_budget::RequestBudget;
+use corelog_base::state_budget::{self, StateBudget};
+use corelog_base::{BrokerId, Uuid};
+use corelog_config::{Config, LiveSettings};
+use corelog_log::dir::LogDir;
+use corelog_log::dirs::LogDirs;
+use corelog_log_dirs::Opened;
+use corelog_ring::mailbox::Sender;
+use corelog_ring::process;
+use corelog_ring::process::limits;
+use corelog_security::audit::AuditLog;
+use corelog_security::jaas::JavaOptions;
+use corelog_security::outbound::Outbound;
+use corelog_security::sasl::SaslConfig;
+use corelog_security::tls::TlsListeners;
+use corelog_server::shard::security::connection_limits::{Bounds, ConnectionLimits};
+use corelog_server::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_registry};
 use std::sync::Arc;
 
 /// ListTransactions requests with a pattern that run or wait at once. Each holds a list of all transactional ids.
@@ -114,7 +114,7 @@ impl Server {
 
 fn state_budget(config: &Config) -> StateBudget {
     StateBudget::new(match config.settings.number(state_budget::KEY) {
-        0 => crate::ring::process::limits::part_of_memory(4),
+        0 => corelog_ring::process::limits::part_of_memory(4),
         configured => configured,
     })
 }

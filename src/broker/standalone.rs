@@ -2,13 +2,13 @@
 
 use super::startup::{self, Startup};
 use super::{Failure, stop};
-use crate::base::ErrorCode;
-use crate::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
-use crate::metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
-use crate::metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
-use crate::ring::{clock, runtime};
-use crate::shard::{Ending, Shard, SharedServices};
-use crate::storage::{KnownDirs, MissingPartitions};
+use corelog_base::ErrorCode;
+use corelog_cluster::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
+use corelog_log_dirs::{KnownDirs, MissingPartitions};
+use corelog_metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
+use corelog_metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
+use corelog_ring::{clock, runtime};
+use corelog_server::shard::{Ending, Shard, SharedServices};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -99,7 +99,7 @@ pub fn broker_start(shared: &SharedServices) -> BrokerStart {
     let protocol = |listener: &str| {
         shared.config.listeners.advertised.iter().find(|l| l.name == listener).map_or(0, |l| l.protocol.id())
     };
-    let endpoint = |e: &crate::shard::Endpoint| BrokerEndpoint {
+    let endpoint = |e: &corelog_server::shard::Endpoint| BrokerEndpoint {
         listener: e.listener.clone(),
         host: e.host.clone(),
         port: e.port,

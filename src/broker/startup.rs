@@ -2,15 +2,15 @@
 
 use super::Failure;
 use super::controller::QuorumEvent;
-use crate::admin::Admin;
-use crate::log::dir::LogDir;
-use crate::metadata::MetadataImage;
-use crate::metadata::store::{Peeked, StoreConfig, StoreError};
-use crate::network::{self, BoundListener};
-use crate::ring::mailbox::Receiver;
-use crate::ring::{allocator, clock, runtime};
-use crate::shard::{Shard, ShardIndex};
-use crate::storage::KnownDirs;
+use corelog_http::admin::Admin;
+use corelog_log::dir::LogDir;
+use corelog_log_dirs::KnownDirs;
+use corelog_metadata::MetadataImage;
+use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
+use corelog_ring::mailbox::Receiver;
+use corelog_ring::{allocator, clock, runtime};
+use corelog_server::network::{self, BoundListener};
+use corelog_server::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
 use std::fmt::Display;
 use std::path::Path;

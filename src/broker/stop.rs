@@ -1,11 +1,11 @@
 //! Shutdown: every acknowledged record is written, and the log directories are marked clean for corelog and Apache
 //! Kafka.
 
-use crate::base::local::join_all;
-use crate::log::dirs::LogDirs;
-use crate::ring::runtime;
-use crate::shard::placement::relocation;
-use crate::shard::{Shard, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_log::dirs::LogDirs;
+use corelog_ring::runtime;
+use corelog_server::shard::placement::relocation;
+use corelog_server::shard::{Shard, ShardIndex};
 use std::rc::Rc;
 
 fn cores(shard: &Shard) -> impl Iterator<Item = ShardIndex> {

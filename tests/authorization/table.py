@@ -14,7 +14,7 @@ TYPES = dict(zip("Topic Group Cluster TransactionalId DelegationToken User".spli
 ANY, MATCH, LITERAL, PREFIXED = 1, 2, 3, 4
 DENY, ALLOW = 2, 3
 
-_rows = (ROOT / "src/api/authorization/table.rs").read_text().split("\ntable! {")[1]
+_rows = (ROOT / "src/server/src/api/authorization/table.rs").read_text().split("\ntable! {")[1]
 #: the cells of each API, such as "Read Topic"
 ROWS = {api: tuple(re.findall(r"\w+ \w+", cells)) for api, cells in re.findall(r"(\w+) +\[(.*?)\]", _rows, re.S)}
 

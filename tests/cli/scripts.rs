@@ -40,7 +40,7 @@ fn kafka_storage_formats_and_informs_from_any_directory() {
 
 #[test]
 fn kafka_dump_log_prints_a_segment() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tools/dump/testdata/txn/00000000000000000000.log");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/src/tools/dump/testdata/txn/00000000000000000000.log");
     let done = run(script("kafka-dump-log.sh"), &["--files", file, "--print-data-log"], scratch().path());
     assert!(done.code == Some(0) && done.out.contains("endTxnMarker: ABORT"), "{done:?}");
     let none = run(script("kafka-dump-log.sh"), &["--print-data-log"], scratch().path());
@@ -49,7 +49,7 @@ fn kafka_dump_log_prints_a_segment() {
 
 #[test]
 fn whoever_reads_only_the_beginning_has_enough_and_that_is_no_failure() {
-    let segment = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tools/dump/testdata/txn/00000000000000000000.log");
+    let segment = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/src/tools/dump/testdata/txn/00000000000000000000.log");
     for arguments in [&["--help"][..], &["storage", "random-uuid"], &["dump-log", "--files", segment]] {
         let (reader, writer) = UnixStream::pair().unwrap();
         drop(reader);

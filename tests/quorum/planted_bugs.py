@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 COPY = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "planted-bugs"
 
-# What is wrong, the file in src/raft/replica, the correct expression, the wrong one.
+# What is wrong, the file in src/cluster/src/raft/replica, the correct expression, the wrong one.
 BUGS = [
     ("a voter grants a second vote in an epoch", "election.rs", "earlier.matches(candidate)", "is_eligible"),
     (
@@ -61,22 +61,24 @@ SWITCH = """
 static PLANTED: std::sync::LazyLock<usize> =
     std::sync::LazyLock::new(|| std::env::var("PLANTED").unwrap().parse().unwrap());
 """
-WORKSPACE = """
+WORKSPACE = f"""
 [workspace]
 members = ["tests/quorum"]
 resolver = "3"
+[workspace.dependencies]
+corelog-base = {{ path = "{ROOT / 'src/base'}" }}
 [profile.release]
 opt-level = 1
 """
 
 
 def build():
-    for folder in ("src/base", "src/raft/replica", "tests/quorum"):
+    for folder in ("src/cluster/src/raft/replica", "tests/quorum"):
         shutil.copytree(ROOT / folder, COPY / folder, dirs_exist_ok=True)
     shutil.copy(ROOT / "Cargo.lock", COPY)
     (COPY / "Cargo.toml").write_text(WORKSPACE)
     for number, (name, file, right, wrong) in enumerate(BUGS):
-        path = COPY / "src/raft/replica" / file
+        path = COPY / "src/cluster/src/raft/replica" / file
         text = path.read_text()
         if text.count(right) != 1:
             sys.exit(f"cannot plant '{name}': {file} must contain `{right}` exactly once")

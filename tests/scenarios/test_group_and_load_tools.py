@@ -148,7 +148,7 @@ def test_dump_log_and_storage_print_json(node, tmp_path):
     def dump(*words):
         return [json.loads(line) for line in ours("dump-log", *map(str, words), "--output", "json").out.splitlines()]
 
-    entries = dump("--print-data-log", *(ROOT / "src/tools/dump/testdata/txn").glob("0*"))
+    entries = dump("--print-data-log", *(ROOT / "src/cli/src/tools/dump/testdata/txn").glob("0*"))
     assert {"file", "batch", "record", "abortedTransaction"} <= {entry["entry"] for entry in entries}
     assert all(entry["isvalid"] is True for entry in entries if entry["entry"] == "batch")
     assert any(entry.get("endTxnMarker") == "ABORT" for entry in entries)

@@ -1,4 +1,4 @@
-"""Quotas as clients see them. Their accuracy is proved in virtual time, in src/quota/tests.rs.
+"""Quotas as clients see them. Their accuracy is proved in virtual time, in src/security/src/quota/tests.rs.
 
 Rates are so low that a throttle lasts minutes: no outcome depends on how fast the machine is."""
 

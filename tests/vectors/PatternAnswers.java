@@ -12,7 +12,7 @@ import java.util.zip.GZIPOutputStream;
 
 /**
  * Records what re2j and java.util.regex make of the patterns in pattern_cases.txt and of random ones, for
- * src/pattern/tests. It needs Java 19 or later, where \b is ASCII like \w:
+ * src/base/src/pattern/tests. It needs Java 19 or later, where \b is ASCII like \w:
  *
  *   java -cp target/test-tools/kafka/re2j-1.8.jar tests/vectors/PatternAnswers.java \
  *       tests/vectors/pattern_cases.txt tests/vectors/patterns.tsv.gz 500

@@ -1,13 +1,13 @@
 //! A controller registers its endpoints and supported features: tools find it by the first, and an upgrade of a feature
 //! waits for the second (KIP-919).
 
-use crate::base::ErrorCode;
 use crate::broker::standalone::broker_start;
-use crate::metadata::features::REGISTERED;
-use crate::protocol::messages::ControllerRegistrationRequest;
-use crate::protocol::messages::controller_registration_request::{Feature, Listener};
-use crate::ring::runtime;
-use crate::shard::{ControllerChannel, Shard, SharedServices};
+use corelog_base::ErrorCode;
+use corelog_metadata::features::REGISTERED;
+use corelog_protocol::messages::ControllerRegistrationRequest;
+use corelog_protocol::messages::controller_registration_request::{Feature, Listener};
+use corelog_ring::runtime;
+use corelog_server::shard::{ControllerChannel, Shard, SharedServices};
 use std::time::Duration;
 
 /// 3.7-IV0, the first `metadata.version` with registrations of controllers.

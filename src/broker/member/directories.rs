@@ -4,15 +4,15 @@
 //! The metadata is compared with the disk whenever either changes. A report that was overtaken therefore corrects itself.
 
 use super::Member;
-use crate::base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
-use crate::metadata::MetadataImage;
-use crate::metadata::features::METADATA_VERSION_DIRECTORIES;
-use crate::peer::Backoff;
-use crate::protocol::messages::AssignReplicasToDirsRequest;
-use crate::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use crate::replication::ReplicaStanding;
-use crate::ring::runtime;
-use crate::shard::ControllerChannel;
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use corelog_cluster::peer::Backoff;
+use corelog_cluster::replication::ReplicaStanding;
+use corelog_metadata::MetadataImage;
+use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
+use corelog_protocol::messages::AssignReplicasToDirsRequest;
+use corelog_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use corelog_ring::runtime;
+use corelog_server::shard::ControllerChannel;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -3,13 +3,13 @@
 //! Time is counted in checks, so a pause of the whole process is no stall.
 
 use super::Member;
-use crate::base::{BrokerId, Offset};
-use crate::log::dir::LogDir;
-use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::ring::runtime;
-use crate::ring::watchdog::{self, Watchdog};
-use crate::shard::replication::has_session_expired;
-use crate::shard::{CONTROLLER, ShardIndex};
+use corelog_base::{BrokerId, Offset};
+use corelog_log::dir::LogDir;
+use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::runtime;
+use corelog_ring::watchdog::{self, Watchdog};
+use corelog_server::shard::replication::has_session_expired;
+use corelog_server::shard::{CONTROLLER, ShardIndex};
 use futures_lite::future::or;
 use std::cell::Cell;
 use std::path::PathBuf;

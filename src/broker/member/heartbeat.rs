@@ -2,13 +2,13 @@
 
 use super::lifecycle::Request;
 use super::{Member, registration};
-use crate::base::{ErrorCode, Instant, Uuid};
-use crate::log::dir::LogDir;
-use crate::metadata::features::METADATA_VERSION_CORDONING;
-use crate::peer::{PeerError, before};
-use crate::protocol::messages::extended::BrokerHeartbeatRequest;
-use crate::ring::{clock, runtime};
-use crate::shard::{ControllerChannel, Ending};
+use corelog_base::{ErrorCode, Instant, Uuid};
+use corelog_cluster::peer::{PeerError, before};
+use corelog_log::dir::LogDir;
+use corelog_metadata::features::METADATA_VERSION_CORDONING;
+use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
+use corelog_ring::{clock, runtime};
+use corelog_server::shard::{ControllerChannel, Ending};
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;

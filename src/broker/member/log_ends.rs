@@ -2,12 +2,12 @@
 //! (unclean recovery, KIP-966). Questions and answers travel in heartbeats, which do not wait for the cores.
 
 use super::Member;
-use crate::base::local::{Event, join_all};
-use crate::base::{LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
-use crate::protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
-use crate::protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
-use crate::ring::runtime;
-use crate::shard::{Shard, ShardIndex, repair};
+use corelog_base::local::{Event, join_all};
+use corelog_base::{LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
+use corelog_protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
+use corelog_protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
+use corelog_ring::runtime;
+use corelog_server::shard::{Shard, ShardIndex, repair};
 use futures_lite::future::{or, zip};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -2,13 +2,13 @@
 
 use super::{Member, registration, repairs};
 use crate::broker::controller::QuorumEvent;
-use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::peer::{Connection, Node};
-use crate::raft::QuorumHost;
-use crate::ring::mailbox::Receiver;
-use crate::shard::Ending;
-use crate::shard::cluster::membership::BrokerState;
-use crate::storage::takeover;
+use corelog_cluster::peer::{Connection, Node};
+use corelog_cluster::raft::QuorumHost;
+use corelog_log_dirs::takeover;
+use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::mailbox::Receiver;
+use corelog_server::shard::Ending;
+use corelog_server::shard::cluster::membership::BrokerState;
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;

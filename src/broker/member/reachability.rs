@@ -2,9 +2,9 @@
 //!
 //! Only a warning: behind a load balancer or NAT a broker may be the only one that cannot reach its own address.
 
-use crate::protocol::ApiKey;
-use crate::ring::runtime;
-use crate::shard::Shard;
+use corelog_protocol::ApiKey;
+use corelog_ring::runtime;
+use corelog_server::shard::Shard;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! What a member registers, and what the controller's refusals mean.
 
-use crate::base::ErrorCode;
 use crate::broker::standalone::broker_start;
-use crate::metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED};
-use crate::metadata::{BrokerEndpoint, MetadataImage};
-use crate::protocol::messages::BrokerRegistrationRequest;
-use crate::protocol::messages::broker_registration_request::{Feature, Listener};
-use crate::shard::SharedServices;
+use corelog_base::ErrorCode;
+use corelog_metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED};
+use corelog_metadata::{BrokerEndpoint, MetadataImage};
+use corelog_protocol::messages::BrokerRegistrationRequest;
+use corelog_protocol::messages::broker_registration_request::{Feature, Listener};
+use corelog_server::shard::SharedServices;
 
 pub fn request(shared: &SharedServices, previous_broker_epoch: i64) -> BrokerRegistrationRequest {
     let start = broker_start(shared);

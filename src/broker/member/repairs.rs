@@ -1,14 +1,14 @@
 //! Decides when the replicas that have a fault are repaired, and hands the steps to their cores.
 
-use crate::base::local::join_all;
-use crate::base::{Instant, PartitionEpoch, TopicIdPartition, TopicPartition};
-use crate::log::dir::LogDir;
-use crate::metadata::{MetadataDelta, MetadataImage, ResourceType};
-use crate::replication::{Repair, ReplicaFault, ReplicaStanding};
-use crate::ring::{clock, runtime};
-use crate::shard::repair::{repair, set_fault};
-use crate::shard::{Shard, ShardIndex};
-use crate::storage::member::{TIERED_CAUSE, is_tiered};
+use corelog_base::local::join_all;
+use corelog_base::{Instant, PartitionEpoch, TopicIdPartition, TopicPartition};
+use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
+use corelog_log::dir::LogDir;
+use corelog_log_dirs::member::{TIERED_CAUSE, is_tiered};
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use corelog_ring::{clock, runtime};
+use corelog_server::shard::repair::{repair, set_fault};
+use corelog_server::shard::{Shard, ShardIndex};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! A member's stop: the controlled shutdown, or keeping the session for a restart in place.
 
 use super::{Member, Tasks, repairs};
-use crate::base::local::join_all;
 use crate::broker::stop;
-use crate::ring::{clock, runtime};
-use crate::shard::cluster::membership::BrokerState;
-use crate::shard::{Ending, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_ring::{clock, runtime};
+use corelog_server::shard::cluster::membership::BrokerState;
+use corelog_server::shard::{Ending, ShardIndex};
 use futures_lite::future::or;
 use std::time::Duration;
 

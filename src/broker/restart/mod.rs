@@ -8,11 +8,11 @@ mod trial;
 pub use trial::try_start;
 
 use super::{Failure, Handle, Session};
-use crate::backup::STAGE;
-use crate::base::Uuid;
-use crate::config::Config;
-use crate::ring::process::{self, control, exec};
-use crate::shard::{Ending, Shard};
+use corelog_base::Uuid;
+use corelog_cli::backup::STAGE;
+use corelog_config::Config;
+use corelog_ring::process::{self, control, exec};
+use corelog_server::shard::{Ending, Shard};
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;

@@ -2,12 +2,13 @@
 
 use crate::broker::bind;
 use crate::broker::cores::Cores;
-use crate::config::{Config, Role};
-use crate::metadata::store;
-use crate::ring::process::quotas::Quotas;
-use crate::ring::process::{cores, exec};
-use crate::ring::{fs, probe};
-use crate::{audit, storage};
+use corelog_config::{Config, Role};
+use corelog_log_dirs as storage;
+use corelog_metadata::store;
+use corelog_ring::process::quotas::Quotas;
+use corelog_ring::process::{cores, exec};
+use corelog_ring::{fs, probe};
+use corelog_security::audit;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use super::schema::{Field, Message};
 use super::types::View;
 use super::versions::Versions;
 
-const MODULE_IMPORTS: &str = "    use crate::protocol::generated::*;\n";
+const MODULE_IMPORTS: &str = "    use crate::generated::*;\n";
 
 /// The text of `messages.rs`.
 pub fn messages(messages: &[Message], extended: &[Message]) -> String {
@@ -39,9 +39,9 @@ fn modules(messages: &[Message], out: &mut String) {
 fn requests(messages: &[Message], out: &mut String) {
     for response in messages.iter().filter(|message| message.kind == "response") {
         let api = response.name.strip_suffix("Response").expect("a response's name ends in Response");
-        let _ = writeln!(out, "impl crate::protocol::Request for {api}Request {{");
+        let _ = writeln!(out, "impl crate::Request for {api}Request {{");
         let _ = writeln!(out, "    type Response = {api}Response;");
-        let _ = writeln!(out, "    const API: crate::protocol::ApiKey = crate::protocol::ApiKey::{api};");
+        let _ = writeln!(out, "    const API: crate::ApiKey = crate::ApiKey::{api};");
         if response.fields.iter().any(|field| field.name == "ErrorCode") {
             out.push_str("    fn error_code(response: &Self::Response) -> i16 { response.error_code }\n");
         }
@@ -54,12 +54,8 @@ fn requests(messages: &[Message], out: &mut String) {
 
 fn request_codecs(messages: &[Message], extended: &[Message], out: &mut String) {
     out.push_str("/// The codec of an API's requests.\n");
-    out.push_str(
-        "pub(crate) const fn request_codec(key: crate::protocol::ApiKey) -> crate::protocol::RequestCodec {\n",
-    );
-    out.push_str(
-        "    use crate::protocol::{ApiKey, RequestCodec, encode_to_bytes, footprint::measure};\n    match key {\n",
-    );
+    out.push_str("#[doc(hidden)]\npub const fn request_codec(key: crate::ApiKey) -> crate::RequestCodec {\n");
+    out.push_str("    use crate::{ApiKey, RequestCodec, encode_to_bytes, footprint::measure};\n    match key {\n");
     for response in messages.iter().filter(|message| message.kind == "response") {
         let api = response.name.strip_suffix("Response").expect("a response's name ends in Response");
         let error_response = match response.fields.iter().find(|field| field.name == "ErrorCode") {
@@ -81,14 +77,10 @@ fn request_codecs(messages: &[Message], extended: &[Message], out: &mut String) 
 
 fn catalog(messages: &[Message], out: &mut String) {
     out.push_str("/// Every message, by name; for tools and tests that go through all of them.\n");
-    out.push_str("pub const CATALOG: &[crate::protocol::CatalogEntry] = &[\n");
+    out.push_str("pub const CATALOG: &[crate::CatalogEntry] = &[\n");
     for message in messages {
         let kind: String = message.kind.split('-').map(capitalized).collect();
-        let _ = writeln!(
-            out,
-            "    crate::protocol::CatalogEntry::of::<{}>(crate::protocol::MessageKind::{kind}),",
-            message.name
-        );
+        let _ = writeln!(out, "    crate::CatalogEntry::of::<{}>(crate::MessageKind::{kind}),", message.name);
     }
     out.push_str("];\n");
 }

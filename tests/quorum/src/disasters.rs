@@ -1,10 +1,10 @@
 //! Faults after which two histories share a cluster id: a voter is formatted again, or a quorum is recovered from one log.
 
-use crate::base::{LeaderEpoch, Uuid};
 use crate::disk::Disk;
 use crate::replica::{Election, RECOVERY_EPOCH_STEP, Replica, VoterSet};
 use crate::scenario::{append, converge};
 use crate::world::World;
+use corelog_base::{LeaderEpoch, Uuid};
 use std::time::Duration;
 
 /// A voter gets a new disk, is formatted with `--standalone` and starts first. The others must keep their logs and go on.

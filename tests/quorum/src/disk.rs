@@ -1,8 +1,8 @@
 //! A node's log and `quorum-state`.
 
-use crate::base::{Offset, Uuid};
 use crate::history::{BatchId, History};
 use crate::replica::{Election, LogIndex, LoggedVoters, VoterSet};
+use corelog_base::{Offset, Uuid};
 
 #[derive(Clone, Default)]
 pub struct Disk {

@@ -1,10 +1,10 @@
 //! What goes wrong, and what administrators do meanwhile. Each seed has its own mix.
 
-use crate::base::{Instant, Offset, Uuid};
 use crate::disk::Disk;
 use crate::random::Random;
 use crate::replica::{Event, Replica, ReplicaKey, Request, VoterSet};
 use crate::world::{Node, World};
+use corelog_base::{Instant, Offset, Uuid};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Everything that was ever appended, voted and committed, and the invariants over it.
 
-use crate::base::{BrokerId, LeaderEpoch, Offset, TimestampMs};
 use crate::disk::Disk;
 use crate::replica::{BatchSummary, LogPosition, Replica, ReplicaKey, VoterSet};
 use crate::world::Node;
+use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs};
 use std::collections::BTreeMap;
 
 /// Stands for a batch's content, and for the whole log before it.

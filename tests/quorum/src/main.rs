@@ -2,15 +2,13 @@
 //!
 //! It compiles the replica's source files instead of linking corelog, so a copy with a planted bug builds in seconds.
 
-#[allow(dead_code)]
-mod base;
 mod disasters;
 mod disk;
 mod faults;
 mod history;
 mod random;
 #[allow(dead_code, unused_imports)]
-#[path = "../../../src/raft/replica/mod.rs"]
+#[path = "../../../src/cluster/src/raft/replica/mod.rs"]
 mod replica;
 mod scenario;
 mod world;

@@ -1,12 +1,12 @@
 //! One seed: a new cluster, faults, healing, and what must work afterwards.
 
-use crate::base::{Instant, Uuid};
 use crate::disasters;
 use crate::disk::Disk;
 use crate::faults::Faults;
 use crate::random::Random;
 use crate::replica::{Event, Replica, ReplicaKey, Voter, VoterSet};
 use crate::world::{Node, World};
+use corelog_base::{Instant, Uuid};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

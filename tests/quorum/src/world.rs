@@ -1,12 +1,12 @@
 //! Nodes, their disks and the network between them, in virtual time. It performs what the replicas decide.
 
-use crate::base::{BrokerId, ErrorCode, Instant, Offset};
 use crate::disk::Disk;
 use crate::faults::Faults;
 use crate::history::{BatchId, History};
 use crate::random::Random;
 use crate::replica::*;
 use bytes::Bytes;
+use corelog_base::{BrokerId, ErrorCode, Instant, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -1,0 +1,69 @@
+//! `corelog restore`. It never hard-links, so nothing that runs on the result can change the backup.
+
+use super::manifest::Manifest;
+use super::{cannot, log_dir_in, require_empty, verify};
+use crate::arguments::node::RestoreArguments;
+use corelog_config::Config;
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_log_dirs::all_dirs;
+use corelog_ring::copy::{self, DirLock};
+use corelog_ring::fs;
+use std::io::{self, Write};
+use std::path::Path;
+
+/// Restores a backup into the absent or empty directories of `config`. The verification reports to `out`.
+pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Write) -> Result<String, String> {
+    let (backup, dirs) = (&arguments.dir, all_dirs(config));
+    let manifest = Manifest::read(backup)?;
+    check_node(config, &manifest, arguments.cluster_node)?;
+    dirs.iter().try_for_each(|dir| require_empty(dir))?;
+    if !arguments.no_verify && verify(backup, out)?.findings > 0 {
+        return Err("The backup is damaged; nothing was restored. --no-verify restores what there is".into());
+    }
+    let lock = |dir: &Path| fs::create_dir_all(dir).and_then(|()| DirLock::acquire(dir)).map_err(cannot("create", dir));
+    let locks = dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
+    // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
+    for meta_properties in [false, true] {
+        for (index, files) in manifest.dirs.iter().enumerate().rev() {
+            let (from, to) = (log_dir_in(backup, index), &dirs[index]);
+            let present = super::list_files(&from, |_| true)?;
+            let is_due = |path: &String| files.contains_key(path) && (path == META_PROPERTIES) == meta_properties;
+            for (path, len) in present.iter().filter(|(path, _)| is_due(path)) {
+                restore_file(&from, to, path, *len).map_err(|error| {
+                    format!("Cannot restore {path} to {}: {error}. Empty the log directories and retry", to.display())
+                })?;
+            }
+            locks[index].sync_file_system().map_err(cannot("flush", to))?;
+        }
+    }
+    Ok(format!("Restored node {} as of {}. Start it without formatting.", manifest.node_id, manifest.time.utc()))
+}
+
+fn check_node(config: &Config, manifest: &Manifest, cluster_node: bool) -> Result<(), String> {
+    let Manifest { node_id, log_dirs, .. } = *manifest;
+    if node_id != config.node.node_id {
+        return Err(format!("The backup is of node {node_id}, but node.id is {}", config.node.node_id));
+    }
+    if (log_dirs, manifest.dirs.len()) != (config.log_dirs.len(), all_dirs(config).len()) {
+        let separate = if manifest.dirs.len() > log_dirs { "a" } else { "no" };
+        return Err(format!(
+            "The backup needs {log_dirs} path(s) in log.dirs and {separate} separate metadata.log.dir; they may share a disk"
+        ));
+    }
+    if !manifest.standalone && !cluster_node {
+        return Err("The backup is of one node of a cluster. Restoring it into a running cluster can lose committed \
+                    data: read \"Clusters\" in docs/BACKUP.md, then add --cluster-node"
+            .into());
+    }
+    Ok(())
+}
+
+fn restore_file(from: &Path, to: &Path, path: &str, len: u64) -> io::Result<()> {
+    if let Some((partition, _)) = path.split_once('/')
+        && fs::create_dir(&to.join(partition))?
+    {
+        copy::copy_owner(to, &to.join(partition))?;
+    }
+    copy::duplicate(&from.join(path), &to.join(path), len, false)?;
+    copy::copy_owner(to, &to.join(path))
+}

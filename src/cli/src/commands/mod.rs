@@ -1,0 +1,135 @@
+//! Kafka's command line tools without a JVM, with the flags, output and exit codes of Kafka's scripts.
+//! Each tool has a file in a folder by subject and a line in [`table`]. docs/TOOLS.md lists the differences.
+
+mod connect;
+mod groups;
+mod member_doctor;
+mod node_doctor;
+mod nodes;
+mod output;
+mod partitions;
+mod pattern;
+mod print;
+mod records;
+mod scripts;
+mod settings;
+mod shell_files;
+mod table;
+mod testing;
+mod top;
+
+pub use member_doctor::examine_member;
+pub use node_doctor::examine_node;
+
+use crate::client::ClientError;
+use clap::{ArgMatches, Command};
+use corelog_ring::plain::stop_signal;
+use corelog_ring::process::Signal;
+use std::io;
+
+pub use connect::{Connect, ConnectAnyNode};
+pub use nodes::storage::storage_json;
+pub use output::{Output, Streams};
+pub use scripts::{Script, command_line, scripts};
+pub use shell_files::write_shell_files;
+pub use table::TOOLS;
+
+/// A tool: `corelog NAME`, and the script that calls it.
+pub struct Tool {
+    /// The subcommand.
+    pub name: &'static str,
+    /// Kafka's script; empty for a tool that only corelog has.
+    pub script: &'static str,
+    /// One line of help.
+    pub about: &'static str,
+    arguments: fn(Command) -> Command,
+    run: fn(&ArgMatches, &mut Streams<'_>) -> Result<(), ToolError>,
+}
+
+/// Why a tool ends with 1.
+#[derive(Debug)]
+pub enum ToolError {
+    /// The command line does not fit together.
+    Usage(String),
+    /// It did not work; a sentence for standard error.
+    Failed(String),
+    /// It did not work, and that was said already.
+    Told,
+    /// A signal came.
+    Interrupted,
+    /// The text could not be written: its reader has gone, as a rule.
+    Output(io::Error),
+}
+
+impl From<io::Error> for ToolError {
+    fn from(error: io::Error) -> Self {
+        Self::Output(error)
+    }
+}
+
+impl From<ClientError> for ToolError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Config(why) => Self::Usage(why),
+            ClientError::Interrupted => Self::Interrupted,
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+impl From<clap::Error> for ToolError {
+    fn from(error: clap::Error) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
+impl Tool {
+    /// What the command line of the tool may hold.
+    pub fn command(&self) -> Command {
+        // The arguments' own description would stand in place of the tool's.
+        let command = (self.arguments)(Command::new(self.name)).about(self.about).long_about(None);
+        // Values such as -1 are values; a tool told nothing says what it could be told.
+        let command = command.mut_args(|argument| {
+            let needs_value = argument.get_action().takes_values()
+                && !argument.is_positional()
+                && argument.get_num_args().is_none_or(|values| values == 1.into());
+            if needs_value { argument.allow_hyphen_values(true) } else { argument }
+        });
+        command.arg_required_else_help(!self.script.is_empty())
+    }
+
+    /// Runs it, and says its exit code.
+    pub fn run(&self, matches: &ArgMatches, streams: &mut Streams<'_>) -> u8 {
+        let done = match matches!(matches.try_get_one("version"), Ok(Some(true))) {
+            true => writeln!(streams.out, "{KAFKA_VERSION}-corelog-{}", env!("CARGO_PKG_VERSION")).map_err(Into::into),
+            false => streams.routed(matches, |streams| (self.run)(matches, streams)),
+        };
+        let done = done.and_then(|()| streams.out.flush().map_err(Into::into));
+        // Nobody is left to be told when standard error is gone too.
+        let told = match &done {
+            Ok(()) => Ok(()),
+            Err(ToolError::Usage(why)) => {
+                writeln!(streams.err, "{}\nFor more information, try 'corelog {} --help'.", why.trim_end(), self.name)
+            }
+            Err(ToolError::Failed(why)) => writeln!(streams.err, "{why}"),
+            Err(ToolError::Output(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
+                writeln!(streams.err, "Unable to write to standard out: {error}")
+            }
+            Err(ToolError::Told | ToolError::Interrupted | ToolError::Output(_)) => streams.out.flush(),
+        };
+        match done {
+            Err(ToolError::Interrupted) => stop_signal().map_or(1, Signal::exit_code),
+            // Whoever read the text has had enough of it: no failure, as in Kafka's tools.
+            Err(ToolError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
+            done => u8::from(done.is_err() || told.is_err()),
+        }
+    }
+}
+
+/// The release whose tools these do as.
+const KAFKA_VERSION: &str = "4.3.1";
+
+/// The tool with this name.
+pub fn find(name: &str) -> Option<&'static Tool> {
+    TOOLS.iter().find(|tool| tool.name == name)
+}

@@ -1,0 +1,92 @@
+//! Which brokers there are, what they hold, and the last step of removing one.
+
+use super::placement::Assignment;
+use crate::client::cluster::At;
+use crate::client::{ClientError, Cluster};
+use crate::commands::{Streams, ToolError};
+use corelog_base::{ErrorCode, TopicPartition};
+use corelog_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, UnregisterBrokerRequest};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A registered broker.
+pub struct Broker {
+    /// Its `broker.rack`.
+    pub rack: Option<String>,
+    /// It is stopped, or cut off from the controllers.
+    pub fenced: bool,
+}
+
+/// All registered brokers; before Kafka 4.0 only the unfenced ones are listed.
+pub fn registered(cluster: &mut Cluster) -> Result<BTreeMap<i32, Broker>, ClientError> {
+    let broker = |rack: Option<&str>, fenced| Broker { rack: rack.map(str::to_owned), fenced };
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    cluster.call(|cluster| {
+        let unfenced = cluster.metadata(Some(&[]))?.brokers;
+        match cluster.ask(At::Any, &request) {
+            Ok(answer) => {
+                ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+                Ok(answer.brokers.iter().map(|it| (it.broker_id, broker(it.rack.as_deref(), it.is_fenced))).collect())
+            }
+            Err(ClientError::Unsupported(_)) => {
+                Ok(unfenced.iter().map(|it| (it.node_id, broker(it.rack.as_deref(), false))).collect())
+            }
+            Err(error) => Err(error),
+        }
+    })
+}
+
+/// The replicas of all topics that the user may describe, internal ones included.
+pub fn assignment(cluster: &mut Cluster) -> Result<Assignment, ClientError> {
+    let mut all = Assignment::new();
+    for (name, topic) in cluster.topics()? {
+        all.extend(topic.partitions.into_iter().map(|it| (TopicPartition::new(name.as_str(), it.index), it.replicas)));
+    }
+    Ok(all)
+}
+
+/// Those of `brokers` with a log directory that is neither offline nor cordoned.
+pub fn with_usable_log_dir(cluster: &mut Cluster, brokers: BTreeSet<i32>) -> Result<BTreeSet<i32>, ClientError> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    let mut usable = BTreeSet::new();
+    for id in brokers {
+        let answer = cluster.ask_until_answered(At::Broker(id), &request)?;
+        ClientError::check(answer.error_code, None)?;
+        if answer.results.iter().any(|dir| dir.error_code == ErrorCode::None.code() && !dir.is_cordoned) {
+            usable.insert(id);
+        }
+    }
+    Ok(usable)
+}
+
+/// `--verify --remove-broker`: unregisters the brokers that are empty and stopped. Fails until all are gone.
+pub fn finish_removal(cluster: &mut Cluster, removed: &[i32], streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    let (all, registered) = (assignment(cluster)?, registered(cluster)?);
+    let mut outcome = Ok(());
+    for id in removed {
+        let held: Vec<_> = all.iter().filter(|(_, replicas)| replicas.contains(id)).map(|(at, _)| at).collect();
+        if let Some(first) = held.first() {
+            writeln!(streams.out, "Broker {id} still holds {} replica(s), such as {first}.", held.len())?;
+            outcome = Err(ToolError::Told);
+        } else if registered.get(id).is_some_and(|broker| !broker.fenced) {
+            writeln!(
+                streams.out,
+                "Broker {id} holds no replicas. Stop it, then repeat this command to unregister it."
+            )?;
+            outcome = Err(ToolError::Told);
+        } else {
+            unregister(cluster, *id)?;
+            writeln!(streams.out, "Broker {id} holds no replicas and is no longer registered.")?;
+        }
+    }
+    outcome
+}
+
+fn unregister(cluster: &mut Cluster, broker_id: i32) -> Result<(), ClientError> {
+    cluster.call(|cluster| {
+        let answer = cluster.ask(At::Controller, &UnregisterBrokerRequest { broker_id })?;
+        match ClientError::check(answer.error_code, answer.error_message.as_deref()) {
+            Err(ClientError::Broker(ErrorCode::BrokerIdNotRegistered, _)) => Ok(()),
+            other => other,
+        }
+    })
+}

@@ -1,0 +1,102 @@
+//! Small helpers of what the tools print.
+
+use super::Streams;
+use corelog_base::TopicPartition;
+use corelog_protocol::json::Json;
+use std::fmt::Display;
+use std::io;
+
+/// `1,2,3`
+pub fn joined<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    separated(items, ",")
+}
+
+/// The items with something between them.
+pub fn separated<T: Display>(items: impl IntoIterator<Item = T>, between: &str) -> String {
+    let texts: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    texts.join(between)
+}
+
+/// `null`, or the text.
+pub fn text(value: Option<&str>) -> Json {
+    value.map_or(Json::Null, |value| Json::Text(value.to_owned()))
+}
+
+/// `null`, or the number.
+pub fn number(value: Option<impl Into<i64>>) -> Json {
+    value.map_or(Json::Null, |value| Json::Int(value.into()))
+}
+
+/// An array of numbers.
+pub fn numbers(values: &[i32]) -> Json {
+    Json::Array(values.iter().map(|value| Json::Int((*value).into())).collect())
+}
+
+/// Prints a line of JSON.
+///
+/// # Errors
+/// Of writing.
+pub fn json(streams: &mut Streams<'_>, value: &Json) -> io::Result<()> {
+    let out = streams.document();
+    writeln!(out, "{value}")?;
+    out.flush()
+}
+
+/// Prints a table as Kafka's tools do: each cell as wide as the widest of its column, and a tab behind it
+/// (`ToolsUtils.prettyPrintTable`).
+///
+/// # Errors
+/// Of writing.
+pub fn table<const N: usize>(streams: &mut Streams<'_>, columns: [&str; N], rows: &[[String; N]]) -> io::Result<()> {
+    let head = columns.map(str::to_owned);
+    let all = || std::iter::once(&head).chain(rows);
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let cells = all().filter_map(|row| row.get(column));
+        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+    });
+    for row in all() {
+        for (cell, width) in row.iter().zip(widths) {
+            write!(streams.out, "{cell:<width$}\t")?;
+        }
+        writeln!(streams.out)?;
+    }
+    Ok(())
+}
+
+/// A JSON string.
+pub fn string(value: impl Display) -> Json {
+    Json::Text(value.to_string())
+}
+
+/// A JSON integer; `null` beyond 64 bits.
+pub fn int(value: impl TryInto<i64>) -> Json {
+    value.try_into().map_or(Json::Null, Json::Int)
+}
+
+/// A JSON array.
+pub fn array<T>(items: impl IntoIterator<Item = T>, item: impl FnMut(T) -> Json) -> Json {
+    Json::Array(items.into_iter().map(item).collect())
+}
+
+/// An object that starts with `topic` and `partition`.
+pub fn of_partition(at: &TopicPartition, more: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+    Json::Object([("topic", string(&at.topic)), ("partition", int(at.partition))].into_iter().chain(more).collect())
+}
+
+/// `[a, b]`, as Java prints a list.
+pub fn bracketed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    format!("[{}]", separated(items, ", "))
+}
+
+/// `Double.toString`: from ten million on, and below a thousandth, with an exponent.
+pub fn java_double(value: f64) -> String {
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) || !value.is_finite() {
+        return format!("{value:?}");
+    }
+    let text = format!("{value:e}");
+    match text.split_once('e') {
+        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
+        Some((digits, exponent)) => format!("{digits}.0E{exponent}"),
+        None => text,
+    }
+}

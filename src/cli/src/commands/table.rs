@@ -1,0 +1,67 @@
+//! The list of tools.
+
+use super::{Tool, groups, nodes, partitions, records, scripts, settings, testing};
+
+/// All tools, in the order of `corelog --help`.
+pub const TOOLS: &[Tool] = &[
+    partitions::topics::TOOL,
+    settings::configs::TOOL,
+    groups::consumer_groups::TOOL,
+    groups::list::TOOL,
+    partitions::get_offsets::TOOL,
+    partitions::delete_records::TOOL,
+    records::console_producer::TOOL,
+    records::console_consumer::TOOL,
+    nodes::log_dirs::TOOL,
+    partitions::leader_election::TOOL,
+    nodes::cluster::TOOL,
+    nodes::metadata_quorum::TOOL,
+    nodes::metadata_shell::TOOL,
+    nodes::broker_api_versions::TOOL,
+    partitions::transactions::TOOL,
+    nodes::features::TOOL,
+    partitions::reassign_partitions::TOOL,
+    settings::acls::TOOL,
+    settings::delegation_tokens::TOOL,
+    groups::share_groups::TOOL,
+    groups::streams_groups::TOOL,
+    groups::streams_application_reset::TOOL,
+    settings::client_metrics::TOOL,
+    records::console_share_consumer::TOOL,
+    testing::producer_perf_test::TOOL,
+    testing::consumer_perf_test::TOOL,
+    testing::share_consumer_perf_test::TOOL,
+    testing::e2e_latency::TOOL,
+    testing::verifiable_producer::TOOL,
+    testing::verifiable_consumer::TOOL,
+    testing::verifiable_share_consumer::TOOL,
+    testing::replica_verification::TOOL,
+    super::top::TOOL,
+    scripts::TOOL,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    #[test]
+    fn each_tool_says_in_a_line_of_its_own_what_it_does() {
+        let mut told = std::collections::BTreeSet::new();
+        for tool in TOOLS {
+            let mut command = tool.command();
+            assert!(command.render_long_help().to_string().starts_with(tool.about), "{}", tool.name);
+            assert!(told.insert(tool.about), "{}", tool.about);
+        }
+    }
+
+    /// clap checks each for flags that exclude each other or stand twice.
+    #[test]
+    fn each_tool_has_a_sound_command_line_and_its_script() {
+        for tool in TOOLS {
+            tool.command().debug_assert();
+            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts").join(tool.script);
+            assert!(script.exists(), "{}", tool.script);
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! `corelog top`: rates, slow requests and lag, from the difference between two scrapes of `/metrics`.
+
+mod metrics;
+mod report;
+mod screen;
+mod source;
+
+use super::{Output, Streams, Tool, ToolError, connect, print};
+use clap::{Args, FromArgMatches};
+use corelog_ring::process::Signals;
+use corelog_ring::terminal::Terminal;
+use corelog_ring::{clock, plain};
+use report::Report;
+use screen::Layout;
+use source::Source;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub const TOOL: Tool = Tool {
+    name: "top",
+    script: "",
+    about: "Shows the rates of topics, slow requests and the lag of groups, live",
+    arguments: |command| Arguments::augment_args(command),
+    run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
+};
+
+/// How often the screen is checked for a new size.
+const RESIZE_CHECK_MS: i64 = 250;
+const CTRL_C: u8 = 3;
+
+#[derive(Args)]
+struct Arguments {
+    /// Admin listeners (corelog.admin.listener), as host:port or a URL; several nodes are added up
+    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',', default_value = "127.0.0.1:9644")]
+    admin_server: Vec<String>,
+    /// A properties file with corelog.admin.token, or corelog.admin.user and corelog.admin.password, and ssl.* keys
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Time between two reports
+    #[arg(long, short = 'd', value_name = "SECONDS", default_value = "2", value_parser = interval)]
+    interval: Duration,
+    /// Print this many reports, 0 for no end [default: a live display on a terminal, otherwise 1]
+    #[arg(long, short = 'n')]
+    count: Option<u64>,
+    /// Requests that take longer count as slow
+    #[arg(long, value_name = "MS", default_value_t = 100)]
+    slow_ms: u32,
+    /// Rows of each table in a printed report; JSON has all rows
+    #[arg(long, default_value_t = 20)]
+    rows: usize,
+    #[arg(long, hide = true)]
+    bootstrap_server: Option<String>,
+    #[command(flatten)]
+    output: Output,
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().filter(|seconds| (0.1..=3600.0).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or("expected 0.1 to 3600 seconds")
+}
+
+fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    if arguments.bootstrap_server.is_some() {
+        return Err(ToolError::Usage(
+            "top reads the admin listener, not a Kafka listener: use --admin-server host:9644".into(),
+        ));
+    }
+    let properties = arguments.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
+    let sources = arguments.admin_server.iter().map(|address| Source::new(address, &properties));
+    let mut sources = sources.collect::<Result<Vec<_>, _>>().map_err(ToolError::Usage)?;
+    let mut measure = || Report::new(sources.iter_mut().map(Source::poll), arguments.slow_ms, clock::now().wall);
+    let mut report = measure();
+    if report.errors.len() == arguments.admin_server.len() {
+        return Err(ToolError::Failed(report.errors.join("\n")));
+    }
+    let _signals = Signals::install()?;
+    if let Some(terminal) = (arguments.count.is_none() && !arguments.output.is_json()).then(Terminal::enter).flatten() {
+        return live(&terminal, report, &mut measure, arguments.interval, streams);
+    }
+    for _ in 0..arguments.count.map_or(1, |count| if count == 0 { u64::MAX } else { count }) {
+        let due = clock::mono().plus(arguments.interval);
+        while clock::mono() < due {
+            if plain::wait(std::iter::empty(), None, due)?.stop {
+                return Err(ToolError::Interrupted);
+            }
+        }
+        report = measure();
+        if arguments.output.is_json() {
+            print::json(streams, &report.json())?;
+        } else {
+            writeln!(streams.out, "{}\n", screen::text(&report, arguments.rows))?;
+            streams.out.flush()?;
+        }
+    }
+    if report.errors.is_empty() { Ok(()) } else { Err(ToolError::Told) }
+}
+
+fn live(
+    terminal: &Terminal,
+    mut report: Report,
+    measure: &mut dyn FnMut() -> Report,
+    interval: Duration,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    let (mut input, mut layout, mut shown) = (plain::Input::new(), Layout::default(), String::new());
+    let mut due = clock::mono().plus(interval.min(Duration::from_secs(1)));
+    loop {
+        let frame = screen::frame(&report, &layout, terminal.size());
+        if frame != shown {
+            streams.out.write_all(frame.as_bytes())?;
+            streams.out.flush()?;
+            shown = frame;
+        }
+        let woken = plain::wait(std::iter::empty(), Some(&input), due.min(clock::mono().plus_ms(RESIZE_CHECK_MS)))?;
+        if woken.stop {
+            return Err(ToolError::Interrupted);
+        }
+        if woken.input {
+            let mut keys = [0; 64];
+            if input.read(&mut keys)? == 0 || keys.contains(&b'q') || keys.contains(&CTRL_C) {
+                return Ok(());
+            }
+            keys.into_iter().for_each(|key| layout.press(key));
+        }
+        if clock::mono() >= due {
+            if !layout.is_paused {
+                report = measure();
+            }
+            due = clock::mono().plus(interval);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! `corelog takeover`.
+
+#[cfg(test)]
+mod tests;
+
+use crate::arguments::tool::TakeoverArguments;
+use corelog_base::TimestampMs;
+use corelog_config::value::is_true;
+use corelog_config::{Config, ConfigError};
+use corelog_log_dirs::takeover::check::{self, Subject};
+use corelog_log_dirs::takeover::report::Report;
+use corelog_log_dirs::takeover::topic_configs::TopicConfigs;
+use corelog_log_dirs::takeover::zookeeper;
+use corelog_log_dirs::takeover::{look, security};
+use corelog_log_dirs::tiered;
+use corelog_ring::fs;
+use std::path::Path;
+
+/// What the command prints and whether nothing stands against it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Takeover {
+    /// For standard output.
+    pub lines: Vec<String>,
+    /// Exit code 0, else 1.
+    pub clear: bool,
+}
+
+/// Runs it; `load` reads a properties file. Blocking.
+///
+/// # Errors
+/// A sentence: it could not be asked at all.
+pub fn run(
+    arguments: &TakeoverArguments,
+    load: &dyn Fn(&Path) -> Result<Config, ConfigError>,
+    now: TimestampMs,
+) -> Result<Takeover, String> {
+    let mut report = Report::default();
+    let config = match arguments.config.as_deref().map(load) {
+        Some(Ok(config)) => Some(config),
+        Some(Err(error)) => {
+            report.against(error.to_string());
+            None
+        }
+        None => None,
+    };
+    let subject = match &config {
+        Some(config) => Subject::of(config),
+        None if arguments.dirs.is_empty() && arguments.config.is_none() => {
+            return Err("specify the log directories, or a properties file with --config".into());
+        }
+        None => Subject::dirs(arguments.dirs.clone()),
+    };
+    let named = |dir: &std::path::PathBuf| {
+        subject.dirs.iter().any(|known| fs::canonical(known).ok() == fs::canonical(dir).ok())
+    };
+    if let Some(other) = arguments.dirs.iter().find(|dir| !named(dir)) {
+        report.against(format!("{} is not in log.dirs of the properties file", other.display()));
+    }
+    // A properties file that is refused names no directories.
+    if !subject.dirs.is_empty() {
+        check::check(&subject, &mut report);
+    }
+    if let Some(config) = &config {
+        security::check(config, &mut report);
+    }
+    // A file that cannot be read is reported where it is needed.
+    if let Some(Ok(configs)) = arguments.topic_configs.as_deref().map(TopicConfigs::read) {
+        let is_tiered =
+            |topic: &&str| configs.of(topic).and_then(|own| own.get(tiered::KEY)).is_some_and(|it| is_true(it));
+        configs.topics().filter(is_tiered).for_each(|topic| report.against(tiered::refusal(topic)));
+    }
+    if arguments.check || !report.is_clear() {
+        return Ok(ended(
+            report,
+            "the node can be taken over",
+            "the node cannot be taken over until the problems above are fixed",
+        ));
+    }
+    let (Some(config), Some(file)) = (&config, &arguments.config) else {
+        return Err("--config is required: the properties file identifies the node".into());
+    };
+    let look = look::look(&subject.dirs, &mut Report::default());
+    if look.dirs.iter().any(look::DirLook::is_zookeeper_era) {
+        let configs = match (&arguments.topic_configs, arguments.no_topic_configs) {
+            (Some(path), _) => TopicConfigs::read(path)?,
+            (None, true) => TopicConfigs::default(),
+            (None, false) => {
+                return Err("--topic-configs FILE is required, or --no-topic-configs if no topic has configuration \
+                     overrides: they are stored in ZooKeeper, and without them the default retention may delete \
+                     records you need"
+                    .into());
+            }
+        };
+        zookeeper::convert(config, &look, &configs, now, &mut report)?;
+    }
+    report.done(format!("start the node with: corelog {}", file.display()));
+    Ok(ended(report, "the directories are ready", ""))
+}
+
+fn ended(report: Report, clear: &str, against: &str) -> Takeover {
+    let is_clear = report.is_clear();
+    let mut lines = report.lines().to_vec();
+    lines.push(if is_clear { clear.to_owned() } else { against.to_owned() });
+    Takeover { lines, clear: is_clear }
+}

@@ -1,0 +1,71 @@
+//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/PERFORMANCE.md.
+
+use crate::arguments::size::{ProducerCodec, SizeArguments};
+
+const KIB: f64 = 1024.0;
+const MIB: f64 = KIB * KIB;
+
+/// One workload, measured with small requests and with requests of 1 MiB.
+struct Measured {
+    small_request_bytes: f64,
+    small: f64,
+    large: f64,
+}
+
+const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.74, large: 0.57 };
+const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.45, large: 0.17 };
+const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.35, large: 1.05 };
+const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.03, large: 0.50 };
+
+/// With TLS, less the same in plaintext.
+const TLS_RECEIVE: f64 = 0.93 - 0.46;
+const TLS_SEND: f64 = 0.81 - 0.16;
+
+/// CPU time to append one more batch in a produce request, or to return one more in a fetch response.
+///
+/// To measure it, run `bench campaign bench/campaigns/batch-cost.toml`. Its two rows have the same records and requests,
+/// and differ in batches. Each batch is appended once and fetched once, so the cost is half of the difference in CPU
+/// microseconds per second (1% of a core is 10,000), divided by the difference in batches per second.
+pub const BATCH_MICROSECONDS: f64 = 5.8;
+
+impl Measured {
+    /// Fits a cost per byte and a cost per request through the two measurements.
+    fn at(&self, request_bytes: f64) -> f64 {
+        let extra_requests = |bytes: f64| MIB / bytes.min(MIB) - 1.0;
+        let share = extra_requests(request_bytes) / extra_requests(self.small_request_bytes);
+        self.large + (self.small - self.large) * share
+    }
+}
+
+/// Validated less trusted, divided by the compression ratio of the bench's text.
+fn decompression(codec: ProducerCodec) -> f64 {
+    match codec {
+        ProducerCodec::None => 0.0,
+        ProducerCodec::Lz4 => (1.03 - 0.41) / 0.77,
+        ProducerCodec::Snappy => (1.44 - 0.42) / 0.75,
+        ProducerCodec::Zstd => (1.84 - 0.30) / 0.42,
+        ProducerCodec::Gzip => (3.76 - 0.28) / 0.43,
+    }
+}
+
+/// What one produced GB costs the whole cluster, by cause. A fetch is taken to return the batches of a single produce
+/// request, the worst case.
+pub fn costs(input: &SizeArguments, batch_bytes: f64) -> Vec<(&'static str, f64)> {
+    let (followers, groups) = (f64::from(input.replicas - 1), f64::from(input.consumer_groups));
+    let request_bytes = batch_bytes * input.partitions_per_request;
+    let produce = PRODUCE.at(request_bytes);
+    let per_follower = (LEADER_OF_THREE.at(request_bytes) - produce) / 2.0 + FOLLOWER.at(request_bytes);
+    // The cost of a request includes its first batch.
+    let extra_batches_per_gb = (input.partitions_per_request - 1.0) * 1e9 / request_bytes;
+    let (appends, fetches) = (1.0 + followers, followers + groups);
+    let tls = TLS_RECEIVE * appends + TLS_SEND * fetches;
+    let all = [
+        ("produce", produce),
+        ("replication", followers * per_follower),
+        ("fetch", groups * FETCH.at(request_bytes)),
+        ("batches", extra_batches_per_gb * (appends + fetches) * BATCH_MICROSECONDS / 1e6),
+        ("decompression", decompression(input.compression)),
+        ("TLS", if input.tls { tls } else { 0.0 }),
+    ];
+    all.into_iter().filter(|(_, cost)| *cost > 0.0).collect()
+}

@@ -1,0 +1,15 @@
+//! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/SIZING.md).
+
+mod cpu;
+mod plan;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use crate::arguments::size::SizeArguments;
+
+/// The report as text or JSON. Fails if no cluster can carry the workload.
+pub fn run(arguments: &SizeArguments) -> Result<String, String> {
+    let plan = plan::Plan::new(arguments)?;
+    Ok(if arguments.output == "json" { report::json(&plan) } else { report::text(&plan) })
+}

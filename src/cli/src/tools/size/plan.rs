@@ -1,0 +1,192 @@
+//! The calculation. Sizes are bytes, rates are per second, and counts are whole numbers kept as `f64`.
+
+use super::cpu;
+use crate::arguments::size::SizeArguments;
+
+/// The share of disk throughput, network and CPU to plan with. The rest is for catching up and for low latency.
+pub const UTILIZATION: f64 = 0.6;
+/// The share of a disk to fill; `doctor` and the alert rules warn above it.
+pub const DISK_FILL: f64 = 0.85;
+/// Indexes, segments that await deletion, and uneven partitions.
+pub const STORAGE_OVERHEAD: f64 = 1.15;
+/// Request headers and TCP.
+pub const NETWORK_OVERHEAD: f64 = 1.05;
+/// Memory of the process, and again of each core's buffers at their limit.
+pub const BASE_MEMORY: f64 = 0.3e9;
+
+const RECORD_FRAMING_BYTES: f64 = 10.0;
+const BATCH_HEADER_BYTES: f64 = 61.0;
+/// The defaults of `segment.bytes` and `segment.ms`.
+const SEGMENT_BYTES: f64 = (1 << 30) as f64;
+const SEGMENT_SECONDS: f64 = 7.0 * 86_400.0;
+/// The most that the bench has run on one broker.
+const REPLICAS_PER_BROKER_MAX: f64 = 10_000.0;
+const BROKERS_MAX: f64 = 10_000.0;
+
+/// What the whole cluster has to carry. Rates are those of the peak unless named otherwise.
+pub struct Demand {
+    pub batch_bytes: f64,
+    /// A record with its framing and its share of the batch header.
+    pub stored_record_bytes: f64,
+    pub average_rate: f64,
+    pub peak_rate: f64,
+    pub disk_writes: f64,
+    pub network_in: f64,
+    pub network_out: f64,
+    /// CPU seconds per produced GB, by cause.
+    pub cpu_costs: Vec<(&'static str, f64)>,
+    pub busy_cores: f64,
+    pub partitions_for_consumers: f64,
+    /// A partition is served by one core.
+    pub partitions_for_cores: f64,
+    /// Retention deletes whole segments, so each replica keeps up to one segment too much.
+    pub segment_slack: f64,
+    pub storage: f64,
+}
+
+impl Demand {
+    fn new(input: &SizeArguments) -> Self {
+        let (replicas, groups) = (f64::from(input.replicas), f64::from(input.consumer_groups));
+        let framed = input.record_bytes + RECORD_FRAMING_BYTES;
+        let records_per_batch = ((input.batch_bytes - BATCH_HEADER_BYTES) / framed).max(1.0);
+        // A lone batch is filled with whole records. Batches that share a request differ, and their average has a fraction.
+        let records_per_batch =
+            if input.partitions_per_request > 1.0 { records_per_batch } else { records_per_batch.floor() };
+        let batch_bytes = records_per_batch * framed + BATCH_HEADER_BYTES;
+        let stored_record_bytes = batch_bytes / records_per_batch;
+        let average_rate = input.records_per_second * stored_record_bytes;
+        let peak_rate = average_rate * input.peak;
+        let cpu_costs = cpu::costs(input, batch_bytes);
+        let busy_cores = peak_rate / 1e9 * cpu_costs.iter().map(|(_, cost)| cost).sum::<f64>();
+        let consumers = (input.records_per_second * input.peak / input.consumer_rate).ceil();
+        let partitions_for_consumers = if groups > 0.0 { consumers } else { 0.0 };
+        let partitions_for_cores = (busy_cores / UTILIZATION).ceil();
+        let partitions = partitions_for_consumers.max(partitions_for_cores);
+        let segment_slack = replicas * (partitions * SEGMENT_BYTES).min(average_rate * SEGMENT_SECONDS);
+        Self {
+            batch_bytes,
+            stored_record_bytes,
+            average_rate,
+            peak_rate,
+            disk_writes: peak_rate * replicas,
+            network_in: peak_rate * replicas * NETWORK_OVERHEAD,
+            network_out: peak_rate * (replicas - 1.0 + groups) * NETWORK_OVERHEAD,
+            cpu_costs,
+            busy_cores,
+            partitions_for_consumers,
+            partitions_for_cores,
+            segment_slack,
+            storage: average_rate * input.retention_seconds * replicas * STORAGE_OVERHEAD + segment_slack,
+        }
+    }
+
+    fn partitions(&self) -> f64 {
+        self.partitions_for_consumers.max(self.partitions_for_cores)
+    }
+}
+
+/// How a [`Limit`] is counted.
+#[derive(Clone, Copy)]
+pub enum Unit {
+    Count,
+    Bytes,
+    BytesPerSecond,
+}
+
+/// One resource that sets a minimum for the number of brokers.
+pub struct Limit {
+    pub resource: &'static str,
+    pub unit: Unit,
+    pub needed: f64,
+    pub usable_per_broker: f64,
+    /// 1 where the other brokers take over this load from one that is down.
+    pub spare_brokers: f64,
+}
+
+impl Limit {
+    pub fn brokers(&self) -> f64 {
+        (self.needed / self.usable_per_broker).ceil() + self.spare_brokers
+    }
+}
+
+fn limits(input: &SizeArguments, demand: &Demand, spare: f64) -> [Limit; 6] {
+    let (replicas, disks) = (f64::from(input.replicas), f64::from(input.max_disks));
+    let (traffic, bandwidth) = (demand.network_in.max(demand.network_out), input.network_gbit * 1e9 / 8.0);
+    [
+        ("replication factor", Unit::Count, replicas, 1.0, 0.0),
+        ("disk space", Unit::Bytes, demand.storage, disks * input.disk_bytes * DISK_FILL, 0.0),
+        ("disk throughput", Unit::BytesPerSecond, demand.disk_writes, disks * input.disk_rate * UTILIZATION, 0.0),
+        ("network", Unit::BytesPerSecond, traffic, bandwidth * UTILIZATION, spare),
+        ("cores", Unit::Count, demand.busy_cores, f64::from(input.max_cores) * UTILIZATION, spare),
+        ("partition replicas", Unit::Count, demand.partitions() * replicas, REPLICAS_PER_BROKER_MAX, 0.0),
+    ]
+    .map(|(resource, unit, needed, usable_per_broker, spare_brokers)| Limit {
+        resource,
+        unit,
+        needed,
+        usable_per_broker,
+        spare_brokers,
+    })
+}
+
+/// The cluster. The fields from `disks` on describe one broker.
+pub struct Plan<'a> {
+    pub input: &'a SizeArguments,
+    pub demand: Demand,
+    pub limits: [Limit; 6],
+    pub limited_by: &'static str,
+    pub brokers: f64,
+    /// The brokers among which network and CPU load is divided: all but the spare.
+    pub serving_brokers: f64,
+    pub partitions: f64,
+    pub disks: f64,
+    pub cores: f64,
+    pub page_cache: f64,
+    pub memory: f64,
+}
+
+impl<'a> Plan<'a> {
+    /// The smallest cluster that meets every limit.
+    pub fn new(input: &'a SizeArguments) -> Result<Self, String> {
+        let demand = Demand::new(input);
+        if demand.batch_bytes > f64::from(i32::MAX) {
+            return Err("A batch must be smaller than 2 GiB. Lower --record-bytes or --batch-bytes.".to_owned());
+        }
+        let spare = f64::from(input.replicas > 1);
+        let limits = limits(input, &demand, spare);
+        let tightest = limits.iter().fold(&limits[0], |most, it| if it.brokers() > most.brokers() { it } else { most });
+        let (brokers, limited_by) = (tightest.brokers(), tightest.resource);
+        if brokers > BROKERS_MAX {
+            return Err(format!(
+                "This workload needs more than {BROKERS_MAX} brokers for its {limited_by}. \
+                 Check the units: a size without one is in bytes."
+            ));
+        }
+        let for_space = demand.storage / (input.disk_bytes * DISK_FILL);
+        let for_writes = demand.disk_writes / (input.disk_rate * UTILIZATION);
+        let serving_brokers = brokers - spare;
+        let cores = (demand.busy_cores / serving_brokers / UTILIZATION).ceil();
+        let page_cache = demand.disk_writes / brokers * input.lag_seconds;
+        let disks = (for_space.max(for_writes) / brokers).ceil();
+        // A replica lives on one disk, so every disk needs one.
+        let leaders = (demand.partitions() / brokers).max(disks / f64::from(input.replicas)).ceil();
+        Ok(Self {
+            input,
+            demand,
+            limits,
+            limited_by,
+            brokers,
+            serving_brokers,
+            partitions: leaders * brokers,
+            disks,
+            cores,
+            page_cache,
+            memory: BASE_MEMORY * (1.0 + cores) + page_cache,
+        })
+    }
+
+    /// The size of one replica, if the partitions are equal.
+    pub fn replica_bytes(&self) -> f64 {
+        self.demand.storage / self.partitions / f64::from(self.input.replicas)
+    }
+}

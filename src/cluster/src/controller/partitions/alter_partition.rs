@@ -1,0 +1,111 @@
+//! AlterPartition (KIP-497, 841, 903): a leader changes the ISR.
+
+use super::{contains_all, to_wire};
+use crate::controller::draft::Draft;
+use crate::controller::{Decision, LocalNode, check_broker_epoch, find_partition};
+use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
+use corelog_metadata::{LeaderRecoveryState, MetadataImage, PartitionRegistration};
+use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData as Proposal};
+use corelog_protocol::messages::alter_partition_response::{AlterPartitionResponse, PartitionData, TopicData};
+
+/// In place of a broker epoch: the leader does not know it.
+const ANY_EPOCH: i64 = -1;
+
+/// Each partition succeeds or fails by itself.
+pub fn alter_partition(
+    image: &MetadataImage,
+    request: &AlterPartitionRequest,
+    node: LocalNode,
+) -> Decision<Result<AlterPartitionResponse, ErrorCode>> {
+    if let Err(error) = check_broker_epoch(image, request.broker_id, request.broker_epoch) {
+        return Decision::unchanged(Err(error));
+    }
+    let mut draft = Draft::new(image, node);
+    let mut response = AlterPartitionResponse::default();
+    for topic in &request.topics {
+        let results = topic.partitions.iter().map(|proposal| {
+            let id = TopicIdPartition { topic_id: topic.topic_id, partition: proposal.partition_index };
+            alter(&mut draft, BrokerId(request.broker_id), id, proposal).unwrap_or_else(|error| PartitionData {
+                partition_index: id.partition,
+                error_code: error.code(),
+                ..Default::default()
+            })
+        });
+        let partitions = results.collect();
+        response.topics.push(TopicData { topic_id: topic.topic_id, partitions, ..Default::default() });
+    }
+    draft.finish(Ok(response))
+}
+
+fn alter(
+    draft: &mut Draft,
+    sender: BrokerId,
+    id: TopicIdPartition,
+    proposal: &Proposal,
+) -> Result<PartitionData, ErrorCode> {
+    let partition = find_partition(draft.image(), id)?;
+    check_epochs(partition, sender, proposal)?;
+    let isr = check_isr(draft.image(), partition, proposal)?;
+    draft.change_partition(id, |change| {
+        change.target.isr = isr;
+        change.target.recovery = LeaderRecoveryState::of(proposal.leader_recovery_state);
+    });
+    let partition = find_partition(draft.image(), id)?;
+    // The new ISR completed a reassignment that removes the sender.
+    if partition.leader != sender {
+        return Err(ErrorCode::NewLeaderElected);
+    }
+    Ok(PartitionData {
+        partition_index: id.partition,
+        error_code: ErrorCode::None.code(),
+        leader_id: sender.0,
+        leader_epoch: partition.leader_epoch.0,
+        isr: to_wire(&partition.isr),
+        leader_recovery_state: partition.recovery.id(),
+        partition_epoch: partition.partition_epoch.0,
+    })
+}
+
+fn check_epochs(partition: &PartitionRegistration, sender: BrokerId, proposal: &Proposal) -> Result<(), ErrorCode> {
+    let (leader_epoch, partition_epoch) = (partition.leader_epoch.0, partition.partition_epoch.0);
+    if proposal.leader_epoch > leader_epoch || proposal.partition_epoch > partition_epoch {
+        // Only a newer controller can have given out these epochs.
+        Err(ErrorCode::NotController)
+    } else if proposal.leader_epoch < leader_epoch {
+        Err(ErrorCode::FencedLeaderEpoch)
+    } else if sender != partition.leader {
+        Err(ErrorCode::InvalidRequest)
+    } else if proposal.partition_epoch < partition_epoch {
+        Err(ErrorCode::InvalidUpdateVersion)
+    } else {
+        Ok(())
+    }
+}
+
+fn check_isr(
+    image: &MetadataImage,
+    partition: &PartitionRegistration,
+    proposal: &Proposal,
+) -> Result<Vec<BrokerId>, ErrorCode> {
+    let with_epochs = proposal.new_isr_with_epochs.iter().map(|member| (member.broker_id, member.broker_epoch));
+    let mut members = proposal.new_isr.iter().map(|id| (*id, ANY_EPOCH)).chain(with_epochs);
+    let isr: Vec<BrokerId> = members.clone().map(|(id, _)| BrokerId(id)).collect();
+    let is_recovery_valid = match proposal.leader_recovery_state {
+        0 => true,
+        1 => partition.recovery == LeaderRecoveryState::Recovering && isr.len() == 1,
+        _ => false,
+    };
+    let is_valid = is_recovery_valid
+        && isr.contains(&partition.leader)
+        && contains_all(&partition.replicas, &isr)
+        && isr.iter().enumerate().all(|(at, id)| !isr[..at].contains(id));
+    if !is_valid {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    // A member that restarted since its last fetch may have lost what it fetched.
+    let is_eligible = |(id, epoch)| {
+        let broker = image.broker(BrokerId(id));
+        broker.is_some_and(|broker| broker.is_active() && [ANY_EPOCH, broker.epoch].contains(&epoch))
+    };
+    if members.all(is_eligible) { Ok(isr) } else { Err(ErrorCode::IneligibleReplica) }
+}

@@ -1,0 +1,103 @@
+//! AlterPartitionReassignments (KIP-455): starts and cancels moves of replicas. An ISR change completes them.
+
+use super::change::Election;
+use super::without;
+use crate::controller::draft::Draft;
+use crate::controller::topics::placement::check_manual_assignment;
+use crate::controller::{Decision, LocalNode, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
+use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
+use corelog_metadata::{MetadataImage, PartitionRegistration};
+use corelog_protocol::messages::alter_partition_reassignments_request::*;
+use corelog_protocol::messages::alter_partition_reassignments_response::*;
+
+/// Each partition succeeds or fails by itself.
+pub fn alter_partition_reassignments(
+    image: &MetadataImage,
+    request: &AlterPartitionReassignmentsRequest,
+    node: LocalNode,
+) -> Decision<AlterPartitionReassignmentsResponse> {
+    let allow_replication_factor_change = request.allow_replication_factor_change;
+    let mut draft = Draft::new(image, node);
+    let mut responses = Vec::new();
+    for topic in &request.topics {
+        let results = topic.partitions.iter().map(|wanted| {
+            let refusal = alter(&mut draft, &topic.name, wanted, allow_replication_factor_change).err();
+            ReassignablePartitionResponse {
+                partition_index: wanted.partition_index,
+                error_code: refusal.as_ref().map_or(ErrorCode::None, |refusal| refusal.code).code(),
+                error_message: refusal.as_ref().and_then(Refusal::text),
+            }
+        });
+        responses.push(ReassignableTopicResponse { name: topic.name.clone(), partitions: results.collect() });
+    }
+    draft.finish(AlterPartitionReassignmentsResponse {
+        responses,
+        allow_replication_factor_change,
+        error_message: None,
+        ..Default::default()
+    })
+}
+
+fn invalid(text: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+}
+
+fn alter(draft: &mut Draft, name: &str, wanted: &ReassignablePartition, may_resize: bool) -> Result<(), Refusal> {
+    let index = wanted.partition_index;
+    let unknown = |what| Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("Unable to find {what}."));
+    let topic = draft.image().topic_by_name(name).ok_or_else(|| unknown(format!("a topic named {name}")))?;
+    let current = topic.partition(index).ok_or_else(|| unknown(format!("partition {name}:{index}")))?.clone();
+    let id = TopicIdPartition { topic_id: topic.id, partition: index };
+    if draft.record_count() >= RECORDS_PER_REQUEST_MAX {
+        return Err(Refusal::too_many_records());
+    }
+    let Some(replicas) = &wanted.replicas else { return cancel(draft, name, id, &current) };
+    check_manual_assignment(draft.image(), replicas, None).map_err(invalid)?;
+    let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
+    if draft.node.mode == Mode::Standalone {
+        // kafka-reassign-partitions names the current replicas before it moves logs between directories.
+        let text = "This node stands alone: its partitions cannot move to other brokers.";
+        return if replicas == current.replicas { Ok(()) } else { Err(invalid(text)) };
+    }
+    let factor = without(&current.replicas, &current.removing_replicas).len();
+    if !may_resize && factor != replicas.len() {
+        let text = format!("The replication factor is changed from {factor} to {}", replicas.len());
+        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+    }
+    draft.change_partition(id, |change| {
+        change.election = Election::Clean;
+        let target = &mut change.target;
+        // A replica that an unfinished reassignment added has still to catch up.
+        target.adding_replicas = without(&replicas, &without(&current.replicas, &current.adding_replicas));
+        target.adding_replicas.sort();
+        target.removing_replicas = without(&current.replicas, &replicas);
+        target.removing_replicas.sort();
+        target.replicas = [&replicas[..], &target.removing_replicas].concat();
+    });
+    Ok(())
+}
+
+fn cancel(draft: &mut Draft, name: &str, id: TopicIdPartition, current: &PartitionRegistration) -> Result<(), Refusal> {
+    if !current.is_reassigning() {
+        return Err(ErrorCode::NoReassignmentInProgress.into());
+    }
+    let replicas = without(&current.replicas, &current.adding_replicas);
+    let mut isr = without(&current.isr, &current.adding_replicas);
+    if isr.is_empty() {
+        let available = replicas.iter().find(|id| draft.image().broker(**id).is_some_and(|broker| broker.is_active()));
+        let next = available.or(replicas.first()).filter(|_| draft.allows_unclean_election(name));
+        isr.push(*next.ok_or_else(|| {
+            invalid(format!(
+                "Unable to revert partition assignment for {name}:{} because it would require an unclean leader \
+                 election.",
+                id.partition
+            ))
+        })?);
+    }
+    draft.change_partition(id, |change| {
+        (change.target.replicas, change.target.isr) = (replicas, isr);
+        change.target.adding_replicas.clear();
+        change.target.removing_replicas.clear();
+    });
+    Ok(())
+}

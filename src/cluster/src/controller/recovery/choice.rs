@@ -1,0 +1,169 @@
+//! Which replica of one partition without a leader is elected, and who has to be waited for first.
+
+use corelog_base::{BrokerId, LeaderEpoch, Offset};
+use std::time::Duration;
+
+const FOREVER: Duration = Duration::MAX;
+
+/// Where a replica's log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// Of the last record. Unknown if there is none, as when retention has deleted all.
+    pub epoch: LeaderEpoch,
+    pub offset: Offset,
+}
+
+impl LogEnd {
+    /// A leader begins with all committed records, so a later epoch beats a longer log.
+    fn is_ahead_of(self, other: Self) -> bool {
+        if self.epoch.0 < 0 || other.epoch.0 < 0 {
+            return (self.offset, self.epoch) > (other.offset, other.epoch);
+        }
+        (self.epoch, self.offset) > (other.epoch, other.offset)
+    }
+}
+
+/// What the controller knows about a replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Log {
+    Reported(LogEnd),
+    /// The broker has answered that it cannot open the log.
+    Unreadable,
+    /// The broker is active and has not answered yet.
+    Asked,
+    /// The broker sends heartbeats, but is fenced or shuts down.
+    Starting,
+    /// The broker has no session.
+    Away,
+    /// The broker, active or not, is Apache Kafka or an older corelog.
+    NeverReported,
+}
+
+/// Whether a replica had all committed records when the partition lost its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It had, and it is the one that Kafka would wait for.
+    Eligible,
+    /// It had, but may have lost some since.
+    LastKnown,
+    /// The metadata does not say so.
+    Other,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Replica {
+    pub id: BrokerId,
+    pub log: Log,
+    pub standing: Standing,
+    pub can_lead: bool,
+    /// Its broker failed together with the partition's last one. It may then be complete although it left the ISR
+    /// first. `None` where this controller did not see the failure.
+    pub failed_in_outage: Option<bool>,
+}
+
+impl Replica {
+    fn was_complete(&self) -> bool {
+        self.standing != Standing::Other
+    }
+
+    fn has_records(&self) -> bool {
+        matches!(self.log, Log::Reported(end) if end.offset > Offset::ZERO)
+    }
+}
+
+/// The limits of the waits that have one.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// For a replica that may be ahead, although the metadata does not say so.
+    pub recovery: Duration,
+    /// For a log that cannot be opened: the cause may pass.
+    pub unreadable: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Elect(BrokerId),
+    /// No timeout ends the wait for these.
+    Blocked(Vec<BrokerId>),
+    /// These have time left to report.
+    Wait(Vec<BrokerId>),
+}
+
+/// Of equal logs, the first in the order of the assignment.
+fn longest<'a>(replicas: impl Iterator<Item = &'a Replica> + Clone) -> Option<(&'a Replica, LogEnd)> {
+    let reported = replicas.filter_map(|replica| match replica.log {
+        Log::Reported(end) => Some((replica, end)),
+        _ => None,
+    });
+    let better =
+        |best: (&'a Replica, LogEnd), next: (&'a Replica, LogEnd)| if next.1.is_ahead_of(best.1) { next } else { best };
+    // Logs with an epoch come first: among mixed ones the order is not transitive.
+    let with_epoch = reported.clone().filter(|(_, end)| end.epoch.0 >= 0);
+    with_epoch.chain(reported.filter(|(_, end)| end.epoch.0 < 0)).reduce(better)
+}
+
+/// The best of the replicas that can lead now. A log of unknown length comes before an empty one, and before one that
+/// was behind if its own replica was not.
+pub fn best_live(replicas: &[Replica]) -> Option<&Replica> {
+    let live = || replicas.iter().filter(|replica| replica.can_lead);
+    let unknown = || live().filter(|replica| matches!(replica.log, Log::Asked | Log::NeverReported));
+    let longest = longest(live()).map(|(replica, _)| replica);
+    let has_complete_report = live().any(|replica| replica.was_complete() && replica.has_records());
+    let complete_unknown = unknown().find(|replica| replica.was_complete() && !has_complete_report);
+    complete_unknown.or(longest.filter(|replica| replica.has_records())).or_else(|| unknown().next()).or(longest)
+}
+
+/// `waited` is the time since the verdict was last `Blocked`.
+pub fn decide(replicas: &[Replica], allows_unclean: bool, waited: Duration, timeouts: Timeouts) -> Verdict {
+    let best = best_live(replicas);
+    let patience = |replica: &Replica| match best {
+        _ if !allows_unclean => safe_patience(replica, replicas, best, timeouts),
+        Some(best) => unclean_patience(replica, best, timeouts),
+        None => FOREVER,
+    };
+    let awaited = |is_long: &dyn Fn(Duration) -> bool| -> Vec<BrokerId> {
+        replicas.iter().filter(|replica| is_long(patience(replica))).map(|replica| replica.id).collect()
+    };
+    let blocking = awaited(&|patience| patience == FOREVER);
+    let Some(best) = best.filter(|_| blocking.is_empty()) else { return Verdict::Blocked(blocking) };
+    let awaited = awaited(&|patience| patience > waited);
+    if awaited.is_empty() { Verdict::Elect(best.id) } else { Verdict::Wait(awaited) }
+}
+
+/// How long an election that must lose nothing waits for `replica`.
+fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, timeouts: Timeouts) -> Duration {
+    let has_complete_report = all.iter().any(|other| other.was_complete() && other.has_records());
+    let is_trusted = |best: &Replica| best.has_records() || (best.log == Log::NeverReported && best.was_complete());
+    // Until those that were complete have reported, the others' logs may turn out not to matter.
+    let all_complete_answered =
+        || all.iter().all(|other| !other.was_complete() || matches!(other.log, Log::Reported(_) | Log::Unreadable));
+    match replica.log {
+        Log::Reported(_) | Log::NeverReported if replica.can_lead => Duration::ZERO,
+        Log::Reported(end) => {
+            let best_end = longest(all.iter().filter(|other| other.can_lead)).map(|(_, end)| end);
+            if best_end.is_none_or(|best| end.is_ahead_of(best)) { FOREVER } else { Duration::ZERO }
+        }
+        Log::NeverReported if replica.standing == Standing::Eligible => FOREVER,
+        Log::NeverReported if replica.was_complete() && !has_complete_report => FOREVER,
+        Log::Unreadable if replica.was_complete() && has_complete_report => timeouts.unreadable,
+        Log::Unreadable | Log::Asked | Log::Starting | Log::Away if replica.was_complete() => FOREVER,
+        // An empty log may be a new one, so any other replica may have more.
+        _ if !best.is_some_and(is_trusted) && all_complete_answered() => FOREVER,
+        Log::Asked | Log::Starting if replica.failed_in_outage == Some(true) => FOREVER,
+        Log::Asked | Log::Starting => timeouts.recovery,
+        Log::Away if replica.failed_in_outage != Some(false) => timeouts.recovery,
+        Log::Away | Log::Unreadable | Log::NeverReported => Duration::ZERO,
+    }
+}
+
+/// With `unclean.leader.election.enable`, only an outage or an empty log is a reason to wait for a broker that is not live.
+fn unclean_patience(replica: &Replica, best: &Replica, timeouts: Timeouts) -> Duration {
+    let is_empty = matches!(best.log, Log::Reported(_)) && !best.has_records();
+    let failed_together = best.failed_in_outage == Some(true) && replica.failed_in_outage == Some(true);
+    match replica.log {
+        Log::Asked => timeouts.recovery,
+        Log::Starting if is_empty || failed_together => timeouts.recovery,
+        Log::Away if is_empty && failed_together => timeouts.recovery,
+        _ => Duration::ZERO,
+    }
+}

@@ -1,0 +1,168 @@
+//! CreateAcls and DeleteAcls (`AclApis`, `AclControlManager`).
+
+use crate::controller::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
+use corelog_base::{ErrorCode, Uuid};
+use corelog_protocol::messages::RemoveAccessControlEntryRecord;
+use corelog_security::acl::{
+    ANY, Acl, AclFilter, AclsImage, CLUSTER_NAME, MATCH, Operation, PatternType, Permission, ResourceType,
+};
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+/// Bounds the search: each filter is compared with every ACL.
+const FILTERS_MAX: usize = RECORDS_PER_REQUEST_MAX;
+/// Bounds the response, which lists an ACL once for each filter that matches it.
+const MATCHES_MAX: usize = 10 * RECORDS_PER_REQUEST_MAX;
+
+/// The ACLs that one filter matches, with their ids.
+pub type AclMatches = Result<Vec<(Uuid, Arc<Acl>)>, Refusal>;
+
+/// One result for each of `wanted`. An ACL that exists already is a success without a record.
+pub fn create_acls(
+    existing: &AclsImage,
+    wanted: &[Acl],
+    random: &mut dyn FnMut() -> [u8; 16],
+) -> Decision<Vec<Result<(), Refusal>>> {
+    // Kafka fails the whole request in this way.
+    if wanted.iter().any(has_filter_code) {
+        return Decision::unchanged(vec![Err(ErrorCode::UnknownServerError.into()); wanted.len()]);
+    }
+    let response: Vec<_> = wanted.iter().map(validate).collect();
+    let mut seen = HashSet::new();
+    let valid = wanted.iter().zip(&response).filter(|(_, result)| result.is_ok()).map(|(acl, _)| acl);
+    let new = valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl));
+    let new: Vec<_> = new.take(RECORDS_PER_REQUEST_MAX + 1).collect();
+    if new.len() > RECORDS_PER_REQUEST_MAX {
+        let refusal = Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.");
+        return Decision::unchanged(response.into_iter().map(|result| result.and(Err(refusal.clone()))).collect());
+    }
+    let ids = std::iter::repeat_with(random).filter_map(Uuid::from_random).filter(|id| existing.get(*id).is_none());
+    Decision { records: new.into_iter().zip(ids).map(|(acl, id)| acl.record(id).into()).collect(), response }
+}
+
+fn has_filter_code(acl: &Acl) -> bool {
+    [acl.resource_type, acl.pattern_type, acl.operation, acl.permission].contains(&ANY) || acl.pattern_type == MATCH
+}
+
+fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, message)
+}
+
+fn validate(acl: &Acl) -> Result<(), Refusal> {
+    if acl.resource_type == ResourceType::Cluster.code() && &*acl.resource_name != CLUSTER_NAME {
+        return Err(invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")));
+    }
+    if acl.resource_name.is_empty() {
+        return Err(invalid("Invalid empty resource name"));
+    }
+    let unknown = |element: &str| invalid(format!("Invalid {element} UNKNOWN"));
+    ResourceType::from_code(acl.resource_type).ok_or_else(|| unknown("resourceType"))?;
+    PatternType::from_code(acl.pattern_type).ok_or_else(|| unknown("patternType"))?;
+    Operation::from_code(acl.operation).ok_or_else(|| unknown("operation"))?;
+    Permission::from_code(acl.permission).ok_or_else(|| unknown("permissionType"))?;
+    if !acl.principal.contains(':') {
+        // Cut, so that the message fits a string of the protocol.
+        return Err(invalid(format!(
+            "Could not parse principal from `{:.1000}` (no colon is present separating the principal type from the \
+             principal name)",
+            acl.principal
+        )));
+    }
+    Ok(())
+}
+
+/// What each filter would delete. Reads every ACL, so it is run on the blocking pool.
+///
+/// # Errors
+/// The request as a whole is too large.
+pub fn find_acls_to_delete(acls: &AclsImage, filters: &[AclFilter]) -> Result<Vec<AclMatches>, Refusal> {
+    if filters.len() > FILTERS_MAX {
+        return Err(invalid(format!("Cannot use more than {FILTERS_MAX} filters in a single delete operation.")));
+    }
+    let mut results: Vec<AclMatches> =
+        filters.iter().map(|filter| filter.validate().map(|()| Vec::new()).map_err(invalid)).collect();
+    let (mut distinct, mut matches) = (0, 0);
+    for (id, acl) in acls.iter() {
+        let before = matches;
+        for (filter, result) in filters.iter().zip(&mut results) {
+            if let Ok(found) = result
+                && filter.matches(acl)
+            {
+                found.push((id, acl.clone()));
+                matches += 1;
+            }
+        }
+        distinct += usize::from(matches > before);
+        if distinct > RECORDS_PER_REQUEST_MAX || matches > MATCHES_MAX {
+            let max = RECORDS_PER_REQUEST_MAX;
+            return Err(invalid(format!("Cannot remove more than {max} acls in a single delete operation.")));
+        }
+    }
+    Ok(results)
+}
+
+/// Deletes what [`find_acls_to_delete`] found. What another request has deleted since is left out: Kafka cannot replay
+/// the removal of an ACL that does not exist.
+pub fn delete_acls(existing: &AclsImage, mut found: Vec<AclMatches>) -> Decision<Vec<AclMatches>> {
+    found.iter_mut().flatten().for_each(|matches| matches.retain(|(id, _)| existing.get(*id).is_some()));
+    let ids: BTreeSet<Uuid> = found.iter().flatten().flatten().map(|(id, _)| *id).collect();
+    let records = ids.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into()).collect();
+    Decision { records, response: found }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EVERYTHING: AclFilter = AclFilter {
+        resource_type: ANY,
+        resource_name: None,
+        pattern_type: ANY,
+        principal: None,
+        host: None,
+        operation: ANY,
+        permission: ANY,
+    };
+
+    fn acl(number: usize) -> Acl {
+        Acl {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: number.to_string().into(),
+            pattern_type: PatternType::Literal.code(),
+            principal: "User:a".into(),
+            host: "*".into(),
+            operation: Operation::Read.code(),
+            permission: Permission::Allow.code(),
+        }
+    }
+
+    fn image(count: usize) -> AclsImage {
+        let mut image = AclsImage::default();
+        (0..count).for_each(|number| image.insert(Uuid((number as u128).to_be_bytes()), acl(number)));
+        image
+    }
+
+    #[test]
+    fn an_acl_is_written_once() {
+        let decision = create_acls(&image(1), &[acl(0), acl(1), acl(1)], &mut rand::random);
+        assert_eq!((decision.records.len(), decision.response), (1, vec![Ok(()); 3]));
+    }
+
+    #[test]
+    fn an_acl_is_removed_once_although_filters_and_requests_overlap() {
+        let found = find_acls_to_delete(&image(3), &[EVERYTHING; 2]).unwrap();
+        assert_eq!(delete_acls(&image(2), found).records.len(), 2);
+    }
+
+    #[test]
+    fn requests_are_bounded() {
+        let max = RECORDS_PER_REQUEST_MAX;
+        let wanted: Vec<_> = (0..=max).map(acl).collect();
+        assert_eq!(create_acls(&image(1), &wanted, &mut rand::random).records.len(), max);
+        assert_eq!(create_acls(&image(0), &wanted, &mut rand::random).records.len(), 0);
+        let fits = |acls, filters| find_acls_to_delete(&image(acls), &vec![EVERYTHING; filters]).is_ok();
+        assert!(fits(max, 1) && !fits(max + 1, 1));
+        assert!(fits(0, FILTERS_MAX) && !fits(0, FILTERS_MAX + 1));
+        assert!(fits(100, MATCHES_MAX / 100) && !fits(101, MATCHES_MAX / 100));
+    }
+}

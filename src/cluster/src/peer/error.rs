@@ -1,0 +1,100 @@
+//! Why a request to another node got no response.
+
+use super::Node;
+use corelog_base::BrokerId;
+use corelog_protocol::{ApiKey, DecodeError, EncodeError};
+use corelog_security::tls;
+use std::time::Duration;
+use std::{fmt, io};
+
+/// A request without a response. The node may have executed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerError {
+    /// `None` where there was no node to ask.
+    pub node: Option<Node>,
+    /// What went wrong.
+    pub cause: Cause,
+}
+
+/// What went wrong.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// No active controller is known.
+    NoController,
+    /// The node is no longer the active controller.
+    NotController,
+    /// The broker is not registered, or lacks the inter-broker listener.
+    UnknownBroker(BrokerId),
+    /// The name has no address, or nobody accepts there.
+    Connect(String),
+    /// The connection broke.
+    Disconnected(String),
+    /// The deadline passed.
+    TimedOut(Duration),
+    /// The TLS handshake or the SASL login failed.
+    Authentication(String),
+    /// The node supports no version of the API that this broker can send.
+    UnsupportedVersion(ApiKey),
+    /// The request cannot be expressed in the negotiated version.
+    InvalidRequest(String),
+    /// What came back is not the response.
+    InvalidResponse(String),
+}
+
+impl PeerError {
+    /// An error in talking to `node`.
+    pub fn new(node: &Node, cause: Cause) -> Self {
+        Self { node: Some(node.clone()), cause }
+    }
+
+    /// False where sending the same request again soon would fail in the same way.
+    pub fn is_retriable(&self) -> bool {
+        !matches!(self.cause, Cause::Authentication(_) | Cause::UnsupportedVersion(_) | Cause::InvalidRequest(_))
+    }
+}
+
+impl fmt::Display for PeerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(node) = &self.node {
+            write!(f, "{node}: ")?;
+        }
+        match &self.cause {
+            Cause::NoController => f.write_str("no active controller is known"),
+            Cause::NotController => f.write_str("not the active controller"),
+            Cause::UnknownBroker(id) => {
+                write!(f, "broker {} is not registered with the listener of inter.broker.listener.name", id.0)
+            }
+            Cause::Connect(why) => write!(f, "cannot connect: {why}"),
+            Cause::Disconnected(why) => write!(f, "disconnected: {why}"),
+            Cause::TimedOut(after) => write!(f, "no response within {} ms", after.as_millis()),
+            Cause::Authentication(why) => write!(f, "authentication failed: {why}"),
+            Cause::UnsupportedVersion(api) => write!(f, "the listener supports no usable version of {api}"),
+            Cause::InvalidRequest(why) => write!(f, "cannot encode the request: {why}"),
+            Cause::InvalidResponse(why) => write!(f, "invalid response: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for PeerError {}
+
+impl From<io::Error> for Cause {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            // With TLS 1.3 a refused client certificate shows only at the first response.
+            io::ErrorKind::InvalidData => Self::Authentication(format!("TLS: {error}{}", tls::advice(&error))),
+            _ => Self::Disconnected(error.to_string()),
+        }
+    }
+}
+
+impl From<EncodeError> for Cause {
+    fn from(error: EncodeError) -> Self {
+        Self::InvalidRequest(error.to_string())
+    }
+}
+
+impl From<DecodeError> for Cause {
+    fn from(error: DecodeError) -> Self {
+        Self::InvalidResponse(error.to_string())
+    }
+}

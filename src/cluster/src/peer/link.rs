@@ -1,0 +1,135 @@
+//! One open socket to a node: framing, correlation ids, and the versions that the node supports.
+
+use super::error::Cause;
+use bytes::Bytes;
+use corelog_base::ErrorCode;
+use corelog_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use corelog_protocol::{ApiKey, Decoder, Encoder, Message, Request, Str};
+use corelog_security::transport::Transport;
+use corelog_security::transport::frame::{Assembler, BadSize, SIZE_BYTES, Step};
+use futures_lite::future;
+use zeroize::Zeroizing;
+
+/// From this size on a response is received straight into a buffer of its own.
+const LARGE_RESPONSE_BYTES: usize = 32 << 10;
+/// Until the node has shown that it speaks Kafka's protocol. Text and TLS records, read as a size, are far larger.
+const FIRST_RESPONSE_BYTES_MAX: i32 = 1 << 20;
+/// Receive buffers of the ring that a slowly arriving response may hold.
+const CHUNKS_HELD_MAX: usize = 4;
+/// The newest version that every KRaft node supports.
+const API_VERSIONS_VERSION: i16 = 3;
+
+/// Unusable after an error or a dropped exchange.
+pub(super) struct Link {
+    transport: Transport,
+    assembler: Assembler,
+    client_id: Str,
+    correlation_id: i32,
+    supported: ApiVersionsResponse,
+}
+
+impl Link {
+    /// Asks the node for its versions.
+    pub(super) async fn negotiate(transport: Transport, client_id: Str) -> Result<Self, Cause> {
+        let assembler = Assembler::new(FIRST_RESPONSE_BYTES_MAX, LARGE_RESPONSE_BYTES);
+        let mut link = Self { transport, assembler, client_id, correlation_id: 0, supported: Default::default() };
+        link.supported = link.exchange(&api_versions_request(), API_VERSIONS_VERSION).await?;
+        if ErrorCode::from_code(link.supported.error_code) != Some(ErrorCode::None) {
+            return Err(Cause::UnsupportedVersion(ApiKey::ApiVersions));
+        }
+        // A fetch returns its first batch whatever its size. Memory is taken as the bytes arrive.
+        link.assembler.allow_sizes(1..=i32::MAX);
+        Ok(link)
+    }
+
+    /// The highest version that both sides know.
+    pub(super) fn version(&self, api: ApiKey) -> Result<i16, Cause> {
+        let ours = api.codec_versions();
+        let theirs = self.supported.api_keys.iter().find(|theirs| theirs.api_key == api as i16);
+        let common = theirs.map(|theirs| theirs.min_version.max(*ours.start())..=theirs.max_version.min(*ours.end()));
+        common.and_then(Iterator::max).ok_or(Cause::UnsupportedVersion(api))
+    }
+
+    /// True during the first request after ApiVersions, at which a SASL listener drops a client without a login.
+    pub(super) fn is_new(&self) -> bool {
+        self.correlation_id <= 2
+    }
+
+    /// True where the node has closed the idle connection, or has sent something unasked.
+    pub(super) async fn is_broken(&self) -> bool {
+        self.assembler.chunks() > 0 || future::poll_once(self.transport.recv()).await.is_some()
+    }
+
+    pub(super) async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Cause> {
+        let mut frame = self.begin_frame(R::API, version, request.size(version)?)?;
+        request.encode(&mut frame, version)?;
+        let mut frame = frame.into_bytes()?;
+        if R::API == ApiKey::SaslAuthenticate {
+            frame = Bytes::from_owner(Zeroizing::new(Vec::from(frame)));
+        }
+        let mut body = self.round_trip(frame, R::API.response_header_version(version)).await?;
+        Ok(R::Response::decode(&mut body, version)?)
+    }
+
+    fn begin_frame(&mut self, api: ApiKey, version: i16, body_bytes: usize) -> Result<Encoder, Cause> {
+        self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
+        let header = RequestHeader {
+            request_api_key: api as i16,
+            request_api_version: version,
+            correlation_id: self.correlation_id,
+            client_id: Some(self.client_id.clone()),
+        };
+        let header_version = api.request_header_version(version);
+        let size = header.size(header_version)? + body_bytes;
+        let mut frame = Encoder::with_capacity(SIZE_BYTES + size);
+        frame.i32(size.try_into().map_err(|_| Cause::InvalidRequest(format!("it has {size} bytes")))?);
+        header.encode(&mut frame, header_version)?;
+        Ok(frame)
+    }
+
+    async fn round_trip(&mut self, frame: Bytes, header_version: i16) -> Result<Decoder, Cause> {
+        self.transport.send(vec![frame]).await?;
+        let mut response = Decoder::new(self.receive().await?);
+        match ResponseHeader::decode(&mut response, header_version)?.correlation_id {
+            id if id == self.correlation_id => Ok(response),
+            id => Err(Cause::InvalidResponse(format!("correlation id {id} instead of {}", self.correlation_id))),
+        }
+    }
+
+    async fn receive(&mut self) -> Result<Bytes, Cause> {
+        loop {
+            match self.assembler.next_step().map_err(not_a_frame)? {
+                // A copy: callers keep parts of responses, which must not pin the ring's buffers.
+                Step::Frame(frame) => return Ok(Bytes::copy_from_slice(&frame)),
+                Step::Large { len, arrived } => return Ok(self.transport.recv_exact(len, arrived).await?),
+                Step::NeedMore if self.assembler.chunks() >= CHUNKS_HELD_MAX => self.assembler.compact(),
+                Step::NeedMore => {}
+            }
+            match self.transport.recv().await? {
+                chunk if chunk.is_empty() => return Err(Cause::Disconnected("closed by the node".into())),
+                chunk => self.assembler.push(chunk),
+            }
+        }
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.transport.shutdown();
+    }
+}
+
+/// How this broker introduces itself.
+pub fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: Str::from_static("corelog"),
+        client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+    }
+}
+
+fn not_a_frame(bad: BadSize) -> Cause {
+    Cause::InvalidResponse(match bad.size.to_be_bytes() {
+        [0x15, 3, ..] => "a TLS alert; check the listener's protocol in listener.security.protocol.map".into(),
+        _ => format!("{bad}; is this the port of a Kafka listener?"),
+    })
+}

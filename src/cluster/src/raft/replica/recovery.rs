@@ -1,0 +1,127 @@
+//! A replica whose disk is empty or was restored. It may have forgotten votes and acknowledged records, so it neither
+//! votes nor acknowledges until the other voters have shown it what it could have promised (docs/RAFT.md).
+
+use super::outbox::Channel;
+use super::{Action, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    started_at: Instant,
+    /// The voters that have told their epoch, and when they were last asked.
+    surveyed: BTreeMap<BrokerId, Instant>,
+    /// The highest of those epochs. A forgotten vote cannot be in a later one.
+    surveyed_epoch: LeaderEpoch,
+    /// For each voter a position that its log did not exceed, at some time since the start.
+    log_ends: BTreeMap<BrokerId, LogPosition>,
+    /// Another node has had a leader, so the cluster is not new.
+    has_seen_history: bool,
+    /// The voters that cannot be probed: Kafka 3.9.
+    without_pre_vote: BTreeSet<BrokerId>,
+}
+
+impl Recovery {
+    pub fn new(started_at: Instant) -> Self {
+        Self { started_at, ..Self::default() }
+    }
+
+    pub fn note_log_end(&mut self, voter: BrokerId, end: LogPosition) {
+        self.has_seen_history |= end.offset > Offset::ZERO;
+        self.log_ends.insert(voter, end);
+    }
+}
+
+impl Replica {
+    /// An address in the log may belong to another node by now, and only a probe shows who answers.
+    fn surveys_by_probe(&self, voter: BrokerId) -> bool {
+        self.log.voters.is_some() && self.recovery.as_ref().is_some_and(|it| !it.without_pre_vote.contains(&voter))
+    }
+
+    pub(super) fn note_recovery_response(&mut self, channel: Channel, sent_at: Instant, response: &Response) {
+        let was_probe = matches!(channel, Channel::Survey(voter) if self.surveys_by_probe(voter));
+        let Some(recovery) = &mut self.recovery else { return };
+        recovery.has_seen_history |= response.leader.id.is_some();
+        let Channel::Survey(voter) = channel else { return };
+        if response.error == ErrorCode::UnsupportedVersion {
+            recovery.without_pre_vote.insert(voter);
+        } else if response.leader.epoch.0 >= 0 && (response.error.is_ok() || !was_probe) {
+            recovery.surveyed.insert(voter, sent_at);
+            recovery.surveyed_epoch = recovery.surveyed_epoch.max(response.leader.epoch);
+        }
+    }
+
+    /// From then on no candidacy can still count a forgotten vote.
+    fn old_elections_end(&self, recovery: &Recovery) -> Instant {
+        recovery.started_at.plus(self.config.election_timeout * 2)
+    }
+
+    /// Whether this replica is at or past every epoch in which a forgotten vote can matter. Before that its
+    /// acknowledgement could let a deposed leader commit.
+    pub(super) fn may_acknowledge(&self) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        let voters = self.voters();
+        let asked_at = || voters.except(self.key().id).map(|voter| recovery.surveyed.get(&voter.key.id));
+        let late = asked_at().flatten().filter(|at| **at >= self.old_elections_end(recovery)).count();
+        // All of the others, or enough to include a member of every majority.
+        !voters.is_empty() && (asked_at().all(|at| at.is_some()) || late + voters.majority() > voters.len())
+    }
+
+    /// Whether only reaching the end of the leader's log is missing.
+    pub(super) fn recovers_at_log_end(&self) -> bool {
+        self.is_recovering() && (self.may_acknowledge() || self.voters().by_id(self.key().id).is_none())
+    }
+
+    /// Whether a vote in `epoch` is safe for a candidate, possibly this replica, whose log ends at `log_end`.
+    pub(super) fn recovery_allows_vote(&self, epoch: LeaderEpoch, log_end: LogPosition) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        let is_new_cluster = log_end.offset == Offset::ZERO && !recovery.has_seen_history;
+        let is_covered = |id| recovery.log_ends.get(&id).is_some_and(|end| *end <= log_end);
+        let has_best_log = self.voters().except(self.key().id).all(|voter| is_covered(voter.key.id));
+        is_new_cluster || (has_best_log && self.may_acknowledge() && epoch > recovery.surveyed_epoch)
+    }
+
+    /// A log that names this replica as the only voter may predate the other voters, or come from formatting with
+    /// `--standalone` again. So the bootstrap servers are asked first.
+    pub(super) fn recovery_allows_leading_alone(&mut self) -> bool {
+        let servers = self.config.bootstrap_servers.len();
+        let Some(recovery) = self.recovery.as_ref().filter(|_| servers > 0) else { return true };
+        if self.log.end().offset == Offset::ZERO {
+            let has_stood = self.election.vote.is_some_and(|vote| vote.matches(self.key()));
+            return self.failed_fetches >= servers && (self.election.epoch.0 == 0 || has_stood);
+        }
+        // Long enough for other voters to elect a leader, which this replica then follows.
+        let wait = self.config.fetch_timeout + self.config.election_timeout * 4;
+        self.timer.is_due(recovery.started_at.plus(wait)) && self.failed_fetches >= servers
+    }
+
+    /// Asks the other voters for their epochs with a probe or a fetch of epoch 0, which change nothing there.
+    pub(super) fn poll_survey(&mut self) {
+        if self.may_acknowledge() || self.stopping {
+            return;
+        }
+        let fetch = Fetch {
+            epoch: LeaderEpoch(0),
+            replica: ReplicaKey::ANONYMOUS,
+            log_end: LogPosition::default(),
+            high_watermark: None,
+            max_wait: Duration::ZERO,
+        };
+        for voter in self.voters().clone().except(self.key().id) {
+            let Some(recovery) = &self.recovery else { return };
+            let again_at = self.old_elections_end(recovery);
+            if recovery.surveyed.get(&voter.key.id).is_none_or(|at| *at < again_at && self.timer.is_due(again_at)) {
+                let by_probe = self.surveys_by_probe(voter.key.id);
+                let request = |replica: &Self| if by_probe { replica.probe(voter.key) } else { Request::Fetch(fetch) };
+                self.send_to_voter(Channel::Survey(voter.key.id), voter, request);
+            }
+        }
+    }
+
+    pub(super) fn finish_recovery(&mut self) {
+        if self.recovery.take().is_some() {
+            self.outbox.local(Action::Recovered);
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! A leader's view of its followers, for one leader epoch.
+//!
+//! The controller may elect any member of the ISR, and may have accepted a change whose response is still under way. So the
+//! high watermark waits for the members of both the committed and the proposed ISR.
+
+use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch};
+use corelog_metadata::PartitionRegistration;
+use std::time::Duration;
+
+/// The log end and start offset of a follower that has not fetched in this leader epoch.
+const UNKNOWN_OFFSET: Offset = Offset(-1);
+
+/// What a fetch says about the follower that sent it.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerFetch {
+    /// The follower.
+    pub id: BrokerId,
+    /// Its broker epoch, -1 before Fetch v15.
+    pub broker_epoch: i64,
+    /// Its log end offset.
+    pub offset: Offset,
+    /// Its log start offset.
+    pub log_start: Offset,
+    /// It may join the ISR: unfenced, not shutting down, and registered with this broker epoch.
+    pub eligible: bool,
+}
+
+/// How far one follower has come.
+#[derive(Clone, Debug)]
+pub struct FollowerProgress {
+    /// The follower.
+    pub id: BrokerId,
+    /// Its log end offset; -1 before its first fetch.
+    pub log_end: Offset,
+    /// Its log start offset; -1 before its first fetch.
+    pub log_start: Offset,
+    broker_epoch: i64,
+    /// When it last had all that the leader had.
+    caught_up_at: Instant,
+    /// The time of its previous fetch, and the leader's log end offset then.
+    previous_fetch: Option<(Instant, Offset)>,
+    /// It keeps pace and may join the ISR. The high watermark waits for it, or it would never be reached under load.
+    joining: bool,
+    /// While it lacks committed records: when its log end offset last changed.
+    progressed_at: Option<Instant>,
+}
+
+impl FollowerProgress {
+    fn new(id: BrokerId, now: Instant) -> Self {
+        let (log_end, log_start) = (UNKNOWN_OFFSET, UNKNOWN_OFFSET);
+        Self {
+            id,
+            log_end,
+            log_start,
+            broker_epoch: -1,
+            caught_up_at: now,
+            previous_fetch: None,
+            joining: false,
+            progressed_at: None,
+        }
+    }
+}
+
+/// A new ISR, as proposed to the controller in AlterPartition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IsrChange {
+    /// The proposing leader's epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The state that it changes.
+    pub partition_epoch: PartitionEpoch,
+    /// The members, each with the broker epoch it fetched with (KIP-903); -1 where unknown, and for the leader.
+    pub members: Vec<(BrokerId, i64)>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Isr {
+    leader: BrokerId,
+    leader_epoch: LeaderEpoch,
+    epoch_start: Offset,
+    partition_epoch: PartitionEpoch,
+    committed: Vec<BrokerId>,
+    proposed: Option<IsrChange>,
+    followers: Vec<FollowerProgress>,
+}
+
+impl Isr {
+    /// For the leader of `registration`, whose epoch begins at `epoch_start`.
+    pub fn new(registration: &PartitionRegistration, epoch_start: Offset, now: Instant) -> Self {
+        let mut isr = Self {
+            leader: registration.leader,
+            leader_epoch: registration.leader_epoch,
+            epoch_start,
+            partition_epoch: registration.partition_epoch,
+            committed: registration.isr.clone(),
+            proposed: None,
+            followers: Vec::new(),
+        };
+        isr.apply(registration, now);
+        isr
+    }
+
+    /// Takes a registration of the same leader epoch. The response to AlterPartition may have been ahead of it.
+    pub fn apply(&mut self, registration: &PartitionRegistration, now: Instant) {
+        self.followers.retain(|follower| registration.replicas.contains(&follower.id));
+        for &id in &registration.replicas {
+            if id != self.leader && self.follower(id).is_none() {
+                self.followers.push(FollowerProgress::new(id, now));
+            }
+        }
+        if registration.partition_epoch > self.partition_epoch {
+            self.commit(registration.isr.clone(), registration.partition_epoch);
+        }
+    }
+
+    /// Takes the controller's state. A proposal for an earlier partition epoch can no longer be accepted.
+    pub fn commit(&mut self, members: Vec<BrokerId>, partition_epoch: PartitionEpoch) {
+        let removed = |id| self.committed.contains(&id) && !members.contains(&id);
+        self.followers.iter_mut().filter(|follower| removed(follower.id)).for_each(|follower| follower.joining = false);
+        (self.committed, self.partition_epoch, self.proposed) = (members, partition_epoch, None);
+    }
+
+    /// The controller has certainly not accepted the proposal.
+    pub fn withdraw_proposal(&mut self) {
+        self.proposed = None;
+        self.followers.iter_mut().for_each(|follower| follower.joining = false);
+    }
+
+    /// The members that the controller is known to have.
+    pub fn committed(&self) -> &[BrokerId] {
+        &self.committed
+    }
+
+    /// The partition epoch of [`Self::committed`].
+    pub fn partition_epoch(&self) -> PartitionEpoch {
+        self.partition_epoch
+    }
+
+    /// The change whose outcome is not known yet.
+    pub fn proposed(&self) -> Option<&IsrChange> {
+        self.proposed.as_ref()
+    }
+
+    /// The first offset of this leader epoch. The previous leader may have committed everything before it.
+    pub fn epoch_start(&self) -> Offset {
+        self.epoch_start
+    }
+
+    /// Batches that were accepted before the election could not be written.
+    pub fn log_rolled_back(&mut self, log_end: Offset) {
+        self.epoch_start = self.epoch_start.min(log_end);
+    }
+
+    /// All replicas but the leader.
+    pub fn followers(&self) -> &[FollowerProgress] {
+        &self.followers
+    }
+
+    /// One of them.
+    pub fn follower(&self, id: BrokerId) -> Option<&FollowerProgress> {
+        self.followers.iter().find(|follower| follower.id == id)
+    }
+
+    /// Records a fetch from a log that does not diverge. True where that led to a proposal.
+    pub fn record_fetch(
+        &mut self,
+        fetch: FollowerFetch,
+        log_end: Offset,
+        high_watermark: Offset,
+        now: Instant,
+    ) -> bool {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else { return false };
+        let previous = follower.previous_fetch.replace((now, log_end));
+        let previous = previous.filter(|(_, end)| fetch.offset >= *end && follower.broker_epoch == fetch.broker_epoch);
+        let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
+        follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
+        follower.joining = fetch.eligible && caught_up_at.is_some();
+        let progressed_at = follower.progressed_at.filter(|_| follower.log_end == fetch.offset).unwrap_or(now);
+        follower.progressed_at = (fetch.offset < high_watermark).then_some(progressed_at);
+        (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
+        follower.broker_epoch = fetch.broker_epoch;
+        let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
+        if !fetch.eligible || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
+            return false;
+        }
+        // A new member gets the whole of replica.lag.time.max.ms.
+        follower.caught_up_at = now;
+        self.propose(self.committed.iter().copied().chain([fetch.id]).collect());
+        true
+    }
+
+    /// Proposes to remove the followers that are behind and have not caught up within `lag_max`. True where there are any.
+    pub fn remove_lagging(&mut self, log_end: Offset, lag_max: Duration, now: Instant) -> bool {
+        let is_late = |follower: &FollowerProgress| now.since(follower.caught_up_at) > lag_max;
+        self.followers.iter_mut().for_each(|follower| follower.joining &= !is_late(follower));
+        let lags = |id: &BrokerId| self.follower(*id).is_some_and(|it| it.log_end != log_end && is_late(it));
+        if self.proposed.is_some() || !self.committed.iter().any(lags) {
+            return false;
+        }
+        self.propose(self.committed.iter().copied().filter(|id| !lags(id)).collect());
+        true
+    }
+
+    /// False where [`Self::remove_lagging`] would change nothing, as in an idle partition.
+    pub fn has_lagging(&self, log_end: impl Fn() -> Offset, lag_max: Duration, now: Instant) -> bool {
+        let is_behind = |it: &FollowerProgress| it.joining || it.log_end != log_end();
+        self.followers.iter().any(|follower| now.since(follower.caught_up_at) > lag_max && is_behind(follower))
+    }
+
+    /// True where every in-sync follower has fetched `within` this time.
+    pub fn all_fetched(&self, within: Duration, now: Instant) -> bool {
+        let mut in_sync = self.followers.iter().filter(|follower| self.committed.contains(&follower.id));
+        in_sync.all(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
+    }
+
+    /// True where any follower has fetched `within` this time.
+    pub fn any_fetched(&self, within: Duration, now: Instant) -> bool {
+        self.followers.iter().any(|follower| follower.previous_fetch.is_some_and(|(at, _)| now.since(at) <= within))
+    }
+
+    /// The lowest log end offset among the followers that lack committed records and made progress `within` this time.
+    pub fn catching_up_from(&self, within: Duration, now: Instant) -> Option<Offset> {
+        let catching_up = self.followers.iter().filter(|it| it.progressed_at.is_some_and(|at| now.since(at) < within));
+        catching_up.map(|follower| follower.log_end).min()
+    }
+
+    /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.
+    pub fn update_eligibility(&mut self, eligible: impl Fn(BrokerId, i64) -> bool) {
+        self.followers.iter_mut().for_each(|it| it.joining = it.joining && eligible(it.id, it.broker_epoch));
+    }
+
+    fn propose(&mut self, members: Vec<BrokerId>) {
+        let members = members.into_iter().map(|id| (id, self.follower(id).map_or(-1, |it| it.broker_epoch))).collect();
+        self.proposed =
+            Some(IsrChange { leader_epoch: self.leader_epoch, partition_epoch: self.partition_epoch, members });
+    }
+
+    /// The offset that the leader, at `log_end`, and every follower that could be elected have reached.
+    pub fn replicated_offset(&self, log_end: Offset) -> Offset {
+        let is_proposed = |id| self.proposed.iter().flat_map(|change| &change.members).any(|member| member.0 == id);
+        let awaited =
+            self.followers.iter().filter(|it| it.joining || self.committed.contains(&it.id) || is_proposed(it.id));
+        awaited.fold(log_end, |offset, follower| offset.min(follower.log_end))
+    }
+
+    /// The in-sync follower among `candidates` that holds `offset` and is furthest ahead (KIP-392).
+    pub fn read_replica(&self, candidates: &[BrokerId], offset: Offset) -> Option<BrokerId> {
+        let in_sync = self.followers.iter().filter(|it| candidates.contains(&it.id) && self.committed.contains(&it.id));
+        let holding = in_sync.filter(|follower| (follower.log_start..=follower.log_end).contains(&offset));
+        holding.max_by_key(|follower| follower.log_end).map(|follower| follower.id)
+    }
+}

@@ -1,0 +1,266 @@
+//! When a replica that cannot do its job goes offline, and how it is repaired.
+//!
+//! A broker takes one replica offline by reporting it in the directory `LOST` (KIP-858). The controller then removes it from
+//! the ISR and does not elect it, until the broker reports the real directory again.
+
+use corelog_base::{BrokerId, Uuid};
+use corelog_metadata::{MetadataImage, PartitionRegistration};
+
+/// What is wrong with one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaFault {
+    /// The log cannot be opened for lack of space, descriptors or memory.
+    NoResources,
+    /// The log cannot be opened for another reason.
+    Unopened,
+    /// The log was closed because a file that it had to change is missing or malformed, or a truncation found no space.
+    Closed,
+    /// The log is open, but a segment is missing or corrupt.
+    Damaged,
+    /// The log has lost its end, and the controller may still take it for complete.
+    Incomplete,
+    /// A new log is being copied from the leader. The controller knows that it is behind.
+    Rebuilding,
+    /// The topic has tiered storage.
+    Tiered,
+}
+
+impl ReplicaFault {
+    /// Every fault.
+    pub const ALL: [Self; 7] = [
+        Self::NoResources,
+        Self::Unopened,
+        Self::Closed,
+        Self::Damaged,
+        Self::Incomplete,
+        Self::Rebuilding,
+        Self::Tiered,
+    ];
+
+    /// For health and metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoResources => "no_resources",
+            Self::Unopened => "unopened",
+            Self::Closed => "closed",
+            Self::Damaged => "damaged",
+            Self::Incomplete => "incomplete",
+            Self::Rebuilding => "rebuilding",
+            Self::Tiered => "tiered",
+        }
+    }
+
+    /// True where a shutdown must not count as clean: the next process would not know what the log lacks.
+    pub const fn forbids_clean_shutdown(self) -> bool {
+        matches!(self, Self::NoResources | Self::Unopened | Self::Closed | Self::Incomplete)
+    }
+}
+
+/// Who leads a partition, seen from one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Leader {
+    This,
+    Other,
+    None,
+}
+
+/// The next step towards a healthy replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// Try to open the log again.
+    Reopen,
+    /// The same, and replace a malformed `partition.metadata`: no other replica has all records.
+    RestoreTopicId,
+    /// Set the log aside and copy the leader's.
+    Rebuild,
+    /// Serve what is left: no other replica can take over.
+    ServeDamaged,
+    /// Close the log.
+    Close,
+    /// The controller no longer takes the log for complete, or there is no other replica.
+    Release,
+    /// The replica is in the ISR. The fault ends if it has caught up.
+    Finish,
+}
+
+/// One replica's place in the metadata.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaStanding<'a> {
+    partition: &'a PartitionRegistration,
+    node: BrokerId,
+    /// Another member of the ISR can be elected now.
+    has_successor: bool,
+}
+
+impl<'a> ReplicaStanding<'a> {
+    /// Of the replica of `partition` on `node`.
+    pub fn of(image: &MetadataImage, partition: &'a PartitionRegistration, node: BrokerId) -> Self {
+        let can_lead =
+            |id| image.broker(id).is_some_and(|it| it.is_active() && it.is_online(partition.directory_of(id)));
+        Self { partition, node, has_successor: partition.isr.iter().any(|id| *id != node && can_lead(*id)) }
+    }
+
+    fn leader(&self) -> Leader {
+        match self.partition.leader {
+            BrokerId::NONE => Leader::None,
+            leader if leader == self.node => Leader::This,
+            _ => Leader::Other,
+        }
+    }
+
+    fn is_offline(&self) -> bool {
+        self.partition.directory_of(self.node) == Uuid::LOST
+    }
+
+    fn is_in_isr(&self) -> bool {
+        self.partition.isr.contains(&self.node)
+    }
+
+    /// Another replica has all committed records. Its broker may be down.
+    fn has_complete_peer(&self) -> bool {
+        let mut complete = self.partition.isr.iter().chain(&self.partition.elr);
+        complete.any(|id| *id != self.node && self.partition.directory_of(*id) != Uuid::LOST)
+    }
+
+    /// Whether to report the replica as `LOST`. A last replica stays online while its log is open.
+    pub fn must_be_offline(&self, fault: Option<ReplicaFault>, is_dir_writable: bool) -> bool {
+        let gives_way = |without_leader: bool| match self.leader() {
+            Leader::Other => true,
+            Leader::This => self.has_successor,
+            Leader::None => without_leader,
+        };
+        match fault {
+            Some(
+                ReplicaFault::NoResources
+                | ReplicaFault::Unopened
+                | ReplicaFault::Closed
+                | ReplicaFault::Incomplete
+                | ReplicaFault::Tiered,
+            ) => true,
+            Some(ReplicaFault::Damaged) => gives_way(self.has_complete_peer()),
+            Some(ReplicaFault::Rebuilding) | None => !is_dir_writable && gives_way(false),
+        }
+    }
+
+    /// True where an offline replica has to be reported again, because a fetch in flight took it back into the ISR.
+    pub fn must_leave_isr(&self, fault: Option<ReplicaFault>) -> bool {
+        self.is_in_isr() && self.leader() != Leader::None && fault != Some(ReplicaFault::Incomplete)
+    }
+
+    /// True where an online replica has to be reported again. A Java controller holds the election for a report before it
+    /// applies the report's directory.
+    pub fn awaits_election(&self) -> bool {
+        self.leader() == Leader::None && self.partition.is_electable(self.node)
+    }
+
+    /// `is_tiered` is the topic's current setting.
+    pub fn next_repair(&self, fault: ReplicaFault, is_tiered: bool) -> Option<Repair> {
+        let can_rebuild = self.is_offline() && !self.is_in_isr() && self.leader() == Leader::Other;
+        let is_last = self.leader() == Leader::None && !self.has_complete_peer();
+        match fault {
+            ReplicaFault::Tiered if is_tiered => Some(Repair::Close),
+            ReplicaFault::Tiered | ReplicaFault::NoResources => Some(Repair::Reopen),
+            ReplicaFault::Unopened | ReplicaFault::Closed | ReplicaFault::Damaged if can_rebuild => {
+                Some(Repair::Rebuild)
+            }
+            ReplicaFault::Unopened if is_last => Some(Repair::RestoreTopicId),
+            ReplicaFault::Unopened => Some(Repair::Reopen),
+            // A shorter log must not go on in the same leader epoch.
+            ReplicaFault::Closed => (self.is_offline() && self.leader() == Leader::None).then_some(Repair::Reopen),
+            ReplicaFault::Damaged => {
+                (self.leader() == Leader::This && !self.has_successor).then_some(Repair::ServeDamaged)
+            }
+            ReplicaFault::Incomplete
+                if !self.partition.is_electable(self.node) || self.partition.replicas.len() == 1 =>
+            {
+                Some(Repair::Release)
+            }
+            // Going offline took it out of the ISR, so it has joined by fetching.
+            ReplicaFault::Incomplete => {
+                (self.is_offline() && self.is_in_isr() && self.leader() == Leader::Other).then_some(Repair::Finish)
+            }
+            ReplicaFault::Rebuilding => self.is_in_isr().then_some(Repair::Finish),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ReplicaFault::*;
+    use super::*;
+    use corelog_protocol::messages::PartitionRecord;
+
+    /// Replicas 1, 2 and 3.
+    fn partition(leader: i32, isr: &[i32], elr: &[i32], offline: &[i32]) -> PartitionRegistration {
+        let directory = |id: i32| if offline.contains(&id) { Uuid::LOST } else { Uuid([7; 16]) };
+        PartitionRegistration::of(&PartitionRecord {
+            leader,
+            replicas: vec![1, 2, 3],
+            isr: isr.to_vec(),
+            eligible_leader_replicas: Some(elr.to_vec()),
+            directories: (1..=3).map(directory).collect(),
+            ..Default::default()
+        })
+    }
+
+    fn first(partition: &PartitionRegistration) -> ReplicaStanding<'_> {
+        let is_successor = |id: &BrokerId| id.0 != 1 && partition.directory_of(*id) != Uuid::LOST;
+        ReplicaStanding { partition, node: BrokerId(1), has_successor: partition.isr.iter().any(is_successor) }
+    }
+
+    #[test]
+    fn a_replica_on_an_unwritable_disk_gives_way_unless_it_is_the_last() {
+        for (partition, is_offline) in [
+            (partition(1, &[1, 2, 3], &[], &[]), true),
+            (partition(2, &[1, 2], &[], &[]), true),
+            (partition(1, &[1], &[2], &[]), false),
+            (partition(1, &[1, 2], &[], &[2]), false),
+            (partition(-1, &[], &[1, 2], &[1, 2]), false),
+        ] {
+            assert_eq!(first(&partition).must_be_offline(None, false), is_offline, "{partition:?}");
+            assert!(!first(&partition).must_be_offline(None, true));
+        }
+    }
+
+    #[test]
+    fn a_damaged_replica_waits_for_a_complete_one_and_serves_where_there_is_none() {
+        let (waiting, last) = (partition(-1, &[], &[1, 2], &[]), partition(-1, &[], &[1, 2], &[1, 2]));
+        assert!(first(&waiting).must_be_offline(Some(Damaged), true));
+        assert!(!first(&last).must_be_offline(Some(Damaged), true));
+        assert_eq!(first(&partition(1, &[1], &[], &[])).next_repair(Damaged, false), Some(Repair::ServeDamaged));
+        assert_eq!(first(&last).next_repair(Unopened, false), Some(Repair::RestoreTopicId));
+        assert_eq!(first(&waiting).next_repair(Unopened, false), Some(Repair::Reopen));
+    }
+
+    #[test]
+    fn a_log_is_discarded_only_while_it_is_offline_and_another_replica_leads() {
+        for fault in ReplicaFault::ALL {
+            for (partition, may_discard) in [
+                (partition(2, &[2, 3], &[], &[1]), true),
+                (partition(2, &[2], &[1], &[1]), true),
+                (partition(2, &[2, 3], &[], &[]), false),
+                (partition(2, &[1, 2], &[], &[1]), false),
+                (partition(-1, &[], &[2], &[1]), false),
+            ] {
+                let expected = may_discard && matches!(fault, Unopened | Closed | Damaged);
+                let repair = first(&partition).next_repair(fault, false);
+                assert_eq!(repair == Some(Repair::Rebuild), expected, "{fault:?} {partition:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_incomplete_log_stays_offline_while_the_controller_would_elect_it() {
+        for (partition, repair) in [
+            (partition(-1, &[], &[1], &[1]), None),
+            (partition(-1, &[1], &[], &[1]), None),
+            (partition(2, &[2], &[1], &[1]), None),
+            (partition(2, &[1, 2], &[], &[]), None),
+            (partition(2, &[1, 2], &[], &[1]), Some(Repair::Finish)),
+            (partition(2, &[2, 3], &[], &[1]), Some(Repair::Release)),
+        ] {
+            assert_eq!(first(&partition).next_repair(Incomplete, false), repair, "{partition:?}");
+            assert!(!first(&partition).must_leave_isr(Some(Incomplete)));
+        }
+    }
+}

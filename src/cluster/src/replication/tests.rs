@@ -1,0 +1,171 @@
+use super::*;
+use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition, Uuid};
+use corelog_metadata::PartitionRegistration;
+use corelog_protocol::messages::PartitionRecord;
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const LAG_MAX: Duration = Duration::from_secs(30);
+
+fn second(n: i64) -> Instant {
+    Instant(0).plus_ms(n * 1000)
+}
+
+fn registration(isr: &[i32], partition_epoch: i32) -> PartitionRegistration {
+    let (replicas, isr) = (vec![1, 2, 3], isr.to_vec());
+    PartitionRegistration::of(&PartitionRecord { replicas, isr, leader: 1, partition_epoch, ..Default::default() })
+}
+
+fn leader(isr: &[i32], epoch_start: i64) -> Isr {
+    Isr::new(&registration(isr, 0), Offset(epoch_start), second(0))
+}
+
+fn fetch(id: i32, offset: i64) -> FollowerFetch {
+    FollowerFetch { id: BrokerId(id), broker_epoch: 7, offset: Offset(offset), log_start: Offset(0), eligible: true }
+}
+
+#[test]
+fn a_follower_joins_only_if_eligible_and_at_the_high_watermark_and_the_epoch_start() {
+    for (offset, high_watermark, eligible, joins) in
+        [(10, 10, true, true), (10, 10, false, false), (10, 11, true, false), (9, 5, true, false)]
+    {
+        let mut isr = leader(&[1], 10);
+        let fetch = FollowerFetch { eligible, ..fetch(2, offset) };
+        assert_eq!(isr.record_fetch(fetch, Offset(20), Offset(high_watermark), second(1)), joins);
+        let members = isr.proposed().map(|change| change.members.clone());
+        assert_eq!(members, joins.then(|| vec![(BrokerId(1), -1), (BrokerId(2), 7)]));
+    }
+}
+
+#[test]
+fn the_high_watermark_waits_for_a_proposed_member_until_the_outcome_is_known() {
+    let mut isr = leader(&[1], 0);
+    assert!(isr.record_fetch(fetch(2, 10), Offset(20), Offset(10), second(1)));
+    assert!(!isr.record_fetch(fetch(3, 15), Offset(20), Offset(10), second(1)), "one proposal at a time");
+    isr.apply(&registration(&[1], 0), second(2));
+    assert_eq!(isr.replicated_offset(Offset(20)), Offset(10), "a record of the same epoch decides nothing");
+    isr.apply(&registration(&[1], 1), second(2));
+    assert_eq!(isr.replicated_offset(Offset(20)), Offset(20));
+}
+
+#[test]
+fn a_follower_is_catching_up_while_it_makes_progress_below_the_high_watermark() {
+    let mut isr = leader(&[1], 0);
+    let mut after = |id, offset, at| {
+        isr.record_fetch(fetch(id, offset), Offset(20), Offset(20), second(at));
+        isr.catching_up_from(LAG_MAX, second(at)).map(|offset| offset.0)
+    };
+    assert_eq!([after(2, 20, 1), after(3, 5, 1), after(3, 5, 30)], [None, Some(5), Some(5)]);
+    assert_eq!([after(3, 5, 31), after(3, 6, 32), after(2, 20, 62)], [None, Some(6), None]);
+}
+
+#[test]
+fn a_lagging_member_counts_until_the_controller_has_removed_it() {
+    let mut isr = leader(&[1, 2], 0);
+    isr.record_fetch(fetch(2, 10), Offset(10), Offset(0), second(1));
+    assert!(!isr.remove_lagging(Offset(11), LAG_MAX, second(31)));
+    assert!(!isr.remove_lagging(Offset(10), LAG_MAX, second(99)), "silent, but not behind");
+    assert!(isr.remove_lagging(Offset(11), LAG_MAX, second(99)));
+    assert_eq!(isr.replicated_offset(Offset(11)), Offset(10));
+    isr.commit(vec![BrokerId(1)], PartitionEpoch(1));
+    isr.apply(&registration(&[1, 2], 0), second(99));
+    assert_eq!(isr.replicated_offset(Offset(11)), Offset(11));
+}
+
+#[test]
+fn a_follower_that_is_always_one_fetch_behind_stays_in_sync() {
+    let mut isr = leader(&[1, 2], 0);
+    for n in 0..100 {
+        isr.record_fetch(fetch(2, n), Offset(n + 1), Offset(0), second(n));
+        assert!(!isr.remove_lagging(Offset(n + 1), LAG_MAX, second(n)));
+    }
+}
+
+#[test]
+fn a_follower_that_keeps_pace_is_waited_for_but_not_one_that_restarted_or_was_fenced() {
+    let after = |next: FollowerFetch| {
+        let mut isr = leader(&[1], 0);
+        isr.record_fetch(fetch(2, 0), Offset(10), Offset(10), second(1));
+        isr.record_fetch(next, Offset(20), Offset(20), second(2));
+        isr
+    };
+    let mut isr = after(fetch(2, 10));
+    assert_eq!(isr.replicated_offset(Offset(30)), Offset(10));
+    isr.update_eligibility(|_, _| false);
+    assert_eq!(isr.replicated_offset(Offset(30)), Offset(30));
+    assert_eq!(after(FollowerFetch { broker_epoch: 8, ..fetch(2, 10) }).replicated_offset(Offset(30)), Offset(30));
+}
+
+#[test]
+fn consumers_are_sent_only_to_an_in_sync_follower_that_has_their_offset() {
+    let mut isr = leader(&[1, 2], 0);
+    isr.record_fetch(fetch(2, 10), Offset(20), Offset(10), second(1));
+    isr.record_fetch(fetch(3, 20), Offset(20), Offset(10), second(1));
+    let rack = [BrokerId(2), BrokerId(3)];
+    assert_eq!((isr.read_replica(&rack, Offset(10)), isr.read_replica(&rack, Offset(11))), (Some(BrokerId(2)), None));
+}
+
+#[test]
+fn the_leaders_session_always_holds_exactly_the_partitions_that_are_due() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let mut random = StdRng::seed_from_u64(seed);
+    let (mut session, mut at_leader, mut logs) = (FetchSession::default(), BTreeMap::new(), BTreeMap::new());
+    for step in 0..5_000 {
+        let id = TopicIdPartition { topic_id: Uuid([1; 16]), partition: random.random_range(0..4) };
+        let (epoch, offset) = (LeaderEpoch(0), Offset(step));
+        let position = FetchPosition { leader_epoch: epoch, offset, last_fetched_epoch: epoch, log_start: offset };
+        let action = random.random_range(0..5);
+        match action {
+            0 => (_, ()) = (logs.insert(id, position), session.add(id)),
+            1 => (_, ()) = (logs.remove(&id), session.remove(id)),
+            2 => (_, ()) = (logs.entry(id).and_modify(|log| *log = position), session.partition_fetched(id)),
+            3 => _ = session.partition_failed(id, Duration::from_secs(1), second(step)),
+            _ => session.request_failed(),
+        }
+        let mut due = logs.clone();
+        let delayed = action == 3 && due.remove(&id).is_some();
+        let next = session.next_request(second(step), |id| Ok(logs[id]));
+        assert_eq!((next.is_none(), session.next_retry().is_some()), (due.is_empty(), delayed));
+        let Some(next) = next else { continue };
+        at_leader.retain(|id, _| next.session_epoch != 0 && !next.forgotten.contains(id));
+        for (id, position) in next.updated {
+            assert_ne!(at_leader.insert(id, position), Some(position), "sent although unchanged");
+        }
+        assert_eq!(at_leader, due);
+        session.request_succeeded(random.random_range(0..9));
+    }
+}
+
+#[test]
+fn throttled_replicas_are_those_that_name_this_broker() {
+    let parse = |value| ThrottledReplicas::parse(value, BrokerId(2));
+    assert_eq!(parse("0:1, 1:2,2:22,3:2,,x"), ThrottledReplicas::Partitions([1, 3].into()));
+    assert!(parse(" * ").contains(9) && !parse("").contains(0));
+}
+
+#[test]
+fn the_lag_check_has_work_only_where_a_late_follower_is_behind_or_joining() {
+    let mut isr = leader(&[1, 2, 3], 0);
+    [2, 3].into_iter().for_each(|id| _ = isr.record_fetch(fetch(id, 10), Offset(10), Offset(10), second(1)));
+    let has_work = |isr: &Isr, end, at| isr.has_lagging(|| Offset(end), LAG_MAX, second(at));
+    assert_eq!([has_work(&isr, 10, 2), has_work(&isr, 11, 2), has_work(&isr, 10, 99)], [false, false, true]);
+    assert!(!isr.remove_lagging(Offset(10), LAG_MAX, second(99)), "silent followers only stop joining");
+    assert_eq!([has_work(&isr, 10, 99), has_work(&isr, 11, 99)], [false, true]);
+}
+
+#[test]
+fn a_change_of_another_broker_visits_only_under_replicated_leaders() {
+    let (mut set, topic_id) = (UnderReplicated::default(), Uuid([1; 16]));
+    let id = |partition| TopicIdPartition { topic_id, partition };
+    (0..1000).for_each(|index| set.update(id(index), &registration(&[1, 2, 3], 0), BrokerId(1)));
+    (0..3).for_each(|index| set.update(id(index), &registration(&[1, 2], 1), BrokerId(1)));
+    set.update(id(0), &registration(&[1, 2, 3], 2), BrokerId(1));
+    set.update(id(9), &registration(&[1, 2], 1), BrokerId(2));
+    assert_eq!(set.resolve(|id| Some(id.partition)), [1, 2]);
+    assert_eq!(set.resolve(|id| Some(id.partition).filter(|index| *index != 1)), [2]);
+    assert_eq!(set.resolve(|id| Some(id.partition)), [2]);
+    set.remove_topics([topic_id].into_iter());
+    assert_eq!(set.resolve(|id| Some(id.partition)), [0; 0]);
+}

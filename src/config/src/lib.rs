@@ -1,0 +1,70 @@
+//! The configuration: `server.properties` and `--override`, typed and checked, by Kafka's names and
+//! defaults. Pure: files and the environment are handed in as functions ([`Outside`]).
+
+mod admin;
+mod admin_access;
+mod authorizer;
+mod broker;
+mod cleaner;
+pub mod client_metrics;
+mod connection_limits;
+mod consistency;
+mod console;
+mod consumer_groups;
+pub mod describe;
+mod documentation;
+pub mod dynamic;
+pub mod group;
+mod group_numbers;
+pub mod listeners;
+mod load;
+mod log_dirs;
+pub mod logging;
+#[cfg(test)]
+mod marks;
+mod member;
+pub mod meta_properties;
+pub mod properties;
+mod providers;
+mod replication;
+mod role;
+mod rules;
+mod security;
+pub mod settings;
+mod share;
+mod spelling;
+mod streams_groups;
+mod synonyms;
+pub mod table;
+pub mod topic;
+mod typing;
+pub mod value;
+mod variables;
+
+pub use admin::AdminListener;
+pub use admin_access::AdminAccess;
+pub use authorizer::{AuthorizerConfig, STANDARD_AUTHORIZER};
+pub use broker::{
+    Config, CoreSelection, FetchPath, GroupConfig, LogManagerConfig, NetworkConfig, NodeConfig, OWN_SEND_BUFFER_BYTES,
+    TopicPolicy, TransactionConfig,
+};
+pub use cleaner::CleanerConfig;
+pub use connection_limits::{ConnectionLimit, ConnectionLimitSettings};
+pub use console::{ConsoleConfig, ConsoleLogin};
+pub use consumer_groups::ConsumerGroupConfig;
+pub use describe::ConfigEntry;
+pub use documentation::documentation;
+pub use dynamic::LiveSettings;
+pub use listeners::{ListenerConfig, Listeners, SecurityProtocol};
+pub use load::{ConfigError, Given, Outside};
+pub use log_dirs::LogDirSettings;
+pub use member::{ControllerAddress, MemberConfig};
+pub use replication::ReplicaSelector;
+pub use role::Role;
+pub use security::SecuritySettings;
+pub use settings::{ConfigSource, Setting, Settings};
+pub use share::{ShareConfig, ShareGroupSettings, ShareOffsetReset};
+pub use streams_groups::StreamsGroupConfig;
+pub use synonyms::Synonym;
+pub use topic::{TopicConfig, TopicDefaults};
+pub use value::{ConfigType, Value};

@@ -1,0 +1,141 @@
+//! The node's rates during the last hour. A sample copies a few counters of each core, however many partitions it has.
+
+use super::Console;
+use corelog_base::Now;
+use corelog_base::histogram::{BUCKETS, Distribution, upper_bound_ns};
+use corelog_protocol::ApiKey;
+use corelog_ring::process::limits;
+use corelog_ring::runtime;
+use corelog_server::shard::{Shard, ShardIndex};
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const POINTS_MAX: usize = 3600 / INTERVAL.as_secs() as usize;
+const SERIES: [&str; 10] = [
+    "time",
+    "bytes_in",
+    "bytes_out",
+    "records_in",
+    "requests",
+    "connections",
+    "produce_p50_us",
+    "produce_p99_us",
+    "cpu_percent",
+    "memory",
+];
+
+/// Counts since the start of the process.
+#[derive(Clone, Default)]
+struct Sample {
+    bytes_in: u64,
+    bytes_out: u64,
+    records_in: u64,
+    requests: u64,
+    connections: usize,
+    produce: Distribution,
+    cpu: Duration,
+    memory_bytes: u64,
+}
+
+impl Sample {
+    fn plus(mut self, shard: &Shard) -> Self {
+        let stats = &shard.stats;
+        self.bytes_in += stats.bytes_in.get();
+        self.bytes_out += stats.fetched.all.get().bytes;
+        self.records_in += stats.records_in.get();
+        self.requests += stats.requests.get();
+        self.connections += stats.connections.get();
+        if let Some((_, produce)) = stats.apis.used().find(|(key, _)| *key == ApiKey::Produce) {
+            self.produce.add(&produce.total_time.snapshot());
+        }
+        self
+    }
+}
+
+#[derive(Clone, Default)]
+pub struct History {
+    latest: Option<(Now, Sample)>,
+    /// In the order of [`SERIES`]; NaN where there is no value.
+    points: VecDeque<[f64; SERIES.len()]>,
+}
+
+impl History {
+    fn add(&mut self, now: Now, sample: &Sample) {
+        let Some((then, before)) = self.latest.replace((now, sample.clone())) else { return };
+        let seconds = now.mono.since(then.mono).as_secs_f64();
+        let rate = |count: fn(&Sample) -> u64| count(sample).saturating_sub(count(&before)) as f64 / seconds;
+        let produces = std::array::from_fn(|at| sample.produce.counts[at].saturating_sub(before.produce.counts[at]));
+        if self.points.len() == POINTS_MAX {
+            self.points.pop_front();
+        }
+        self.points.push_back([
+            now.wall.0 as f64,
+            rate(|it| it.bytes_in),
+            rate(|it| it.bytes_out),
+            rate(|it| it.records_in),
+            rate(|it| it.requests),
+            sample.connections as f64,
+            percentile_us(&produces, 50),
+            percentile_us(&produces, 99),
+            rate(|it| it.cpu.as_micros() as u64) / 1e4,
+            sample.memory_bytes as f64,
+        ]);
+    }
+
+    /// One array for each series.
+    pub fn json(&self) -> Value {
+        let series = |at: usize| self.points.iter().map(|point| json!((point[at] * 10.0).round() / 10.0)).collect();
+        Value::Object(SERIES.iter().enumerate().map(|(at, name)| ((*name).to_owned(), series(at))).collect())
+    }
+}
+
+/// The upper bound of the bucket that holds the percentile.
+fn percentile_us(counts: &[u64; BUCKETS], percent: u64) -> f64 {
+    let (rank, mut seen) = ((counts.iter().sum::<u64>() * percent).div_ceil(100).max(1), 0);
+    let bucket = counts.iter().position(|count| {
+        seen += count;
+        seen >= rank
+    });
+    bucket.and_then(|bucket| upper_bound_ns(bucket.min(BUCKETS - 2))).map_or(f64::NAN, |ns| ns as f64 / 1e3)
+}
+
+/// Takes samples until the broker stops.
+pub(super) async fn record(console: Rc<Console>) {
+    let shard = &console.admin.shard;
+    while !shard.is_stopping() {
+        let process = || (limits::cpu_time().unwrap_or_default(), limits::resident_bytes().unwrap_or_default());
+        let (cpu, memory_bytes) = runtime::blocking(process).await;
+        let mut sample = Sample { cpu, memory_bytes, ..Sample::default() };
+        for core in (0..shard.shard_count()).map(ShardIndex) {
+            let Ok(sum) = shard.call(core, move |shard| async move { sample.plus(&shard) }).await else { return };
+            sample = sum;
+        }
+        console.history.borrow_mut().add(shard.now(), &sample);
+        runtime::sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_base::{Instant, TimestampMs};
+
+    #[test]
+    fn one_hour_of_rates_is_kept_and_latency_is_that_of_each_interval() {
+        let (mut history, mut sample) = (History::default(), Sample::default());
+        for step in 0..1000 {
+            sample.bytes_in += 500;
+            if step == 998 {
+                (sample.produce.counts[0], sample.produce.counts[2]) = (98, 2);
+            }
+            history.add(Now { mono: Instant(0).plus_ms(step * 5000), wall: TimestampMs(step * 5000) }, &sample);
+        }
+        let json = history.json();
+        assert_eq!(json["bytes_in"], json!(vec![100.0; 720]));
+        assert_eq!([&json["produce_p50_us"][718], &json["produce_p99_us"][718]], [8.2, 16.4]);
+        assert!(json["produce_p99_us"][719].is_null());
+    }
+}

@@ -1,0 +1,200 @@
+//! The web console (docs/CONSOLE.md): static files and a JSON API under `/console/` of the admin listener.
+//!
+//! A request passes [`gate`] (Host and Origin), then [`login`] (who it is from). A view then acts as that principal
+//! through a [`Caller`]. Work that grows with the data runs on the blocking pool, one job at a time.
+
+mod assets;
+mod caller;
+mod error;
+mod gate;
+mod head;
+mod history;
+mod login;
+mod partitions;
+mod sessions;
+mod views;
+
+pub(super) use head::Head;
+
+use super::body::Body;
+use super::{Admin, Phase};
+use crate::http_server::{self, Request, Response};
+use bytes::Bytes;
+use caller::Caller;
+use corelog_base::local::Lock;
+use corelog_config::ConsoleConfig;
+use corelog_ring::runtime;
+use corelog_security::Principal;
+use error::{Error, Result};
+use flate2::write::GzEncoder;
+use gate::Gate;
+use http::header::{ACCEPT, LOCATION, WWW_AUTHENTICATE};
+use http::{HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const JSON: &str = "application/json";
+/// Smaller responses are not worth compressing.
+const COMPRESSED_BYTES_MIN: usize = 16 << 10;
+/// With Trusted Types required and no policy allowed, the browser refuses to parse any string as HTML.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+const HEADERS: [(&str, &str); 5] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// The console's state. Lives on the first core.
+pub(super) struct Console {
+    admin: Rc<Admin>,
+    config: ConsoleConfig,
+    gate: Gate,
+    sessions: RefCell<sessions::Sessions>,
+    history: RefCell<history::History>,
+    /// One login at a time, so that the delay after a failure limits guessing.
+    logging_in: Lock,
+    /// One read of records at a time bounds their memory.
+    reading: Lock,
+    computing: Lock,
+    /// Each clone is a download that has not been sent yet.
+    downloads: Arc<()>,
+}
+
+/// The other end of a connection.
+pub(super) struct Client {
+    pub address: SocketAddr,
+    /// The principal of its certificate, if it presented one.
+    pub certificate: Option<Principal>,
+}
+
+/// What a view returns.
+enum Content {
+    Json(Value),
+    Bytes(&'static str, Bytes),
+}
+
+impl Console {
+    /// For an admin listener that is bound to `address`.
+    pub fn start(admin: &Rc<Admin>, address: SocketAddr) -> Rc<Self> {
+        let node = &admin.shard.shared.config;
+        let config = ConsoleConfig::of(&node.settings);
+        let console = Rc::new(Self {
+            admin: admin.clone(),
+            gate: Gate::new(node, &config, address.ip()),
+            config,
+            sessions: RefCell::default(),
+            history: RefCell::default(),
+            logging_in: Lock::default(),
+            reading: Lock::default(),
+            computing: Lock::default(),
+            downloads: Arc::default(),
+        });
+        if console.is_enabled() {
+            let scheme = if admin.access.uses_tls { "https" } else { "http" };
+            tracing::info!("Web console on {scheme}://{address}/console/");
+            if !address.ip().to_canonical().is_loopback() && console.login_method().is_none() {
+                tracing::warn!(
+                    "The web console needs no login, so everyone who can reach {address} can read all records. \
+                     Set corelog.admin.password to require one"
+                );
+            }
+            runtime::spawn(history::record(console.clone())).detach();
+        }
+        console
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        !matches!(self.gate, Gate::Closed(_))
+    }
+
+    /// Whether `request` is for the console. `/` is only if it comes from a browser.
+    pub fn serves(&self, request: &Request) -> bool {
+        let accepts_html = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.contains("text/html"));
+        match request.uri().path() {
+            "/" => self.is_enabled() && request.headers().get_all(ACCEPT).iter().any(accepts_html),
+            path => path == "/console" || path.starts_with("/console/"),
+        }
+    }
+
+    /// The HTTP response to a request for the console.
+    pub async fn respond(&self, client: &Client, head: &Head, body: &[u8]) -> Response {
+        let Some(path) = head.path.strip_prefix("/console/") else {
+            let mut response = http_server::response(StatusCode::FOUND, "text/plain", "");
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
+            return response;
+        };
+        let endpoint = path.strip_prefix("api/");
+        let content = match (self.gate.check(head, endpoint.is_some()), endpoint) {
+            (Err(error), _) => Err(error),
+            (Ok(()), Some(endpoint)) => self.call(client, endpoint, head, body).await,
+            (Ok(()), None) => assets::find(path),
+        };
+        let (status, content_type, body) = match content {
+            Ok(Content::Bytes(content_type, bytes)) => (StatusCode::OK, content_type, Body { bytes, gzip: false }),
+            Ok(Content::Json(value)) => {
+                let gzip = head.accepts_gzip;
+                (StatusCode::OK, JSON, self.compute(move || serialize(&value, gzip)).await)
+            }
+            Err(error) if endpoint.is_some() => {
+                (error.status, JSON, json!({ "error": error.message }).to_string().into())
+            }
+            Err(error) => (error.status, "text/plain; charset=utf-8", (error.message + "\n").into()),
+        };
+        let mut response = body.into_response(status, content_type);
+        for (name, value) in HEADERS {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            // Not Basic, for which the browser would open a dialog of its own.
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Corelog-Session"));
+        }
+        response
+    }
+
+    async fn call(&self, client: &Client, endpoint: &str, head: &Head, body: &[u8]) -> Result<Content> {
+        match self.admin.phase() {
+            // Its ACLs and credentials may not be loaded yet.
+            Phase::Starting => return Err(Error::unavailable("The broker is starting.")),
+            Phase::Stopping => return Err(Error::unavailable("The broker is shutting down.")),
+            Phase::Serving => {}
+        }
+        match (head.is_post, endpoint) {
+            (false, "session") => Ok(Content::Json(self.describe_session(client, head))),
+            (true, "login") => self.log_in(client, body).await.map(Content::Json),
+            (true, "logout") => {
+                self.sessions.borrow_mut().close(head.session);
+                Ok(Content::Json(json!({})))
+            }
+            _ => {
+                let principal = self.principal(client, head);
+                let principal = principal.ok_or(Error::new(StatusCode::UNAUTHORIZED, "Log in to continue."))?;
+                views::route(&Caller::new(self, client.address, principal), endpoint, head, body).await
+            }
+        }
+    }
+
+    /// Runs `job` off the core. The console never occupies more than one thread of the pool.
+    async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let _turn = self.computing.lock().await;
+        runtime::blocking(job).await
+    }
+}
+
+fn serialize(value: &Value, gzip: bool) -> Body {
+    let text = value.to_string();
+    if gzip && text.len() >= COMPRESSED_BYTES_MIN {
+        let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        if let Ok(bytes) = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()) {
+            return Body { bytes: bytes.into(), gzip };
+        }
+    }
+    text.into()
+}

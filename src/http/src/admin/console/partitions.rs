@@ -1,0 +1,175 @@
+//! Offsets and sizes of partitions from their leaders: this broker's cores, and other brokers.
+
+use super::{Caller, Error, Result};
+use corelog_base::local::join_all;
+use corelog_base::{BrokerId, Uuid};
+use corelog_metadata::image::TopicImage;
+use corelog_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelog_protocol::messages::{
+    DescribeLogDirsRequest, DescribeLogDirsResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
+use corelog_ring::runtime;
+use corelog_server::partition::PartitionFacts;
+use corelog_server::shard::{Fetches, Shard, ShardIndex};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+/// Partitions read before other tasks of the core get their turn.
+const PARTITIONS_AT_ONCE: usize = 128;
+
+/// What other brokers are asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    EndOffsets,
+    All,
+}
+
+/// `None` where the leader did not tell.
+#[derive(Clone, Copy, Default)]
+pub struct PartitionState {
+    pub start: Option<i64>,
+    /// The high watermark.
+    pub end: Option<i64>,
+    pub size_bytes: Option<u64>,
+    /// Produced to this broker.
+    pub bytes_in: u64,
+}
+
+#[derive(Default)]
+pub struct Survey {
+    partitions: HashMap<(Uuid, i32), PartitionState>,
+    /// Consumed from this broker, by topic.
+    pub bytes_out: HashMap<Uuid, u64>,
+    pub warnings: BTreeSet<String>,
+}
+
+type Requests = (ListOffsetsRequest, Option<(ListOffsetsRequest, DescribeLogDirsRequest)>);
+type Responses = (ListOffsetsResponse, ListOffsetsResponse, DescribeLogDirsResponse);
+
+impl Survey {
+    /// Of `topics`, which the user may describe.
+    pub(super) async fn take(caller: &Caller<'_>, topics: Vec<Arc<TopicImage>>, detail: Detail) -> Self {
+        let (shard, node, image) = (caller.shard, caller.node_id(), caller.image.clone());
+        let plan =
+            move || (Arc::new(HashSet::from_iter(topics.iter().map(|it| it.id))), requests(&topics, node, detail));
+        let (ids, requests) = caller.console.compute(plan).await;
+        let remote = requests.iter().map(|(leader, requests)| Box::pin(ask_leader(caller, *leader, requests)));
+        let remote = join_all(remote.collect()).await;
+        let held = shard.locations().hold().await;
+        let local = (0..shard.shard_count()).map(|core| {
+            let ids = ids.clone();
+            shard.call(ShardIndex(core), move |shard| ask_core(shard, ids))
+        });
+        let local = join_all(local.collect()).await;
+        drop(held);
+        let merge = move || {
+            let mut survey = Self::default();
+            local.into_iter().flatten().for_each(|(partitions, fetched)| survey.add_local(partitions, fetched));
+            for (leader, responses) in requests.keys().zip(remote) {
+                let id = |name: &str| image.topic_by_name(name).map_or(Uuid::ZERO, |topic| topic.id);
+                let added = responses.and_then(|responses| survey.add_remote(*leader, &responses, id));
+                survey.warnings.extend(added.err().map(|error| error.message));
+            }
+            survey
+        };
+        caller.console.compute(merge).await
+    }
+
+    pub fn get(&self, topic: Uuid, partition: i32) -> PartitionState {
+        self.partitions.get(&(topic, partition)).copied().unwrap_or_default()
+    }
+
+    fn add_local(&mut self, partitions: Vec<PartitionFacts>, fetched: Vec<(Uuid, Fetches)>) {
+        for facts in partitions {
+            let state = PartitionState {
+                start: facts.leads.then_some(facts.start.0),
+                end: facts.leads.then_some(facts.high_watermark.0),
+                size_bytes: Some(facts.size_bytes),
+                bytes_in: facts.bytes_in,
+            };
+            self.partitions.insert((facts.id.topic_id, facts.id.partition), state);
+        }
+        fetched.iter().for_each(|(topic, fetches)| *self.bytes_out.entry(*topic).or_default() += fetches.bytes);
+    }
+
+    /// Takes what there is, and returns one of the errors.
+    fn add_remote(
+        &mut self,
+        leader: BrokerId,
+        (ends, starts, dirs): &Responses,
+        id: impl Fn(&str) -> Uuid,
+    ) -> Result<()> {
+        let mut error_code = dirs.error_code;
+        for (response, is_end) in [(ends, true), (starts, false)] {
+            for (topic, found) in response.topics.iter().flat_map(|it| it.partitions.iter().map(move |p| (it, p))) {
+                let state = self.partitions.entry((id(&topic.name), found.partition_index)).or_default();
+                match found.error_code {
+                    0 if is_end => state.end = Some(found.offset),
+                    0 => state.start = Some(found.offset),
+                    code => error_code = code,
+                }
+            }
+        }
+        for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
+            for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
+                let state = self.partitions.entry((id(&topic.name), log.partition_index)).or_default();
+                state.size_bytes = log.partition_size.try_into().ok();
+            }
+        }
+        Error::check(
+            &format!("get offsets and sizes from broker {} with this broker's credentials", leader.0),
+            error_code,
+            None,
+        )
+    }
+}
+
+pub fn list_offsets(topics: &[(&str, Vec<i32>)], timestamp: i64) -> ListOffsetsRequest {
+    let partition = |&partition_index: &i32| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+    let topics = topics.iter().map(|(name, indexes)| ListOffsetsTopic {
+        name: (*name).into(),
+        partitions: indexes.iter().map(partition).collect(),
+    });
+    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+}
+
+fn requests(topics: &[Arc<TopicImage>], node: BrokerId, detail: Detail) -> BTreeMap<BrokerId, Requests> {
+    let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
+    for topic in topics {
+        for (index, partition) in topic.partitions.iter().filter(|(_, it)| ![node, BrokerId::NONE].contains(&it.leader))
+        {
+            by_leader.entry(partition.leader).or_default().entry(&topic.name).or_default().push(*index);
+        }
+    }
+    let requests = by_leader.into_iter().map(|(leader, topics)| {
+        let topics = Vec::from_iter(topics);
+        let logs = topics.iter().map(|it| DescribableLogDirTopic { topic: it.0.into(), partitions: it.1.clone() });
+        let rest = || (list_offsets(&topics, EARLIEST), DescribeLogDirsRequest { topics: Some(logs.collect()) });
+        (leader, (list_offsets(&topics, LATEST), (detail == Detail::All).then(rest)))
+    });
+    requests.collect()
+}
+
+async fn ask_leader(caller: &Caller<'_>, leader: BrokerId, (ends, rest): &Requests) -> Result<Responses> {
+    let (starts, dirs) = match rest {
+        Some((starts, dirs)) => (caller.read(leader, starts).await?, caller.read(leader, dirs).await?),
+        None => Default::default(),
+    };
+    Ok((caller.read(leader, ends).await?, starts, dirs))
+}
+
+async fn ask_core(shard: Rc<Shard>, topics: Arc<HashSet<Uuid>>) -> (Vec<PartitionFacts>, Vec<(Uuid, Fetches)>) {
+    // By id: a partition that is closed meanwhile must not be held.
+    let ids: Vec<_> = shard.open_partitions().iter().map(|partition| partition.id).collect();
+    let mut facts = Vec::new();
+    for ids in ids.chunks(PARTITIONS_AT_ONCE) {
+        let wanted = ids.iter().filter(|id| topics.contains(&id.topic_id));
+        facts.extend(wanted.filter_map(|id| Some(shard.partition(id)?.facts())));
+        runtime::yield_now().await;
+    }
+    (facts, shard.stats.fetched.by_topic(|_| true))
+}

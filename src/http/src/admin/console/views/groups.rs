@@ -1,0 +1,189 @@
+//! Groups of every type and their lag, from their coordinators.
+
+use super::{Caller, Error, Result, exact, members};
+use crate::admin::console::partitions::{Detail, Survey};
+use corelog_base::local::join_all;
+use corelog_base::topic::GROUP_METADATA_TOPIC;
+use corelog_base::{BrokerId, Uuid, java_hash};
+use corelog_metadata::image::TopicImage;
+use corelog_protocol::ApiKey;
+use corelog_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use corelog_protocol::messages::list_groups_response::ListedGroup;
+use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use corelog_protocol::messages::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest};
+use corelog_ring::runtime;
+use corelog_security::acl::{Operation, ResourceType};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Groups in one list. The filter finds the others.
+const GROUPS_MAX: usize = 1000;
+
+struct Group {
+    listed: ListedGroup,
+    coordinator: BrokerId,
+    /// `None` if they could not be read.
+    offsets: Option<Vec<Committed>>,
+}
+
+struct Committed {
+    topic: Arc<TopicImage>,
+    partition: i32,
+    offset: i64,
+    /// A share group's coordinator knows its lag, which excludes what was acknowledged out of order.
+    share_lag: Option<i64>,
+}
+
+impl Committed {
+    fn lag(&self, survey: &Survey) -> Option<i64> {
+        self.share_lag
+            .or_else(|| Some(survey.get(self.topic.id, self.partition).end?.saturating_sub(self.offset).max(0)))
+    }
+}
+
+/// The groups whose id contains `filter`.
+pub(super) async fn list(caller: &Caller<'_>, filter: String) -> Value {
+    let partitions = caller.image.topic_by_name(GROUP_METADATA_TOPIC).into_iter().flat_map(|it| it.partitions.values());
+    let coordinators: BTreeSet<_> = partitions.map(|partition| partition.leader).collect();
+    let lists = join_all(coordinators.iter().map(|broker| Box::pin(groups_of(caller, *broker))).collect()).await;
+    let mut warnings: BTreeSet<_> = lists.iter().filter_map(|it| Some(it.as_ref().err()?.message.clone())).collect();
+    let (permissions, filter) = (caller.permissions.clone(), filter.to_lowercase());
+    let select = move || {
+        let is_wanted = |id: &str| {
+            id.to_lowercase().contains(&filter) && permissions.allow(Operation::Describe, ResourceType::Group, id)
+        };
+        let mut groups: Vec<_> =
+            lists.into_iter().flatten().flatten().filter(|it| is_wanted(&it.listed.group_id)).collect();
+        groups.sort_by(|a, b| a.listed.group_id.as_str().cmp(b.listed.group_id.as_str()));
+        let total = groups.len();
+        groups.truncate(GROUPS_MAX);
+        groups.sort_by_key(|group| group.coordinator);
+        (groups, total)
+    };
+    let (mut groups, total) = caller.console.compute(select).await;
+    if total > GROUPS_MAX {
+        warnings.insert(format!(
+            "Showing the first {GROUPS_MAX} of {total} groups by name. Use the filter to find the others."
+        ));
+    }
+    let reads = groups.chunk_by_mut(|a, b| a.coordinator == b.coordinator).map(|it| Box::pin(read_offsets(caller, it)));
+    warnings.extend(join_all(reads.collect()).await.into_iter().filter_map(|read| Some(read.err()?.message)));
+    let (topics, groups) = caller.console.compute(move || (topics_of(&groups), groups)).await;
+    let survey = Survey::take(caller, topics, Detail::EndOffsets).await;
+    let render = move || {
+        let groups = Value::from_iter(groups.iter().map(|group| summary(group, &survey)));
+        json!({ "groups": groups, "warnings": &warnings | &survey.warnings })
+    };
+    caller.console.compute(render).await
+}
+
+pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
+    caller.require(ApiKey::DescribeGroups, Operation::Describe, ResourceType::Group, id)?;
+    let missing = || Error::not_found(format!("Group {id} does not exist."));
+    let topic = caller.image.topic_by_name(GROUP_METADATA_TOPIC).ok_or_else(missing)?;
+    let coordinator =
+        topic.partition(java_hash::partition_for(id, topic.partition_count())).ok_or_else(missing)?.leader;
+    let mut group =
+        groups_of(caller, coordinator).await?.into_iter().find(|it| it.listed.group_id == id).ok_or_else(missing)?;
+    read_offsets(caller, std::slice::from_mut(&mut group)).await?;
+    let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
+    let members = members::describe(caller, coordinator, &group.listed).await;
+    let members = members.map_err(|error| survey.warnings.insert(error.message)).ok();
+    let render = move || {
+        let offsets = group.offsets.iter().flatten().map(|committed| {
+            json!({
+                "topic": *committed.topic.name,
+                "partition": committed.partition,
+                "offset": committed.offset.to_string(),
+                "end": exact(survey.get(committed.topic.id, committed.partition).end),
+                "lag": exact(committed.lag(&survey)),
+            })
+        });
+        let (offsets, group) = (Value::from_iter(offsets), summary(&group, &survey));
+        json!({ "group": group, "offsets": offsets, "members": members, "warnings": survey.warnings })
+    };
+    Ok(caller.console.compute(render).await)
+}
+
+/// Not filtered by the user's permissions.
+async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Group>> {
+    if coordinator == BrokerId::NONE {
+        return Err(Error::unavailable(
+            "Some groups have no coordinator: a partition of __consumer_offsets is offline.",
+        ));
+    }
+    let response = caller.read(coordinator, &ListGroupsRequest::default()).await?;
+    Error::check(&format!("list the groups of broker {}", coordinator.0), response.error_code, None)?;
+    Ok(response.groups.into_iter().map(|listed| Group { listed, coordinator, offsets: None }).collect())
+}
+
+/// One group at a time, so that the coordinator serves its clients in between. Gives up if it does not respond.
+async fn read_offsets(caller: &Caller<'_>, groups: &mut [Group]) -> Result<()> {
+    let mut outcome = Ok(());
+    for group in groups {
+        let (error_code, offsets) = offsets_of(caller, group).await?;
+        group.offsets = (error_code == 0).then_some(offsets);
+        outcome = outcome.and(Error::check(
+            &format!("read the offsets of group {}", group.listed.group_id),
+            error_code,
+            None,
+        ));
+        runtime::yield_now().await;
+    }
+    outcome
+}
+
+/// The group's error code, and its offsets in the topics that the user may describe.
+async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Committed>)> {
+    let (group_id, mut offsets) = (group.listed.group_id.clone(), Vec::new());
+    let mut add = |id: &Uuid, name: &str, partitions: &mut dyn Iterator<Item = (i32, i64, Option<i64>)>| {
+        let topic = caller.image.topic_by_id(id).or_else(|| caller.image.topic_by_name(name));
+        let Some(topic) = topic.filter(|topic| caller.permissions.describe_topic(&topic.name)) else { return };
+        for (partition, offset, share_lag) in partitions.filter(|(_, offset, _)| *offset >= 0) {
+            offsets.push(Committed { topic: topic.clone(), partition, offset, share_lag });
+        }
+    };
+    if group.listed.group_type.eq_ignore_ascii_case("share") {
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }],
+        };
+        let found = caller.read(group.coordinator, &request).await?.groups.pop().unwrap_or_default();
+        for topic in &found.topics {
+            let known = topic.partitions.iter().filter(|it| it.error_code == 0);
+            let mut known = known.map(|it| (it.partition_index, it.start_offset, (it.lag >= 0).then_some(it.lag)));
+            add(&topic.topic_id, &topic.topic_name, &mut known);
+        }
+        return Ok((found.error_code, offsets));
+    }
+    let groups = vec![OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }];
+    let request = OffsetFetchRequest { groups, ..Default::default() };
+    let found = caller.read(group.coordinator, &request).await?.groups.pop().unwrap_or_default();
+    for topic in &found.topics {
+        add(
+            &topic.topic_id,
+            &topic.name,
+            &mut topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset, None)),
+        );
+    }
+    Ok((found.error_code, offsets))
+}
+
+fn topics_of(groups: &[Group]) -> Vec<Arc<TopicImage>> {
+    let offsets = groups.iter().flat_map(|group| group.offsets.iter().flatten());
+    BTreeMap::from_iter(offsets.map(|it| (&it.topic.name, &it.topic))).into_values().cloned().collect()
+}
+
+fn summary(group: &Group, survey: &Survey) -> Value {
+    // A sum without some of the partitions would look like progress.
+    let offsets = group.offsets.as_ref().filter(|offsets| !offsets.is_empty());
+    let lag: Option<i128> = offsets.and_then(|all| all.iter().map(|it| it.lag(survey).map(i128::from)).sum());
+    json!({
+        "name": *group.listed.group_id,
+        "type": group.listed.group_type.to_lowercase(),
+        "state": *group.listed.group_state,
+        "coordinator": group.coordinator.0,
+        "topics": BTreeSet::from_iter(group.offsets.iter().flatten().map(|it| &*it.topic.name)),
+        "lag": exact(lag),
+    })
+}

@@ -1,0 +1,70 @@
+//! Topics and their partitions. The page computes rates from the counters of two responses.
+
+use super::{Caller, Result, exact};
+use crate::admin::console::partitions::{Detail, PartitionState, Survey};
+use corelog_base::BrokerId;
+use corelog_base::topic::is_internal;
+use corelog_metadata::image::TopicImage;
+use corelog_protocol::ApiKey;
+use corelog_security::acl::Operation;
+use serde_json::{Value, json};
+
+pub(super) async fn list(caller: &Caller<'_>) -> Value {
+    let permissions = caller.permissions.clone();
+    let topics = caller.console.compute(move || permissions.topics().cloned().collect()).await;
+    let survey = Survey::take(caller, topics, Detail::All).await;
+    let (permissions, at) = (caller.permissions.clone(), caller.shard.now().wall.0);
+    let render = move || {
+        let mut view = json!({ "at": at, "warnings": survey.warnings });
+        view["topics"] = permissions.topics().map(|topic| summary(topic, &survey)).collect();
+        view
+    };
+    caller.console.compute(render).await
+}
+
+pub(super) async fn describe(caller: &Caller<'_>, name: &str) -> Result<Value> {
+    let topic = caller.topic(ApiKey::Metadata, Operation::Describe, name)?;
+    let survey = Survey::take(caller, vec![topic.clone()], Detail::All).await;
+    let at = caller.shard.now().wall.0;
+    let render = move || {
+        let ids = |brokers: &[BrokerId]| Value::from_iter(brokers.iter().map(|id| id.0));
+        let partitions = topic.partitions.iter().map(|(index, partition)| {
+            let state = survey.get(topic.id, *index);
+            json!({
+                "partition": index,
+                "leader": partition.leader.0,
+                "replicas": ids(&partition.replicas),
+                "isr": ids(&partition.isr),
+                "start": exact(state.start),
+                "end": exact(state.end),
+                "size": state.size_bytes,
+            })
+        });
+        let mut view = json!({ "at": at, "topic": summary(&topic, &survey), "warnings": survey.warnings });
+        view["partitions"] = partitions.collect();
+        view
+    };
+    Ok(caller.console.compute(render).await)
+}
+
+/// A sum is null if a partition is missing from it.
+fn summary(topic: &TopicImage, survey: &Survey) -> Value {
+    let states: Vec<_> = topic.partitions.keys().map(|index| survey.get(topic.id, *index)).collect();
+    let sum = |value: fn(&PartitionState) -> Option<i64>| {
+        exact(states.iter().map(|state| value(state).map(i128::from)).sum::<Option<i128>>())
+    };
+    let partitions = || topic.partitions.values();
+    json!({
+        "name": *topic.name,
+        "internal": is_internal(&topic.name),
+        "partitions": states.len(),
+        "replicas": partitions().map(|it| it.replicas.len()).min(),
+        "offline": partitions().filter(|it| it.leader == BrokerId::NONE).count(),
+        "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+        "size": states.iter().map(|it| it.size_bytes).sum::<Option<u64>>(),
+        "records": sum(|it| it.end?.checked_sub(it.start?)),
+        "end": sum(|it| it.end),
+        "bytes_in": states.iter().map(|it| it.bytes_in).sum::<u64>(),
+        "bytes_out": survey.bytes_out.get(&topic.id).unwrap_or(&0),
+    })
+}

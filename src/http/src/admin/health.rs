@@ -1,0 +1,150 @@
+//! `/health`: whether the broker serves, and which log directories take no writes, in one small JSON object.
+
+use super::member::{Member, Standing};
+use super::server::within;
+use super::{Admin, Phase};
+use corelog_base::BrokerId;
+use corelog_base::local::join_all;
+use corelog_metadata::MetadataImage;
+use corelog_ring::runtime;
+use corelog_server::shard::repair::FaultRecord;
+use corelog_server::shard::{ControllerFacts, Shard, ShardIndex};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A core that does not answer within this time is not well.
+const CORE_TIME: Duration = Duration::from_secs(2);
+/// Partitions of the image that are read before other tasks get their turn.
+const PARTITIONS_AT_ONCE: usize = 2048;
+
+/// The report names so many replicas that have a fault.
+const FAULTS_LISTED_MAX: usize = 20;
+
+/// How the broker is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Ok,
+    /// It serves, but some log directories take no writes, or some replicas have a fault.
+    Degraded,
+    /// It does not serve, or takes no writes at all.
+    Unavailable,
+}
+
+impl Status {
+    /// `writable` of `dirs` log directories take writes.
+    fn of(serves: bool, writable: usize, dirs: usize) -> Self {
+        match (serves, writable) {
+            (false, _) | (_, 0) => Self::Unavailable,
+            (true, writable) if writable < dirs => Self::Degraded,
+            (true, _) => Self::Ok,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// Whether clients are served and some log directory takes writes, and the report.
+pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
+    let shard = &admin.shard;
+    let cores = (0..shard.shard_count()).map(|core| {
+        let asked = shard.call(ShardIndex(core), |_| async {});
+        Box::pin(async move { (core, matches!(within(CORE_TIME, asked).await, Some(Ok(())))) })
+    });
+    let silent: Vec<usize> =
+        join_all(cores.collect()).await.into_iter().filter(|(_, ok)| !ok).map(|(c, _)| c).collect();
+    let phase = match admin.phase() {
+        Phase::Starting => "starting",
+        Phase::Serving => "serving",
+        Phase::Stopping => "stopping",
+    };
+    let log_dirs = &shard.shared.log_dirs;
+    let (mut failed, mut full, mut stalled, mut writable) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    for dir in log_dirs.dirs() {
+        if dir.health().has_failed() {
+            failed.push(dir.path().display().to_string());
+        } else if dir.health().is_full() {
+            full.push(dir.path().display().to_string());
+        } else if dir.health().is_stalled() {
+            stalled.push(dir.path().display().to_string());
+        } else {
+            writable += 1;
+        }
+    }
+    failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
+    let dirs = failed.len() + full.len() + stalled.len() + writable;
+    let member = Member::of(shard);
+    let (quorum, awaited) = controller_facts(shard).await.map(|it| (it.quorum, it.awaited_brokers)).unzip();
+    let is_in_quorum = quorum.as_ref().is_some_and(|it| it.leader.is_some() && !it.recovering && !it.disk_full);
+    // The broker of a combined node serves during an election.
+    let is_active = member.map_or(is_in_quorum || !shard.is_controller(), |it| it.standing() == Standing::Active);
+    let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
+    let (fault_count, faults) = shard.shared.replica_faults.sample(FAULTS_LISTED_MAX);
+    let status = if status == Status::Ok && fault_count > 0 { Status::Degraded } else { status };
+    let identity = &shard.shared.identity;
+    let mut report = serde_json::json!({
+        "status": status.name(),
+        "phase": phase,
+        "role": shard.shared.config.role.name(),
+        "node_id": identity.node_id.0,
+        "cluster_id": &*identity.cluster_id,
+        "cores": shard.shard_count(),
+        "silent_cores": silent,
+        "failed_log_dirs": failed,
+        "full_log_dirs": full,
+    });
+    if let (Some(quorum), Some(report)) = (quorum, report.as_object_mut()) {
+        report.insert("quorum_state".into(), quorum.role.into());
+        report.insert("active_controller".into(), quorum.leader.map(|id| id.0).into());
+        report.insert("awaited_brokers".into(), awaited.iter().flatten().map(|(id, _)| id.0).collect());
+    }
+    if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
+        report.insert("membership".into(), member.standing().name().into());
+        report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
+        report.insert("stalled_log_dirs".into(), stalled.into());
+        report.insert("unhealthy_replicas".into(), fault_count.into());
+        report.insert("replica_faults".into(), faults.iter().map(fault_json).collect());
+        report
+            .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&shard.image(), identity.node_id).await.into());
+    }
+    (status != Status::Unavailable, format!("{report}\n"))
+}
+
+fn fault_json(record: &FaultRecord) -> serde_json::Value {
+    serde_json::json!({ "partition": record.name.to_string(), "fault": record.fault.name(), "cause": record.cause })
+}
+
+/// `None` also where the controller does not answer in time.
+pub(super) async fn controller_facts(shard: &Shard) -> Option<ControllerFacts> {
+    within(CORE_TIME, shard.controller_facts()).await?
+}
+
+/// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.
+async fn replicas_out_of_sync(image: &MetadataImage, node: BrokerId) -> usize {
+    let mut count = 0;
+    for (seen, partition) in (1usize..).zip(image.topics().flat_map(|topic| topic.partitions.values())) {
+        count += usize::from(partition.replicas.contains(&node) && !partition.isr.contains(&node));
+        if seen % PARTITIONS_AT_ONCE == 0 {
+            runtime::yield_now().await;
+        }
+    }
+    count
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_takes_no_writes_is_not_ok() {
+        assert_eq!(Status::of(true, 2, 2), Status::Ok);
+        assert_eq!(Status::of(true, 1, 2), Status::Degraded, "the other directory serves");
+        assert_eq!(Status::of(true, 0, 2), Status::Unavailable);
+        assert_eq!(Status::of(false, 2, 2), Status::Unavailable);
+    }
+}

@@ -1,0 +1,82 @@
+//! The admin listener: `/metrics` for Prometheus, `/health` and the web console, on the first core.
+//!
+//! Metrics are plain fields of each core. A scrape asks each core once, by mail; the core copies its fields in slices,
+//! between which others have their turn; the text is written on the blocking pool. Names are those of the well-known
+//! Kafka exporters (the JMX exporter's `kafka_server_*`, kafka_exporter's `kafka_consumergroup_*`) where there is a
+//! counterpart, else they begin with `corelog_`.
+
+mod access;
+mod body;
+mod console;
+mod coordinators;
+mod groups;
+mod health;
+mod hosts;
+mod machine;
+mod member;
+mod render;
+mod server;
+mod survey;
+mod text;
+
+use access::Access;
+use corelog_base::Now;
+use corelog_config::AdminAccess;
+use corelog_server::shard::Shard;
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// What the broker is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Logs are being opened, perhaps recovered; clients are not served yet.
+    Starting,
+    /// Clients are served.
+    Serving,
+    /// No more requests are taken.
+    Stopping,
+}
+
+/// What the admin listener is told of the broker. Lives on the first core.
+pub struct Admin {
+    shard: Rc<Shard>,
+    access: Access,
+    started: Now,
+    serving: Cell<bool>,
+    /// One scrape at a time; others wait for their turn.
+    scraping: corelog_base::local::Lock,
+}
+
+impl Admin {
+    /// Serves the listener of `corelog.admin.listener`, if there is one, until the process ends. Returns at once; an
+    /// address that cannot be had is told in the log, and the broker goes on.
+    pub fn start(shard: &Rc<Shard>) -> Rc<Self> {
+        let config = AdminAccess::of(&shard.shared.config.settings);
+        let admin = Rc::new(Self {
+            access: Access::new(&config),
+            shard: shard.clone(),
+            started: shard.now(),
+            serving: Cell::new(false),
+            scraping: corelog_base::local::Lock::default(),
+        });
+        if let Some(address) = shard.shared.config.admin_listener.clone() {
+            // Loaded, checked and renewed with the certificates of the other listeners.
+            shard.shared.tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
+            corelog_ring::runtime::spawn(server::run(admin.clone(), address)).detach();
+        }
+        admin
+    }
+
+    /// The broker serves clients from now on.
+    pub fn set_serving(&self) {
+        self.serving.set(true);
+    }
+
+    fn phase(&self) -> Phase {
+        match self.serving.get() {
+            _ if self.shard.is_stopping() => Phase::Stopping,
+            true => Phase::Serving,
+            false => Phase::Starting,
+        }
+    }
+}

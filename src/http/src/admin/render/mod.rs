@@ -1,0 +1,224 @@
+//! Renders a snapshot of the cores and the machine in Prometheus's text format.
+
+mod authentication;
+mod certificates;
+mod clients;
+mod coordinators;
+mod cores;
+mod groups;
+mod machine;
+mod membership;
+mod quorum;
+mod quotas;
+mod replica_faults;
+mod replication;
+mod requests;
+mod share;
+mod state;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+use super::body::Body;
+use super::machine::MachineFacts;
+use super::member::{Member, Standing};
+use super::survey::{self, CoreFacts};
+use super::text::{Kind, Text};
+use super::{Admin, Phase};
+use corelog_base::request_budget::RequestBudgetUsage;
+use corelog_base::state_budget::StateBudget;
+use corelog_base::{BrokerId, TimestampMs};
+use corelog_config::Role;
+use corelog_log::dirs::LogDirs;
+use corelog_metadata::MetadataImage;
+use corelog_ring::{clock, fs, runtime, stats};
+use corelog_security::audit::AuditCounts;
+use corelog_security::quota::QuotaUsage;
+use corelog_server::shard::ControllerFacts;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use std::io::Write;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(super) use groups::GROUPS_MAX;
+pub(super) use replication::COUNTERS as REPLICATION_COUNTERS;
+
+/// One log directory.
+pub(super) struct DirFacts {
+    path: String,
+    failed: bool,
+    full: bool,
+    stalled: bool,
+    free_bytes: u64,
+    total_bytes: u64,
+}
+
+/// Everything a scrape tells.
+pub(super) struct Snapshot {
+    node: BrokerId,
+    cluster_id: Arc<str>,
+    started: TimestampMs,
+    uptime_ms: i64,
+    phase: Phase,
+    member: Option<Member>,
+    role: Role,
+    controller: Option<ControllerFacts>,
+    core_count: usize,
+    /// The cores that answered.
+    cores: Vec<CoreFacts>,
+    image: Arc<MetadataImage>,
+    dirs: Vec<DirFacts>,
+    replica_faults: replica_faults::FaultCounts,
+    /// Logs and bytes.
+    left_to_recover: (usize, u64),
+    certificates: certificates::CertificateFacts,
+    machine: MachineFacts,
+    pooled_idle_bytes: usize,
+    request_budget: RequestBudgetUsage,
+    quotas: QuotaUsage,
+    state_budget: StateBudget,
+    audit: AuditCounts,
+}
+
+/// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
+pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
+    let shard = &admin.shard;
+    let cores = super::groups::with_remote_ends(shard, survey::ask_all(shard).await).await;
+    let controller = super::health::controller_facts(shard).await;
+    let shared = shard.shared.clone();
+    let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
+    let uptime_ms = shard.now().ms_since(admin.started);
+    let (image, member) = (shard.image(), Member::of(shard));
+    // Not on a background thread, which could be preempted while it holds a lock that cores take.
+    let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
+    let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
+    let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
+    let work = move || {
+        let snapshot = Snapshot {
+            node: shared.identity.node_id,
+            cluster_id: shared.identity.cluster_id.clone(),
+            started,
+            uptime_ms,
+            phase,
+            member,
+            role: shared.config.role,
+            controller,
+            core_count,
+            cores,
+            image,
+            dirs: dirs(&shared.log_dirs),
+            replica_faults,
+            left_to_recover: shared.log_dirs.left_to_recover(),
+            certificates: certificates::CertificateFacts::of(&shared.tls),
+            machine: super::machine::ask(),
+            pooled_idle_bytes: stats::pooled_idle_bytes(),
+            request_budget: shared.request_budget.usage(),
+            quotas,
+            state_budget: shared.state_budget.clone(),
+            audit,
+        };
+        let text = text(&snapshot);
+        if gzip { packed(&text) } else { text.into() }
+    };
+    // On threads that give way: a text of 10,000 partitions takes ten milliseconds of a CPU that a core may want.
+    runtime::blocking_in_background(work).await
+}
+
+/// Level 1 packs a scrape to a twentieth; more costs twice the time for little.
+fn packed(text: &str) -> Body {
+    let mut packer = GzEncoder::new(Vec::with_capacity(text.len() / 8), Compression::fast());
+    // Nothing that is written to memory fails; if it did, the text would go as it is.
+    match packer.write_all(text.as_bytes()).and_then(|()| packer.finish()) {
+        Ok(bytes) => Body { bytes: bytes.into(), gzip: true },
+        Err(_) => text.to_owned().into(),
+    }
+}
+
+fn dirs(log_dirs: &LogDirs) -> Vec<DirFacts> {
+    let used = log_dirs.dirs().iter().map(|dir| {
+        let failed = dir.health().has_failed();
+        let space = if failed { None } else { fs::free_and_total_bytes(dir.path()).ok() };
+        let (free_bytes, total_bytes) = space.unwrap_or_default();
+        let path = dir.path().display().to_string();
+        DirFacts {
+            path,
+            failed,
+            full: dir.health().is_full(),
+            stalled: dir.health().is_stalled(),
+            free_bytes,
+            total_bytes,
+        }
+    });
+    let unusable = log_dirs.offline().iter().map(|path| DirFacts {
+        path: path.display().to_string(),
+        failed: true,
+        full: false,
+        stalled: false,
+        free_bytes: 0,
+        total_bytes: 0,
+    });
+    used.chain(unusable).collect()
+}
+
+/// The text of a scrape.
+pub(super) fn text(snapshot: &Snapshot) -> String {
+    let mut out = Text::default();
+    broker(snapshot, &mut out);
+    authentication::write(&snapshot.cores, &mut out);
+    requests::write(&snapshot.cores, &mut out);
+    requests::write_budget(snapshot.request_budget, &mut out);
+    topics::write(snapshot, &mut out);
+    snapshot.replica_faults.write(&mut out);
+    membership::write(snapshot, &mut out);
+    quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);
+    groups::write(&snapshot.cores, &mut out);
+    coordinators::write(&snapshot.cores, &mut out);
+    share::write(snapshot, &mut out);
+    clients::write(&snapshot.cores, &mut out);
+    quotas::write(&snapshot.quotas, &mut out);
+    state::write(&snapshot.state_budget, &mut out);
+    out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
+    out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);
+    cores::write(snapshot, &mut out);
+    snapshot.certificates.write(&mut out);
+    machine::write(snapshot, &mut out);
+    out.finish()
+}
+
+fn broker(snapshot: &Snapshot, out: &mut Text) {
+    let mut info = out.family("corelog_info", Kind::Gauge, "Version, node id and cluster id as labels; always 1.");
+    let (version, node, cluster) = (env!("CARGO_PKG_VERSION"), snapshot.node.0, &snapshot.cluster_id);
+    info.sample(&[("version", &version), ("node_id", &node), ("cluster_id", cluster)], 1);
+    let mut started = out.family(
+        "kafka_server_app_info_starttimems",
+        Kind::Gauge,
+        "Start time of the broker, in milliseconds since the Unix epoch.",
+    );
+    started.sample(&[("broker_id", &node)], snapshot.started);
+    let running = snapshot.phase == Phase::Serving;
+    let serving = running && snapshot.member.is_none_or(|member| member.standing() == Standing::Active);
+    out.gauge(
+        "corelog_serving",
+        "1 while serving; 0 while starting, stopping, fenced or cut off from the controllers.",
+        u8::from(serving),
+    );
+    // Kafka's BrokerState: 3 is RUNNING, 2 RECOVERY, 6 PENDING_CONTROLLED_SHUTDOWN.
+    let state = match snapshot.phase {
+        Phase::Starting => 2,
+        Phase::Serving => 3,
+        Phase::Stopping => 6,
+    };
+    let state = snapshot.member.map_or(state, |member| member.facts.state as u8);
+    out.gauge(
+        "kafka_server_kafkaserver_brokerstate",
+        "Broker state: 1 starting, 2 recovering, 3 running, 6 in controlled shutdown, 7 shutting down.",
+        state,
+    );
+    out.gauge("kafka_brokers", "Registered brokers in the cluster.", snapshot.image.brokers().count());
+    out.gauge(
+        "kafka_controller_kafkacontroller_activecontrollercount",
+        "1 on the active controller and on a standalone node; otherwise 0.",
+        u8::from(snapshot.controller.as_ref().map_or(running && snapshot.role == Role::Standalone, |it| it.is_active)),
+    );
+}

@@ -1,0 +1,31 @@
+//! Replicas that cannot do their job.
+
+use crate::admin::text::{Kind, Text};
+use corelog_cluster::replication::ReplicaFault;
+use corelog_server::shard::repair::ReplicaFaults;
+
+/// What a scrape reports of them.
+#[derive(Default)]
+pub struct FaultCounts {
+    /// In the order of [`ReplicaFault::ALL`].
+    replicas: [usize; ReplicaFault::ALL.len()],
+    rebuilds: u64,
+}
+
+impl FaultCounts {
+    pub fn of(faults: &ReplicaFaults) -> Self {
+        let all = faults.all();
+        let replicas = ReplicaFault::ALL.map(|fault| all.iter().filter(|(_, it)| *it == fault).count());
+        Self { replicas, rebuilds: faults.rebuilds() }
+    }
+
+    pub fn write(&self, out: &mut Text) {
+        let help = "Replicas of this broker that have a fault, by its kind.";
+        let mut family = out.family("corelog_unhealthy_replicas", Kind::Gauge, help);
+        for (fault, count) in ReplicaFault::ALL.iter().zip(self.replicas) {
+            family.sample(&[("fault", &fault.name())], count);
+        }
+        let help = "Logs that were set aside to be copied from their leaders.";
+        out.counter("corelog_replica_rebuilds_total", help, self.rebuilds);
+    }
+}

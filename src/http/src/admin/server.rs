@@ -1,0 +1,189 @@
+//! The admin listener's socket, limits and routes.
+
+use super::access::{Credential, LISTENER};
+use super::console::{Client, Console, Head};
+use super::hosts::HostCheck;
+use super::{Admin, health, render};
+use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
+use corelog_config::AdminListener;
+use corelog_ring::net::{self, Listener, ListenerOptions, Stream};
+use corelog_ring::runtime;
+use corelog_security::transport::{TlsStream, Transport};
+use futures_lite::future::or;
+use http::header::{ALLOW, WWW_AUTHENTICATE};
+use http::{HeaderValue, Method, StatusCode};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+const LIMITS: Limits = Limits {
+    connections_max: 32,
+    head_bytes_max: 8 << 10,
+    // Enough for an OAuth token or a configuration value.
+    body_bytes_max: 64 << 10,
+    // More than the usual time between two scrapes.
+    idle_timeout: Duration::from_secs(120),
+    head_timeout: Duration::from_secs(10),
+    body_timeout: Duration::from_secs(10),
+    send_timeout: Duration::from_secs(30),
+};
+const BACKLOG: i32 = 128;
+/// Connections to the console count separately: a browser keeps six open, and must not evict those of scrapers.
+const CONSOLE_CONNECTIONS_MAX: usize = 128;
+/// Console requests in progress on further connections. They can queue for long, so they must leave room for probes.
+const CONSOLE_OVERFLOW_MAX: usize = LIMITS.connections_max / 2;
+/// A wrong credential is answered after this time, which slows guessing.
+pub(super) const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+/// What Prometheus expects.
+const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
+const UNKNOWN_HOST: &str =
+    "The admin listener is not served under this host name. Add the name to corelog.admin.hosts.\n";
+
+struct Routes {
+    admin: Rc<Admin>,
+    hosts: HostCheck,
+    console: Rc<Console>,
+    console_connections: Rc<Pool>,
+    /// Each clone is a console request whose connection found no room in `console_connections`.
+    console_overflow: Rc<()>,
+}
+
+/// Serves the listener for as long as the process runs.
+pub(super) async fn run(admin: Rc<Admin>, wanted: AdminListener) {
+    if let Err(e) = serve(admin, &wanted).await {
+        tracing::warn!(
+            error = %e,
+            "cannot open corelog.admin.listener={wanted}; the broker runs without /metrics and /health"
+        );
+    }
+}
+
+async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
+    let (host, port) = (wanted.host.clone(), wanted.port);
+    // Held as long as we listen: another broker must not share the port with us.
+    let held = runtime::blocking(move || net::reserve(net::resolve(&host, port)?)).await?;
+    let listener = Listener::bind(held.address(), ListenerOptions { backlog: BACKLOG, ..ListenerOptions::default() })?;
+    if let Some(exposure) = admin.access.exposure().filter(|_| !held.address().ip().to_canonical().is_loopback()) {
+        tracing::warn!("corelog.admin.listener={wanted} can be reached from other machines {exposure}");
+    }
+    let scheme = if admin.access.uses_tls { "https" } else { "http" };
+    tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
+    let routes = Routes {
+        hosts: HostCheck::new(&admin.shard.shared.config, held.address().ip()),
+        console: Console::start(&admin, held.address()),
+        console_connections: Pool::new(CONSOLE_CONNECTIONS_MAX),
+        console_overflow: Rc::default(),
+        admin,
+    };
+    http_server::serve(listener, LIMITS, Rc::new(routes)).await
+}
+
+impl Handler for Routes {
+    /// Until the listener's certificate is loaded, connections are closed.
+    async fn secure(&self, stream: Stream, peer: SocketAddr) -> Option<Transport> {
+        if !self.admin.access.uses_tls {
+            return Some(Transport::Plain(stream));
+        }
+        let tls = self.admin.shard.shared.tls.get(LISTENER)?;
+        let accepted = TlsStream::accept(stream, &tls, LIMITS.head_timeout).await;
+        if let Some(e) = accepted.as_ref().err().filter(|e| e.kind() == io::ErrorKind::InvalidData) {
+            refused(&self.admin, peer, "SSL", &e.to_string());
+        }
+        accepted.ok().map(Transport::Tls)
+    }
+
+    async fn respond(&self, connection: &Connection, request: Request) -> Response {
+        let is_console_post = request.method() == Method::POST && request.uri().path().starts_with("/console/api/");
+        if !is_console_post && !request.body().is_empty() {
+            return status_response(StatusCode::BAD_REQUEST);
+        }
+        if !is_console_post && !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let mut response = status_response(StatusCode::METHOD_NOT_ALLOWED);
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return closing(response);
+        }
+        // The console has a login and a check of Host of its own.
+        if self.console.serves(&request) {
+            return self
+                .respond_from_console(connection, request)
+                .await
+                .unwrap_or_else(|it| closing(status_response(it)));
+        }
+        let (path, credential) = (request.uri().path(), Credential::of_request(request.headers()));
+        if !self.admin.access.admits(path, credential) {
+            return self.challenge(connection.peer, credential).await;
+        }
+        // A page under a rebound name has neither the credentials nor a certificate for that name.
+        let is_verified = self.admin.access.uses_tls || self.admin.access.accepts(credential);
+        if !is_verified && !self.hosts.admits(&http_server::host_name(request.headers())) {
+            return http_server::response(StatusCode::FORBIDDEN, TEXT, UNKNOWN_HOST);
+        }
+        match path {
+            "/metrics" => {
+                let _turn = self.admin.scraping.lock().await;
+                let gzip = http_server::accepts_gzip(request.headers());
+                render::scrape(&self.admin, gzip).await.into_response(StatusCode::OK, METRICS_TYPE)
+            }
+            "/health" => {
+                let (healthy, body) = health::report(&self.admin).await;
+                let status = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+                http_server::response(status, "application/json", body)
+            }
+            "/" => http_server::response(StatusCode::OK, TEXT, "corelog\n/metrics\n/health\n"),
+            _ => status_response(StatusCode::NOT_FOUND),
+        }
+    }
+}
+
+impl Routes {
+    async fn respond_from_console(&self, connection: &Connection, request: Request) -> Result<Response, StatusCode> {
+        let head = Head::of(&request)?;
+        let body = request.into_body().read().await?;
+        let client = self.client(connection);
+        if connection.move_to(&self.console_connections) {
+            return Ok(self.console.respond(&client, &head, &body).await);
+        }
+        if Rc::strong_count(&self.console_overflow) > CONSOLE_OVERFLOW_MAX {
+            return Err(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        let _in_progress = self.console_overflow.clone();
+        Ok(closing(self.console.respond(&client, &head, &body).await))
+    }
+
+    fn client(&self, connection: &Connection) -> Client {
+        let certificate = match (&connection.transport, self.admin.shard.shared.tls.get(LISTENER)) {
+            (Transport::Tls(stream), Some(tls)) => stream.principal(&tls).ok().filter(|it| !it.is_anonymous()),
+            _ => None,
+        };
+        Client { address: connection.peer, certificate }
+    }
+
+    async fn challenge(&self, peer: SocketAddr, given: Option<Credential>) -> Response {
+        refused(&self.admin, peer, "HTTP", if given.is_some() { "wrong credentials" } else { "no credentials" });
+        runtime::sleep(REFUSAL_DELAY).await;
+        let mut response = status_response(StatusCode::UNAUTHORIZED);
+        for scheme in ["Basic realm=\"corelog\"", "Bearer"] {
+            response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
+        }
+        closing(response)
+    }
+}
+
+pub(super) fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
+    let shared = &admin.shard.shared;
+    tracing::warn!(%peer, "admin listener: refused a request: {reason}");
+    if let Some(audit) = &shared.audit {
+        audit.login_failed(LISTENER, peer, mechanism, None, reason);
+    }
+}
+
+/// The outcome, unless it takes too long.
+pub(super) async fn within<T>(time: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let too_long = async {
+        runtime::sleep(time).await;
+        None
+    };
+    or(async { Some(work.await) }, too_long).await
+}

@@ -1,0 +1,71 @@
+//! What in the metadata refuses a start: topics with tiered storage, and ACLs without an authorizer, which would let in
+//! every client that they keep out.
+
+use super::report::Report;
+use crate::{member, resolve_role, tiered};
+use corelog_config::{Config, Role, STANDARD_AUTHORIZER};
+use corelog_metadata::image::MetadataImage;
+use corelog_metadata::store::{self, Peeked};
+
+/// Lets a node be looked into by this machine alone; the listeners are checked with the configuration.
+const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
+
+/// What is wrong with serving `image` without an authorizer, if anything.
+pub fn unenforced_acls(image: &MetadataImage) -> Option<String> {
+    let count = image.acls().len();
+    (count > 0).then(|| {
+        format!(
+            "the metadata holds {count} ACLs, which are enforced only with \
+             authorizer.class.name={STANDARD_AUTHORIZER}. To run without an authorizer, first remove them with \
+             kafka-acls.sh --remove"
+        )
+    })
+}
+
+/// Looks at the metadata of a node that is about to start; nothing is changed. Gives warnings, and what was read: the
+/// start goes on with it. Blocking.
+///
+/// # Errors
+/// Why it must not start.
+pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), String> {
+    let peeked = store::peek(&config.metadata_log_dir);
+    if config.is_member() {
+        // Its copy may be old: ACLs are checked when it has caught up.
+        return Ok((Vec::new(), peeked.map_err(|error| member::unusable_metadata(config, &error))?));
+    }
+    let peeked = peeked.map_err(|error| error.to_string())?;
+    // The metadata may show that the node belongs to a cluster, where only its own replicas count.
+    let is_standalone = || resolve_role(config.clone(), peeked.as_ref()).is_ok_and(|it| it.role == Role::Standalone);
+    if let Some(Err(why)) = peeked.as_ref().map(|peeked| tiered::check_standalone(peeked.image()))
+        && is_standalone()
+    {
+        return Err(why);
+    }
+    let warnings = peeked.as_ref().map(|peeked| check_acls(config, peeked.image())).transpose()?;
+    Ok((warnings.unwrap_or_default(), peeked))
+}
+
+/// Gives warnings, or why `image` must not be served with this configuration.
+pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>, String> {
+    match unenforced_acls(image).filter(|_| config.authorizer.is_none()) {
+        None => Ok(Vec::new()),
+        Some(_) if config.settings.flag(UNGUARDED) => {
+            let warning =
+                format!("the ACLs in the metadata are not enforced. {UNGUARDED} allows it on loopback listeners");
+            Ok(vec![warning])
+        }
+        Some(reason) => Err(format!(
+            "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be inspected from this machine only"
+        )),
+    }
+}
+
+/// Whether the metadata, key stores and login settings of a running node would let it start with `config`. Blocking.
+pub fn check_restart(config: &Config) -> Result<(), String> {
+    if let (_, Some(peeked)) = check_start(config)? {
+        check_acls(config, peeked.image())?;
+    }
+    let mut report = Report::default();
+    super::security::check(config, &mut report);
+    if report.is_clear() { Ok(()) } else { Err(report.objections().collect::<Vec<_>>().join("\n")) }
+}

@@ -1,0 +1,149 @@
+//! The ACLs of an image (`AclsImage`), indexed by resource type, principal, host and pattern. The writer of the metadata
+//! log keeps the index up to date, and all cores read the same one.
+
+mod binding;
+mod name;
+mod patterns;
+mod shared_map;
+
+pub use binding::{Acl, Host, Operation, PatternType, Permission, ResourceType, WILDCARD};
+pub use patterns::Patterns;
+
+use corelog_base::Uuid;
+use name::Name;
+use shared_map::SharedMap;
+use std::sync::Arc;
+
+/// The operations that ACLs name, as sets of [`Operation::bit`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Grants {
+    /// Those of ALLOW ACLs.
+    pub allowed: i32,
+    /// Those of DENY ACLs.
+    pub denied: i32,
+}
+
+/// All ACLs. A clone shares everything; a change copies a few small nodes.
+#[derive(Clone, Debug, Default)]
+pub struct AclsImage {
+    len: usize,
+    by_id: SharedMap<Uuid, Arc<Acl>>,
+    /// How many ids each ACL has. No controller writes one twice, but the log's format allows it.
+    copies: SharedMap<Arc<Acl>, usize>,
+    by_type: [TypeIndex; ResourceType::ALL.len()],
+}
+
+#[derive(Clone, Debug, Default)]
+struct TypeIndex {
+    /// How many ACLs each pattern has, for any principal.
+    counts: Patterns<usize>,
+    by_principal: SharedMap<Name, PrincipalIndex>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct PrincipalIndex {
+    any_host: Patterns<Grants>,
+    by_host: SharedMap<Host, Patterns<Grants>>,
+}
+
+impl AclsImage {
+    /// How many ACLs there are.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// True where there is none.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// All ACLs with their ids, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = (Uuid, &Arc<Acl>)> {
+        self.by_id.iter().map(|(id, acl)| (*id, acl))
+    }
+
+    /// An ACL by id.
+    pub fn get(&self, id: Uuid) -> Option<&Arc<Acl>> {
+        self.by_id.get(&id)
+    }
+
+    /// True where this very ACL exists.
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.copies.get(acl).is_some()
+    }
+
+    /// True where any ACL, of any principal, applies to the resource.
+    pub fn protects(&self, resource_type: ResourceType, name: &str) -> bool {
+        self.by_type[slot(resource_type)].counts.matching(name).any(|count| count > 0)
+    }
+
+    /// What the ACLs that name `principal` say of every host, and of `host`.
+    pub fn grants(&self, resource_type: ResourceType, principal: &str, host: Host) -> [Option<&Patterns<Grants>>; 2] {
+        let index = self.by_type[slot(resource_type)].by_principal.get(principal.as_bytes());
+        index.map_or([None, None], |index| [Some(&index.any_host), index.by_host.get(&host)])
+    }
+
+    /// Adds an ACL, in place of any other with this id.
+    pub fn insert(&mut self, id: Uuid, acl: Acl) {
+        self.remove(id);
+        let acl = Arc::new(acl);
+        if !self.contains(&acl) {
+            self.index(&acl, true);
+        }
+        self.copies.update(acl.clone(), |copies| Some(copies.unwrap_or(0) + 1));
+        self.by_id.update(id, |_| Some(acl));
+        self.len += 1;
+    }
+
+    /// Removes an ACL, if it exists.
+    pub fn remove(&mut self, id: Uuid) {
+        let Some(acl) = self.get(id).cloned() else { return };
+        self.len -= 1;
+        self.by_id.update(id, |_| None);
+        self.copies.update(acl.clone(), |copies| copies.filter(|copies| *copies > 1).map(|copies| copies - 1));
+        if !self.contains(&acl) {
+            self.index(&acl, false);
+        }
+    }
+
+    fn index(&mut self, acl: &Acl, added: bool) {
+        let Some(resource_type) = ResourceType::from_code(acl.resource_type) else { return };
+        let index = &mut self.by_type[slot(resource_type)];
+        index.counts.update(acl, |count| if added { count + 1 } else { count - 1 });
+        index.by_principal.update(Name::new(&acl.principal), |old| {
+            let mut new = old.unwrap_or_default();
+            new.update(acl, added);
+            (!new.any_host.is_empty() || !new.by_host.is_empty()).then_some(new)
+        });
+    }
+}
+
+impl PrincipalIndex {
+    fn update(&mut self, acl: &Acl, added: bool) {
+        let bit = Operation::from_code(acl.operation).map_or(0, Operation::bit);
+        let change = |mut grants: Grants| {
+            let set = if acl.permission == Permission::Allow.code() { &mut grants.allowed } else { &mut grants.denied };
+            *set = if added { *set | bit } else { *set & !bit };
+            grants
+        };
+        if &*acl.host == WILDCARD {
+            self.any_host.update(acl, change);
+        } else if let Some(host) = Host::parse(&acl.host) {
+            self.by_host.update(host, |old| {
+                let mut new = old.unwrap_or_default();
+                new.update(acl, change);
+                (!new.is_empty()).then_some(new)
+            });
+        }
+    }
+}
+
+impl PartialEq for AclsImage {
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && self.iter().all(|(id, acl)| other.get(id) == Some(acl))
+    }
+}
+
+fn slot(resource_type: ResourceType) -> usize {
+    resource_type as usize - ResourceType::Topic as usize
+}

@@ -1,0 +1,123 @@
+//! Topics by name and by id.
+
+use super::PartitionRegistration;
+use super::sorted_map::SortedMap;
+use corelog_base::{BrokerId, Uuid};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// One topic.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TopicImage {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its id: another one after a delete and re-create.
+    pub id: Uuid,
+    /// Its partitions, by index.
+    pub partitions: BTreeMap<i32, Arc<PartitionRegistration>>,
+}
+
+impl TopicImage {
+    /// One partition.
+    pub fn partition(&self, index: i32) -> Option<&Arc<PartitionRegistration>> {
+        self.partitions.get(&index)
+    }
+
+    /// How many partitions there are.
+    pub fn partition_count(&self) -> i32 {
+        i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
+    }
+}
+
+/// All topics.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopicsImage {
+    ids: SortedMap<Arc<str>, Uuid>,
+    topics: SortedMap<u128, Arc<TopicImage>>,
+    /// The topics with a dot in their name, by their name in metrics.
+    dotted: SortedMap<(Arc<str>, Uuid), ()>,
+    pub(super) counts: PartitionCounts,
+}
+
+/// Kept with every change, so that metrics and periodic tasks need not look at all partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct PartitionCounts {
+    pub all: usize,
+    pub offline: usize,
+    pub imbalanced: usize,
+}
+
+impl PartitionCounts {
+    fn add(&mut self, partition: &PartitionRegistration, step: isize) {
+        let add = |count: &mut usize, applies: bool| *count = count.wrapping_add_signed(step * isize::from(applies));
+        add(&mut self.all, true);
+        add(&mut self.offline, partition.leader == BrokerId::NONE);
+        add(&mut self.imbalanced, !partition.has_preferred_leader());
+    }
+}
+
+/// Numbers compare faster than bytes.
+fn key(id: &Uuid) -> u128 {
+    u128::from_be_bytes(id.0)
+}
+
+fn metric_name(name: &str) -> Arc<str> {
+    name.replace('.', "_").into()
+}
+
+impl TopicsImage {
+    pub(super) fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        self.by_id(self.ids.get(name)?)
+    }
+
+    pub(super) fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
+        self.topics.get(&key(id))
+    }
+
+    pub(super) fn colliding(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        let wanted = metric_name(name);
+        match self.dotted.iter_from(&(wanted.clone(), Uuid::ZERO)).next() {
+            Some(((found, id), ())) if *found == wanted => self.by_id(id),
+            _ => self.by_name(&wanted),
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.ids.iter().filter_map(|(_, id)| self.by_id(id))
+    }
+
+    /// Every topic that `other` lacks or has in another state, and a few more.
+    pub(crate) fn unshared(&self, other: &Self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics.unshared(&other.topics).into_iter().map(|(_, topic)| topic)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.topics.len()
+    }
+
+    pub(super) fn create(&mut self, name: Arc<str>, id: Uuid) {
+        if name.contains('.') {
+            self.dotted.insert((metric_name(&name), id), ());
+        }
+        self.ids.insert(name.clone(), id);
+        self.topics.insert(key(&id), Arc::new(TopicImage { name, id, partitions: BTreeMap::new() }));
+    }
+
+    /// `None` if there is no such topic.
+    pub(super) fn set_partition(&mut self, id: &Uuid, index: i32, partition: PartitionRegistration) -> Option<()> {
+        let topic = Arc::make_mut(self.topics.get_mut(&key(id))?);
+        self.counts.add(&partition, 1);
+        if let Some(old) = topic.partitions.insert(index, Arc::new(partition)) {
+            self.counts.add(&old, -1);
+        }
+        Some(())
+    }
+
+    pub(super) fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicImage>> {
+        let topic = self.topics.remove(&key(id))?;
+        self.ids.remove(&topic.name);
+        self.dotted.remove(&(metric_name(&topic.name), *id));
+        topic.partitions.values().for_each(|partition| self.counts.add(partition, -1));
+        Some(topic)
+    }
+}

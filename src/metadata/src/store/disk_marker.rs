@@ -1,0 +1,141 @@
+//! `corelog-disk-marker`: evidence that a voter's files are the ones it last wrote (docs/RAFT.md). The file names its own
+//! inode and birth time, so a restored copy contradicts itself. Apache Kafka ignores it.
+
+use super::{QUORUM_STATE, StoreError};
+use corelog_base::Offset;
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::file_identity::file_identity;
+use corelog_ring::fs;
+use std::io;
+use std::path::Path;
+
+/// The file's name in the metadata partition's directory.
+pub const DISK_MARKER: &str = "corelog-disk-marker";
+/// The content while the replica recovers. An operator writes it after rolling back a whole device.
+const RESTORED: &str = "restored";
+/// An operator writes this to skip the recovery.
+const TRUSTED: &str = "trusted";
+/// Another quorum has replaced the one in this log.
+const SUPERSEDED: &str = "superseded";
+const COMMITTED: &str = "committed=";
+const BYTES_MAX: u64 = 4096;
+
+fn identity(path: &Path) -> io::Result<String> {
+    file_identity(path).map(|(inode, born)| format!("inode={inode} born={born} {COMMITTED}"))
+}
+
+/// What the marker says about a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Nothing suggests a loss. The records before this offset are known to be committed.
+    Intact(Offset),
+    /// Why it may have lost votes or records.
+    Suspect(&'static str),
+    /// It must take no part in the quorum.
+    Superseded,
+}
+
+fn read(path: &Path) -> io::Result<Option<String>> {
+    let bytes = fs::exists(path).then(|| fs::read_regular(path, BYTES_MAX)).transpose()?;
+    // Drops the byte order mark and the zero bytes that an editor may have added.
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';
+    Ok(bytes.map(|bytes| bytes.into_iter().filter(is_text).map(char::from).collect()))
+}
+
+/// The committed offset that the marker names, even if it is a copy; zero where it names none. Blocking.
+pub fn committed(dir: &Path) -> Offset {
+    let text = read(&dir.join(DISK_MARKER)).ok().flatten().unwrap_or_default();
+    Offset(text.split_once(COMMITTED).and_then(|(_, offset)| offset.trim().parse().ok()).unwrap_or(0))
+}
+
+/// Judges a directory whose log ends at `end`. Blocking.
+pub fn check(dir: &Path, end: Offset) -> Result<Verdict, StoreError> {
+    use Verdict::{Intact, Suspect};
+    let path = dir.join(DISK_MARKER);
+    let failed = |error| StoreError::io(&path, error);
+    let text = read(&path).map_err(failed)?;
+    Ok(match text.as_deref().map(str::trim) {
+        Some(TRUSTED) => Intact(Offset::ZERO),
+        Some(RESTORED) => Suspect("it is marked as restored"),
+        Some(SUPERSEDED) => Verdict::Superseded,
+        None if end == Offset::ZERO => Suspect("it is empty"),
+        _ if !fs::exists(&dir.join(QUORUM_STATE)) => Suspect("quorum-state is missing"),
+        // Apache Kafka or a standalone node wrote the directory.
+        None => Intact(Offset::ZERO),
+        Some(text) => match text.strip_prefix(&identity(&path).map_err(failed)?).and_then(|rest| rest.parse().ok()) {
+            Some(committed) if end < Offset(committed) => Suspect("it has lost committed records"),
+            Some(committed) => Intact(Offset(committed)),
+            None => Suspect("its files are copies"),
+        },
+    })
+}
+
+/// Replaces the marker. `committed` is an offset that the log will always reach; `None` while it recovers. Blocking.
+pub fn write(dir: &Path, committed: Option<Offset>) -> Result<(), StoreError> {
+    let path = dir.join(DISK_MARKER);
+    let temporary = path.with_extension("tmp");
+    let replace = || {
+        fs::remove_file(&temporary)?;
+        let file = File::open(&temporary, OpenMode::Create)?;
+        let text = match committed {
+            Some(offset) => format!("{}{offset}\n", identity(&temporary)?),
+            None => format!("{RESTORED}\n"),
+        };
+        file.write_at(text.as_bytes(), 0)?;
+        file.sync_data()?;
+        fs::rename(&temporary, &path)
+    };
+    replace().map_err(|error| StoreError::io(&path, error))
+}
+
+/// Raises the offset in the marker that this process has written. Nothing is flushed, so a power cut may leave the earlier
+/// offset, or the first digits of this one. Blocking.
+pub fn advance(dir: &Path, committed: Offset) -> Result<(), StoreError> {
+    let path = dir.join(DISK_MARKER);
+    let overwrite = || {
+        let file = File::open(&path, OpenMode::Create)?;
+        file.write_at(format!("{}{committed}\n", identity(&path)?).as_bytes(), 0)
+    };
+    overwrite().map_err(|error| StoreError::io(&path, error))
+}
+
+/// Keeps this log out of the quorum from now on. Blocking.
+pub fn supersede(dir: &Path) -> Result<(), StoreError> {
+    let path = dir.join(DISK_MARKER);
+    fs::write_atomic(&path, format!("{SUPERSEDED}\n").as_bytes()).map_err(|error| StoreError::io(&path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_and_losses_are_noticed_and_an_operator_can_overrule() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(DISK_MARKER));
+        let verdict = |end| match check(dir, Offset(end)).unwrap() {
+            Verdict::Intact(_) | Verdict::Superseded => None,
+            Verdict::Suspect(why) => Some(why),
+        };
+        assert_eq!((verdict(0), verdict(9)), (Some("it is empty"), Some("quorum-state is missing")));
+        std::fs::write(dir.join(QUORUM_STATE), "").unwrap();
+        assert_eq!(verdict(9), None, "taken over from Apache Kafka");
+        write(dir, None).unwrap();
+        assert_eq!(verdict(9), Some("it is marked as restored"));
+        write(dir, Some(Offset(7))).unwrap();
+        assert_eq!((verdict(7), verdict(6)), (None, Some("it has lost committed records")));
+        assert_eq!(check(dir, Offset(9)).unwrap(), Verdict::Intact(Offset(7)));
+        advance(dir, Offset(10)).unwrap();
+        assert_eq!((check(dir, Offset(10)).unwrap(), committed(dir)), (Verdict::Intact(Offset(10)), Offset(10)));
+        let backup = std::fs::read(&path).unwrap();
+        write(dir, Some(Offset(8))).unwrap();
+        for len in 0..=backup.len() {
+            std::fs::write(&path, &backup[..len]).unwrap();
+            assert_eq!(verdict(9), Some("its files are copies"));
+        }
+        std::fs::write(&path, "\u{feff}trusted \r\n").unwrap();
+        assert_eq!(verdict(0), None);
+        std::fs::write(&path, [b'x'; BYTES_MAX as usize + 1]).unwrap();
+        assert!(check(dir, Offset(9)).unwrap_err().to_string().contains(DISK_MARKER));
+    }
+}

@@ -1,0 +1,259 @@
+//! Files: positioned reads and writes, blocking for recovery and asynchronous for the shards.
+
+mod read;
+mod recent_writes;
+mod write;
+
+use super::append::Device;
+use super::cold_chunks::ColdChunks;
+use super::descriptor::Descriptor;
+use super::errno;
+use super::file_identity::{FileIdentity, identity_of};
+use super::fs::FsKind;
+use super::reactor::{Core, FileCall, Keep, Owner, Request};
+use nix::sys::statfs;
+use recent_writes::FileTail;
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+/// `RWF_DONTCACHE` (Linux 6.14): what had to be read from the disk does not stay in the page cache; what is written goes
+/// to the device at once.
+pub(super) const RWF_DONTCACHE: i32 = 0x80;
+
+/// Whether bytes read from the disk shall stay in the page cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ColdBytes {
+    /// Yes: they will be read again soon (indexes, batch headers).
+    Keep,
+    /// No: a consumer catching up reads them once, and what producers just wrote is worth more.
+    PassThrough,
+}
+
+/// How to open a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenMode {
+    /// An existing one, for reading.
+    Read,
+    /// An existing one, for reading and writing.
+    ReadWrite,
+    /// A new one, for reading and writing; an error if there is one.
+    CreateNew,
+    /// For reading and writing; created when there is none.
+    Create,
+}
+
+/// Open now, in the whole process.
+static OPEN: AtomicUsize = AtomicUsize::new(0);
+
+/// How many [`File`]s are open in this process.
+pub fn open_count() -> usize {
+    OPEN.load(Ordering::Relaxed)
+}
+
+/// One of [`open_count`].
+struct Counted;
+
+impl Counted {
+    fn new() -> Self {
+        OPEN.fetch_add(1, Ordering::Relaxed);
+        Self
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        OPEN.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+struct Inner {
+    file: Descriptor,
+    _counted: Counted,
+    device: Arc<Device>,
+    /// Where the blocks reserved for appends end.
+    reserved_to: AtomicU64,
+    /// See [`File::cuts`].
+    cuts: AtomicU64,
+    cold: ColdChunks,
+    tail: FileTail,
+    /// For faults.
+    #[cfg(any(test, feature = "test-support"))]
+    path: std::path::PathBuf,
+}
+
+impl Inner {
+    fn new(file: Descriptor, device: Arc<Device>, #[cfg(any(test, feature = "test-support"))] path: &Path) -> Self {
+        Self {
+            file,
+            _counted: Counted::new(),
+            device,
+            reserved_to: AtomicU64::new(0),
+            cuts: AtomicU64::new(0),
+            cold: ColdChunks::default(),
+            tail: FileTail::new(),
+            #[cfg(any(test, feature = "test-support"))]
+            path: path.to_owned(),
+        }
+    }
+}
+
+/// An open file, shared between cores; it stays open while a clone lives or an operation is in flight.
+#[derive(Clone)]
+pub struct File(Arc<Inner>);
+
+impl std::fmt::Debug for File {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "File({})", self.fd())
+    }
+}
+
+impl File {
+    /// Opens a file. Blocking.
+    pub fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+        let file = Descriptor::open(path, mode)?;
+        let device = match &file {
+            Descriptor::Real(file) => Device::of(file.metadata()?.dev(), || {
+                statfs::fstatfs(file).map_or(FsKind::Other("unknown".into()), |stat| FsKind::from_statfs(&stat))
+            }),
+            Descriptor::Simulated(_) => Device::simulated(),
+        };
+        Ok(Self(Arc::new(Inner::new(
+            file,
+            device,
+            #[cfg(any(test, feature = "test-support"))]
+            path,
+        ))))
+    }
+
+    /// For a simulated file -1, which every system call refuses.
+    pub(crate) fn fd(&self) -> RawFd {
+        match &self.0.file {
+            Descriptor::Real(file) => file.as_raw_fd(),
+            Descriptor::Simulated(_) => -1,
+        }
+    }
+
+    /// See [`super::prefetch`].
+    pub fn prefetch(&self) {
+        // The reference counts come first.
+        let counts = 2 * size_of::<usize>();
+        super::prefetch::range(Arc::as_ptr(&self.0).cast::<u8>().wrapping_sub(counts), counts + size_of::<Inner>());
+    }
+
+    pub(super) fn device(&self) -> &Device {
+        &self.0.device
+    }
+
+    pub(super) fn cold_chunks(&self) -> &ColdChunks {
+        &self.0.cold
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        Owner::file(self.0.clone())
+    }
+
+    /// Bytes. Blocking, but never for long.
+    pub fn len(&self) -> io::Result<u64> {
+        self.0.file.size()
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.len()? == 0)
+    }
+
+    /// Cuts or extends (with a hole). Blocking.
+    pub fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.cuts.fetch_add(1, Ordering::Release);
+        self.0.cold.truncate(len);
+        self.0.tail.forget();
+        self.0.file.set_len(len)
+    }
+
+    /// Changes whenever bytes that were there may have been replaced by others.
+    pub(super) fn cuts(&self) -> u64 {
+        self.0.cuts.load(Ordering::Acquire)
+    }
+
+    /// `None` for a simulated file, and where the kernel does not answer. Blocking, but never for long.
+    pub(super) fn identity(&self) -> Option<FileIdentity> {
+        match &self.0.file {
+            Descriptor::Real(file) => file.metadata().ok().as_ref().map(identity_of),
+            Descriptor::Simulated(_) => None,
+        }
+    }
+
+    /// Whether both are the same open file.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// `fdatasync`. Blocking.
+    ///
+    /// # Errors
+    /// As those of [`Self::fdatasync`].
+    pub fn sync_data(&self) -> io::Result<()> {
+        #[cfg(any(test, feature = "test-support"))]
+        errno::of_sync(super::fault::check(&self.0.path, super::fault::Op::Sync))?;
+        errno::of_sync(self.0.file.sync_data())
+    }
+
+    /// Fills `buffer` from `pos`; the number of bytes is short only at the end of the file. Blocking.
+    pub fn read_at(&self, buffer: &mut [u8], pos: u64) -> io::Result<usize> {
+        let mut done = 0;
+        while done < buffer.len() {
+            match self.0.file.read_at(&mut buffer[done..], pos + done as u64) {
+                Ok(0) => break,
+                Ok(n) => done += n,
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(done)
+    }
+
+    /// Writes all of `bytes` at `pos`. Blocking.
+    pub fn write_at(&self, bytes: &[u8], pos: u64) -> io::Result<()> {
+        self.0.tail.forget();
+        self.0.file.write_all_at(bytes, pos)
+    }
+
+    /// Reserves blocks for `len` bytes from `pos` without changing the length; false where the file system cannot do it.
+    /// Blocking, but fast on ext4 and XFS.
+    pub fn preallocate(&self, pos: u64, len: u64) -> io::Result<bool> {
+        use nix::fcntl::{FallocateFlags, fallocate};
+        #[cfg(any(test, feature = "test-support"))]
+        if super::fault::check(&self.0.path, super::fault::Op::Allocate).is_err() {
+            return Ok(false);
+        }
+        let file = match &self.0.file {
+            Descriptor::Real(file) => file,
+            Descriptor::Simulated(file) => return file.reserve(pos + len).map(|()| true),
+        };
+        let Ok((pos, len)) = i64::try_from(pos).and_then(|pos| Ok((pos, i64::try_from(len)?))) else {
+            return Err(io::ErrorKind::InvalidInput.into());
+        };
+        match fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, pos, len) {
+            Err(nix::errno::Errno::EOPNOTSUPP | nix::errno::Errno::ENOSYS) => Ok(false),
+            other => Ok(other.map(|()| true)?),
+        }
+    }
+
+    /// An operation on this file, through the ring. ECANCELED: the kernel could make no worker thread for it
+    /// ([`errno::is_without_worker`]).
+    async fn by_ring(&self, core: &Rc<Core>, call: FileCall, keep: Keep) -> (i32, Keep) {
+        #[cfg(any(test, feature = "test-support"))]
+        if let Err(e) = super::fault::check(&self.0.path, super::fault::Op::Ring) {
+            return (-e.raw_os_error().unwrap_or(libc::EIO), keep);
+        }
+        core.run_on_worker(Request::File(self.fd(), call), keep, self.owner()).await
+    }
+}
+
+#[cfg(test)]
+mod tests;

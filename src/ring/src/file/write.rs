@@ -1,0 +1,145 @@
+//! Appends and syncs that do not block the core.
+
+use super::File;
+use crate::AppendPath;
+use crate::descriptor::Descriptor;
+use crate::errno;
+use crate::process::limits;
+use crate::reactor::{Core, FileCall, Keep, SendParts};
+use crate::watchdog;
+use bytes::Bytes;
+use corelog_base::Instant;
+use std::cell::Cell;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Appends to a file of at least this size reserve blocks ahead ...
+const RESERVE_FROM_BYTES: u64 = 4 << 20;
+/// ... an eighth of its size, but no more than this: so much may lie behind the end of a closed segment until it is
+/// deleted or cut.
+const RESERVE_BYTES_MAX: u64 = 8 << 20;
+
+/// A thread has hardly waited within so short a time.
+const WITHOUT_WAIT: Duration = Duration::from_micros(50);
+
+thread_local! {
+    /// When the last write ended, and how often the thread had waited until then.
+    static LAST_WRITE: Cell<Option<(Instant, i64)>> = const { Cell::new(None) };
+}
+
+/// The writes for one request follow each other closely, and share one system call for this.
+fn waits_before_write(now: Instant) -> i64 {
+    let known = LAST_WRITE.get().filter(|(ended, _)| now.since(*ended) < WITHOUT_WAIT);
+    known.map_or_else(limits::thread_waits, |(_, waits)| waits)
+}
+
+impl File {
+    /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`]).
+    /// Short writes, EINTR and EAGAIN are continued.
+    ///
+    /// # Errors
+    /// Of the write; some of the bytes may have been written. [`errno::is_disk_full`] tells a full disk.
+    pub async fn write_vectored(&self, parts: Vec<Bytes>, pos: u64) -> io::Result<()> {
+        #[cfg(any(test, feature = "test-support"))]
+        crate::fault::check(&self.0.path, crate::fault::Op::Write)?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            file.wait_if_busy().await;
+            return file.write_at(&parts.concat(), pos);
+        }
+        self.0.tail.record(pos, &parts);
+        self.write_parts(parts, pos).await.inspect_err(|_| self.0.tail.forget())
+    }
+
+    async fn write_parts(&self, mut parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
+        parts.retain(|part| !part.is_empty());
+        while !parts.is_empty() {
+            let begun = crate::clock::mono();
+            let core = Core::try_with(Clone::clone);
+            let (result, vectors) = match (self.0.device.path(begun), core) {
+                (AppendPath::Ring, Some(core)) => {
+                    let vectors = SendParts::new(parts);
+                    let iovecs = vectors.iovecs();
+                    let write = FileCall::Write { vectors: iovecs.as_ptr(), count: iovecs.len() as u32, position: pos };
+                    let (result, keep) = self.by_ring(&core, write, Keep::Parts(vectors)).await;
+                    let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
+                    match errno::of(result) {
+                        Err(e) if errno::is_without_worker(&e) => (self.plain_write(&vectors, pos), vectors),
+                        result => (result, vectors),
+                    }
+                }
+                _ => {
+                    let vectors = SendParts::new(parts);
+                    let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
+                    let result = watchdog::watched(self.fd(), || {
+                        if self.0.device.reserves_blocks {
+                            self.reserve_ahead(pos, vectors.len());
+                        }
+                        self.plain_write(&vectors, pos)
+                    });
+                    let waited = || waits.map(|before| limits::thread_waits() != before);
+                    let ended = crate::clock::mono();
+                    self.0.device.plain_write_took(begun, ended, waited);
+                    LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
+                    (result, vectors)
+                }
+            };
+            let done = match result {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(done) => done,
+                Err(e) if errno::is_passing(&e) => 0,
+                Err(e) => return Err(e),
+            };
+            pos += done as u64;
+            parts = vectors.rest(done);
+        }
+        Ok(())
+    }
+
+    /// Before an append of `len` bytes at `pos`: sees to it that its blocks are reserved.
+    fn reserve_ahead(&self, pos: u64, len: usize) {
+        let end = pos + len as u64;
+        if end < RESERVE_FROM_BYTES || end <= self.0.reserved_to.load(Ordering::Relaxed) {
+            return;
+        }
+        let ahead = (end / 8).min(RESERVE_BYTES_MAX);
+        // Where that fails (a full disk) the write itself decides, and no more is tried.
+        let reserved = self.preallocate(pos, len as u64 + ahead).map_or(u64::MAX, |_| end + ahead);
+        self.0.reserved_to.store(reserved, Ordering::Relaxed);
+    }
+
+    fn plain_write(&self, vectors: &SendParts, pos: u64) -> io::Result<usize> {
+        // It may take long: who waits for this core's turn to end does not wait for it.
+        Core::try_with(|core| core.ring_others());
+        let iovecs = vectors.iovecs();
+        // SAFETY: the vectors point into `parts`, which `vectors` owns and which outlives the call.
+        let n = unsafe { libc::pwritev(self.fd(), iovecs.as_ptr(), iovecs.len() as i32, pos as i64) };
+        errno::of_call(n)
+    }
+
+    /// `fdatasync` through the ring: the shard goes on meanwhile.
+    ///
+    /// # Errors
+    /// After an error the bytes may be lost although a second try succeeds: the log dir must be given up. None of them
+    /// is [`errno::is_disk_full`].
+    pub async fn fdatasync(&self) -> io::Result<()> {
+        #[cfg(any(test, feature = "test-support"))]
+        errno::of_sync(crate::fault::check(&self.0.path, crate::fault::Op::Sync))?;
+        if let Descriptor::Simulated(file) = &self.0.file {
+            return file.sync_slowly().await;
+        }
+        let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
+        loop {
+            let (result, _) = self.by_ring(&core, FileCall::SyncData, Keep::Nothing).await;
+            match errno::of(result) {
+                Ok(_) => return Ok(()),
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) if errno::is_without_worker(&e) => {
+                    let file = self.clone();
+                    return crate::pool::blocking(move || file.sync_data()).await;
+                }
+                Err(e) => return errno::of_sync(Err(e)),
+            }
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! TCP: listeners shared by the cores, and streams that stay on the core that accepted them.
+
+mod budget;
+mod connect;
+mod large;
+mod listener;
+mod receive;
+mod send;
+mod stream;
+mod transmit;
+
+#[cfg(any(test, feature = "test-support"))]
+mod test_support;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use budget::{Budget, Charge};
+pub(crate) use receive::Receive;
+
+pub use connect::connect;
+pub use large::LargeFrame;
+pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve};
+pub use stream::{Detached, Stream};
+pub use transmit::{FetchPath, FileChunks};

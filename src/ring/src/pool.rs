@@ -1,0 +1,327 @@
+//! The blocking pool: a few threads for what io_uring cannot do, so that no shard ever blocks.
+//!
+//! Every eight shards share a group of pools, so the number of threads follows the number of shards and no lock is shared
+//! by all of them. Threads start when there is work and none is free, and end after ten idle seconds. They do not inherit
+//! the pinning of the shard that started them.
+
+use super::doorbell::RemoteWaker;
+use super::process::limits;
+use super::sim;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// The threads of one pool; further jobs queue.
+pub const THREADS_MAX: usize = 16;
+const SHARDS_PER_GROUP: usize = 8;
+/// Beyond 512 shards the groups get larger.
+const GROUPS_MAX: usize = 64;
+/// The threads that match the patterns of clients.
+const PATTERN_THREADS_MAX: usize = 2;
+/// The node has one thread for the expensive parts of requests per so much memory.
+const MEMORY_PER_REQUEST_THREAD: usize = 256 << 20;
+const IDLE_THREAD_ENDS_AFTER: Duration = Duration::from_secs(10);
+
+type Job = Box<dyn FnOnce() + Send>;
+
+#[derive(Default)]
+struct State {
+    jobs: VecDeque<Job>,
+    threads: usize,
+    idle: usize,
+}
+
+struct Pool {
+    state: Mutex<State>,
+    work: Condvar,
+    /// Its threads run only when the cores have nothing better to do.
+    gives_way: bool,
+    threads_max: usize,
+}
+
+/// The pools of one group of shards. Each kind of job has its own, so that it never queues behind another kind.
+struct Group {
+    general: Pool,
+    background: Pool,
+    /// For work whose cost a client chooses.
+    requests: Pool,
+    /// For consumers that wait for a disk.
+    reads: Pool,
+    /// For the file calls of the epoll backend.
+    files: Pool,
+}
+
+thread_local! {
+    /// The index of this thread's group, and the number of groups. Threads that are not shards use the first group.
+    static GROUP: Cell<(usize, usize)> = const { Cell::new((0, 1)) };
+}
+
+/// Makes the calling thread use the pools of shard `index` of `shards`.
+pub(super) fn join_group(index: usize, shards: usize) {
+    GROUP.set((index / SHARDS_PER_GROUP % GROUPS_MAX, shards.div_ceil(SHARDS_PER_GROUP).clamp(1, GROUPS_MAX)));
+}
+
+impl Group {
+    fn current() -> &'static Self {
+        static GROUPS: [OnceLock<Box<Group>>; GROUPS_MAX] = [const { OnceLock::new() }; GROUPS_MAX];
+        let (index, groups) = GROUP.get();
+        GROUPS[index].get_or_init(|| {
+            Box::new(Self {
+                general: Pool::new(THREADS_MAX),
+                background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
+                requests: Pool::new(request_threads(limits::part_of_memory(groups))),
+                reads: Pool::new(THREADS_MAX),
+                files: Pool::new(THREADS_MAX),
+            })
+        })
+    }
+}
+
+/// A job may hold a decompressed batch, so a group with a small share of the memory runs fewer at once.
+fn request_threads(memory_bytes: usize) -> usize {
+    (memory_bytes / MEMORY_PER_REQUEST_THREAD).clamp(1, THREADS_MAX)
+}
+
+impl Pool {
+    fn new(threads_max: usize) -> Self {
+        Self { state: Mutex::default(), work: Condvar::new(), gives_way: false, threads_max }
+    }
+
+    /// One for the whole process: it bounds the CPU that patterns can take.
+    fn for_patterns() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        POOL.get_or_init(|| Self { gives_way: true, ..Self::new(PATTERN_THREADS_MAX) })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn submit(&'static self, job: Job) {
+        if sim::is_active() {
+            return sim::spawn_blocking(job);
+        }
+        let mut state = self.lock();
+        state.jobs.push_back(job);
+        if state.idle < state.jobs.len() && state.threads < self.threads_max {
+            state.threads += 1;
+            let number = state.threads;
+            drop(state);
+            let builder = std::thread::Builder::new().name(format!("blocking-{number}"));
+            if builder.spawn(move || self.run()).is_err() {
+                self.lock().threads -= 1;
+                self.run_here_if_nobody_else_does();
+            }
+        } else {
+            drop(state);
+            self.work.notify_one();
+        }
+    }
+
+    /// No thread can be had (the process's limit): late is better than never.
+    fn run_here_if_nobody_else_does(&self) {
+        // All jobs: others may have left theirs to the thread that could not be made.
+        loop {
+            let mut state = self.lock();
+            if state.threads > 0 {
+                return;
+            }
+            let Some(job) = state.jobs.pop_front() else { return };
+            drop(state);
+            job();
+        }
+    }
+
+    fn run(&self) {
+        super::process::cores::run_anywhere_or_on(&[], 0);
+        if self.gives_way {
+            super::process::cores::give_way();
+        }
+        let mut state = self.lock();
+        loop {
+            if let Some(job) = state.jobs.pop_front() {
+                drop(state);
+                job();
+                state = self.lock();
+                continue;
+            }
+            state.idle += 1;
+            let waited = self.work.wait_timeout(state, IDLE_THREAD_ENDS_AFTER);
+            let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
+            state = guard;
+            state.idle -= 1;
+            if timeout.timed_out() && state.jobs.is_empty() {
+                state.threads -= 1;
+                return;
+            }
+        }
+    }
+}
+
+/// Runs a file call of the epoll backend.
+pub(super) fn run_file_call(call: impl FnOnce() + Send + 'static) {
+    Group::current().files.submit(Box::new(call));
+}
+
+enum Outcome<T> {
+    Running(Option<RemoteWaker>),
+    Done(T),
+    Panicked,
+}
+
+/// The result of a job of the blocking pool. Dropping it does not stop the job.
+pub struct Blocking<T>(Arc<Mutex<Outcome<T>>>);
+
+/// Runs `job` on the blocking pool. May be called from any thread.
+pub fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(&Group::current().general, job)
+}
+
+/// Runs `job` on threads that give way to everything else in the process: for work that has all the time (compaction).
+pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(&Group::current().background, job)
+}
+
+/// Runs `job` on two threads that give way and take no other jobs: for the patterns of clients.
+/// The caller bounds how many jobs wait.
+pub fn blocking_for_patterns<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(Pool::for_patterns(), job)
+}
+
+/// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
+pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(&Group::current().requests, job)
+}
+
+/// Runs `job`, which reads records into the page cache.
+pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(&Group::current().reads, job)
+}
+
+fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    let outcome = Arc::new(Mutex::new(Outcome::Running(None)));
+    let shared = outcome.clone();
+    pool.submit(Box::new(move || {
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
+        let done = result.map_or(Outcome::Panicked, Outcome::Done);
+        let deliver = move || {
+            let before = std::mem::replace(&mut *shared.lock().unwrap_or_else(PoisonError::into_inner), done);
+            if let Outcome::Running(Some(waker)) = before {
+                waker.fire();
+            }
+        };
+        if sim::is_active() { sim::finish_blocking(Box::new(deliver)) } else { deliver() }
+    }));
+    Blocking(outcome)
+}
+
+impl<T> Future for Blocking<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        let mut outcome = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match std::mem::replace(&mut *outcome, Outcome::Running(None)) {
+            Outcome::Done(value) => Poll::Ready(value),
+            Outcome::Panicked => {
+                drop(outcome);
+                // The job's own message has been printed where it happened; the one who asked fails with it.
+                panic!("a job of the blocking pool panicked")
+            }
+            Outcome::Running(_) => {
+                *outcome = Outcome::Running(Some(RemoteWaker::new(cx)));
+                Poll::Pending
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime;
+
+    #[test]
+    fn jobs_for_clients_share_two_threads_and_hold_up_no_others() {
+        runtime::on_each_backend(async || {
+            let gate = Arc::new((Mutex::new(false), Condvar::new()));
+            let waiting = |gate: Arc<(Mutex<bool>, Condvar)>| {
+                drop(gate.1.wait_while(gate.0.lock().unwrap(), |is_open| !*is_open));
+                std::thread::current().id()
+            };
+            let gates = vec![gate.clone(); THREADS_MAX + 1];
+            let jobs = gates.into_iter().map(|gate| blocking_for_patterns(move || waiting(gate))).collect();
+            blocking_in_background(|| ()).await;
+            blocking(move || {
+                *gate.0.lock().unwrap() = true;
+                gate.1.notify_all();
+            })
+            .await;
+            let threads: std::collections::HashSet<_> = corelog_base::local::join_all(jobs).await.into_iter().collect();
+            assert!(threads.len() <= PATTERN_THREADS_MAX);
+        });
+    }
+
+    #[test]
+    fn a_job_runs_off_the_shard_and_its_result_comes_back() {
+        runtime::on_each_backend(async || {
+            let shard = std::thread::current().id();
+            let (sum, thread) = blocking(|| ((1..=10).sum::<u32>(), std::thread::current().id())).await;
+            assert_eq!(sum, 55);
+            assert_ne!(thread, shard);
+        });
+    }
+
+    #[test]
+    fn where_no_thread_can_be_had_the_calling_one_does_all_jobs() {
+        let (pool, done) = (Pool::new(THREADS_MAX), Arc::new(Mutex::new(Vec::new())));
+        let here = std::thread::current().id();
+        for n in 0..3 {
+            let done = done.clone();
+            let job = move || done.lock().unwrap().push((n, std::thread::current().id()));
+            pool.lock().jobs.push_back(Box::new(job));
+        }
+        pool.lock().threads = 1;
+        pool.run_here_if_nobody_else_does();
+        assert!(done.lock().unwrap().is_empty(), "the thread that there is does them");
+        pool.lock().threads = 0;
+        pool.run_here_if_nobody_else_does();
+        assert_eq!(*done.lock().unwrap(), [(0, here), (1, here), (2, here)]);
+    }
+
+    #[test]
+    fn more_jobs_than_threads_all_finish() {
+        runtime::on_each_backend(async || {
+            let jobs: Vec<_> = (0..THREADS_MAX * 4).map(|n| blocking(move || n)).collect();
+            for (n, job) in jobs.into_iter().enumerate() {
+                assert_eq!(job.await, n);
+            }
+        });
+    }
+
+    #[test]
+    fn the_number_of_threads_follows_the_number_of_shards() {
+        const SHARDS: usize = 3 * SHARDS_PER_GROUP;
+        let gate = Arc::new(std::sync::RwLock::new(()));
+        let closed = gate.write().unwrap();
+        let (shared, cpus) = (gate.clone(), vec![crate::process::cores::available()[0]; SHARDS]);
+        let config = runtime::RingConfig { ring_entries: 8, receive_buffers: 2, ..Default::default() };
+        let shards = runtime::run_cores(&cpus, config, move |index| {
+            let gate = shared.clone();
+            async move {
+                // Other tests use the first group.
+                let gates = vec![gate; if index < SHARDS_PER_GROUP { 0 } else { THREADS_MAX }];
+                gates.into_iter().for_each(|gate| drop(blocking(move || drop(gate.read()))));
+                &Group::current().general
+            }
+        });
+        let mut pools: Vec<&Pool> = shards.unwrap().join().into_iter().map(Result::unwrap).collect();
+        pools.dedup_by(|a, b| std::ptr::eq(*a, *b));
+        let threads: Vec<_> = pools.iter().skip(1).map(|pool| pool.lock().threads).collect();
+        drop(closed);
+        assert_eq!(threads, [THREADS_MAX; 2]);
+    }
+}

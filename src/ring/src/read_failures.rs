@@ -1,0 +1,79 @@
+//! The files of a device that failed a read while a response was being sent. They are kept by identity and not with the open
+//! file, because a log closes and reopens its segments.
+
+use super::file::File;
+use super::file_identity::FileIdentity;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Beyond this the oldest failure is forgotten, which costs one more closed connection if that file is read again.
+const FILES_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct ReadFailures {
+    /// Keeps fetches from a healthy device off the lock.
+    any: AtomicBool,
+    files: Mutex<VecDeque<FileIdentity>>,
+}
+
+impl ReadFailures {
+    fn files(&self) -> MutexGuard<'_, VecDeque<FileIdentity>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, file: FileIdentity) {
+        let mut files = self.files();
+        if !files.contains(&file) {
+            if files.len() == FILES_MAX {
+                files.pop_front();
+            }
+            files.push_back(file);
+        }
+        self.any.store(true, Ordering::Release);
+    }
+}
+
+impl File {
+    /// Records that a range of this file could not be read while it was being sent.
+    pub(super) fn record_read_failure(&self) {
+        if let Some(identity) = self.identity() {
+            self.device().read_failures.add(identity);
+        }
+    }
+
+    /// Whether [`Self::record_read_failure`] was called for this file, through any descriptor.
+    pub(super) fn has_failed_a_read(&self) -> bool {
+        let failures = &self.device().read_failures;
+        failures.any.load(Ordering::Acquire)
+            && self.identity().is_some_and(|identity| failures.files().contains(&identity))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::file::OpenMode;
+
+    #[test]
+    fn a_failure_is_known_to_every_descriptor_of_the_file_and_to_no_other_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |name| File::open(&dir.path().join(name), OpenMode::Create).unwrap();
+        let opened_before = open("damaged");
+        assert!(!opened_before.has_failed_a_read());
+        open("damaged").record_read_failure();
+        assert!(opened_before.has_failed_a_read());
+        assert!(open("damaged").has_failed_a_read());
+        assert!(!open("intact").has_failed_a_read());
+    }
+
+    #[test]
+    fn the_oldest_failure_is_forgotten_at_the_limit() {
+        let failures = ReadFailures::default();
+        for inode in 0..=FILES_MAX as u64 {
+            failures.add((inode, 0));
+            failures.add((inode, 0));
+        }
+        assert!(failures.files().iter().map(|file| file.0).eq(1..=FILES_MAX as u64));
+    }
+}

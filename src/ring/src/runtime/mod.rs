@@ -1,0 +1,45 @@
+//! One pinned thread and executor per core; tasks, timers and the blocking pool.
+
+mod config;
+mod task;
+mod threads;
+
+use super::reactor::Core;
+use super::sim;
+use super::timer::Sleep;
+use corelog_base::Instant;
+use std::time::Duration;
+
+pub use super::pool::{Blocking, blocking, blocking_for_patterns, blocking_for_requests, blocking_in_background};
+pub use config::RingConfig;
+pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
+pub use threads::{Cores, block_on_test, block_on_test_with, run_cores, run_unpinned};
+#[cfg(any(test, feature = "test-support"))]
+pub use threads::{on_each_backend, on_each_backend_with};
+
+/// Completes after `d`.
+pub fn sleep(d: Duration) -> Sleep {
+    sleep_until(super::clock::mono().plus(d))
+}
+
+/// Completes at `at` (at once when it has passed).
+pub fn sleep_until(at: Instant) -> Sleep {
+    Sleep::new(at)
+}
+
+/// The part of a CPU that core `index` of [`run_cores`] used in the last fifth of a second, as it told last. `None` where
+/// there is only one core, or no such one.
+pub fn load_of(index: usize) -> Option<f64> {
+    if sim::is_active() {
+        return sim::load_of(index);
+    }
+    Core::try_with(|core| core.load_of(index)).flatten()
+}
+
+/// The CPU time that the calling core has used.
+pub fn cpu_time() -> Duration {
+    Duration::from_nanos(if sim::is_active() { sim::cpu_nanos() } else { super::clock::cpu_of_this_thread() })
+}
+
+#[cfg(test)]
+mod tests;

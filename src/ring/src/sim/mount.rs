@@ -1,0 +1,47 @@
+//! Faults of one mount: a directory in the root of a machine's file system, as if it were on a device of its own.
+
+use super::machine::{Machine, Process};
+use super::{executor, world};
+use crate::runtime::sleep_until;
+use corelog_base::Instant;
+use std::time::Duration;
+
+/// A mount without faults has the default.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Mount {
+    /// The bytes that its files may take together.
+    pub(super) capacity: Option<usize>,
+    pub(super) stalled_until: Instant,
+}
+
+/// `/a` for `/a/b/c`.
+pub(super) fn of(path: &str) -> &str {
+    path.match_indices('/').nth(1).map_or(path, |(end, _)| &path[..end])
+}
+
+impl Machine {
+    /// Leaves `free_bytes` on the mount, or with `None` lifts the limit. Removed files give their space back.
+    pub fn fill_mount(self, mount: &str, free_bytes: Option<usize>) {
+        let fs = &mut world().disks.borrow_mut()[self.0];
+        let capacity = free_bytes.map(|free| fs.used_bytes(mount) + free);
+        fs.mounts.entry(mount.to_owned()).or_default().capacity = capacity;
+    }
+
+    /// Like [`Self::stall_disk`], but the other mounts work. A duration of zero ends the stall for new operations.
+    pub fn stall_mount(self, mount: &str, duration: Duration) {
+        let fs = &mut world().disks.borrow_mut()[self.0];
+        fs.mounts.entry(mount.to_owned()).or_default().stalled_until = world().now.get().plus(duration);
+    }
+}
+
+/// Delivers the result of the blocking job that has just run. If it used a stalled mount, that waits for the stall's end.
+pub fn finish_blocking(deliver: Box<dyn FnOnce() + Send>) {
+    let until = world().job_stalled_until.get();
+    if until <= world().now.get() {
+        return deliver();
+    }
+    executor::spawn_thread(Process::current(), async move {
+        sleep_until(until).await;
+        deliver();
+    });
+}

@@ -1,0 +1,208 @@
+//! From the `sasl.*` keys to the mechanisms of each listener (`SaslChannelBuilder`).
+
+use super::oauth::{OAuthBearer, SignedValidator, UnsecuredValidator};
+use super::plain::Plain;
+use super::scram::Scram;
+use super::{KeySource, Mechanism};
+use crate::delegation_token::TokenConfig;
+use crate::jaas::{self, JavaOptions, LoginModule};
+use crate::kerberos;
+use corelog_base::scram;
+use corelog_config::{Listeners, LiveSettings, SecuritySettings};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const HANDLER: &str = "sasl.server.callback.handler.class";
+const KAFKA_PACKAGE: &str = "org.apache.kafka.common.security.";
+const NO_JAVA: &str =
+    "corelog cannot load Java classes and supports only Apache Kafka's built-in ones for this mechanism";
+
+/// Callback handlers, below [`KAFKA_PACKAGE`]. The `secured` package is that of Kafka 3.
+const SIGNED_HANDLERS: [&str; 2] =
+    ["oauthbearer.OAuthBearerValidatorCallbackHandler", "oauthbearer.secured.OAuthBearerValidatorCallbackHandler"];
+const UNSECURED_HANDLER: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+const SCRAM_HANDLER: &str = "scram.internals.ScramServerCallbackHandler";
+
+/// A mechanism, and the classes that Apache Kafka has for it.
+struct Supported {
+    name: &'static str,
+    module: &'static str,
+    handlers: &'static [&'static str],
+}
+
+const SUPPORTED: [Supported; 5] = [
+    Supported { name: "PLAIN", module: jaas::PLAIN_MODULE, handlers: &["plain.internals.PlainServerCallbackHandler"] },
+    Supported { name: "SCRAM-SHA-256", module: jaas::SCRAM_MODULE, handlers: &[SCRAM_HANDLER] },
+    Supported { name: "SCRAM-SHA-512", module: jaas::SCRAM_MODULE, handlers: &[SCRAM_HANDLER] },
+    Supported {
+        name: "OAUTHBEARER",
+        module: jaas::OAUTHBEARER_MODULE,
+        handlers: &[SIGNED_HANDLERS[0], SIGNED_HANDLERS[1], UNSECURED_HANDLER],
+    },
+    Supported { name: "GSSAPI", module: jaas::KERBEROS_MODULE, handlers: &["authenticator.SaslServerCallbackHandler"] },
+];
+
+/// SASL as the broker was started with it.
+#[derive(Default)]
+pub struct SaslConfig {
+    listeners: BTreeMap<String, Arc<SaslListener>>,
+    /// `None` where delegation tokens are disabled.
+    pub tokens: Option<Arc<TokenConfig>>,
+    /// The JWKS of all listeners.
+    pub key_sources: Vec<Arc<KeySource>>,
+    /// To be logged at the start.
+    pub warnings: Vec<String>,
+}
+
+/// SASL on one listener.
+pub struct SaslListener {
+    pub(super) enabled: Vec<Enabled>,
+    /// `sasl.server.max.receive.size`.
+    pub frame_bytes_max: i32,
+    /// `connection.failed.authentication.delay.ms`.
+    pub failure_delay: Duration,
+}
+
+#[derive(Clone)]
+pub(super) struct Enabled {
+    pub(super) name: &'static str,
+    pub(super) mechanism: Arc<dyn Mechanism>,
+    /// `connections.max.reauth.ms`, where it is positive.
+    pub(super) session_ms_max: Option<i64>,
+}
+
+impl SaslListener {
+    /// The names of its mechanisms.
+    pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
+        self.enabled.iter().map(|enabled| enabled.name)
+    }
+}
+
+impl SaslConfig {
+    /// Reads the keys and the files they name, but no JWKS; blocks. The error names the key.
+    pub fn load(listeners: &Listeners, live: &LiveSettings, java: &JavaOptions) -> Result<Self, String> {
+        let tokens = TokenConfig::load(&SecuritySettings::of_listener(&live.settings, ""))?;
+        let mut config = Self { tokens: tokens.map(Arc::new), ..Self::default() };
+        for listener in listeners.broker.iter().filter(|listener| listener.protocol.uses_sasl()) {
+            let name = &listener.name;
+            if !config.listeners.contains_key(name) {
+                let loaded = config.load_listener(name, &SecuritySettings::of_live_listener(live, name), java);
+                let loaded = loaded.map_err(|reason| format!("SASL on the listener {name}: {reason}"))?;
+                config.listeners.insert(name.clone(), Arc::new(loaded));
+            }
+        }
+        if config.listeners.is_empty() && live.settings.is_given(MECHANISMS) {
+            config.warnings.push(format!("{MECHANISMS} has no effect: no listener is SASL_PLAINTEXT or SASL_SSL"));
+        }
+        Ok(config)
+    }
+
+    /// `None` for a listener without SASL.
+    pub fn listener(&self, name: &str) -> Option<&Arc<SaslListener>> {
+        self.listeners.get(name)
+    }
+
+    fn load_listener(
+        &mut self,
+        listener: &str,
+        settings: &SecuritySettings,
+        java: &JavaOptions,
+    ) -> Result<SaslListener, String> {
+        let mut enabled: Vec<Enabled> = Vec::new();
+        for name in settings.list(MECHANISMS) {
+            let Some(supported) = SUPPORTED.iter().find(|supported| supported.name == name) else {
+                let all = SUPPORTED.map(|supported| supported.name).join(", ");
+                return Err(settings.invalid(MECHANISMS, format!("{name} is not one of {all}")));
+            };
+            if enabled.iter().all(|other| other.name != name) {
+                let settings = settings.of_mechanism(&name);
+                enabled.push(Enabled {
+                    name: supported.name,
+                    mechanism: self.load_mechanism(listener, supported, &settings, java)?,
+                    session_ms_max: Some(settings.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0),
+                });
+            }
+        }
+        if enabled.is_empty() {
+            return Err(settings.invalid(MECHANISMS, "no SASL mechanisms are enabled"));
+        }
+        Ok(SaslListener {
+            enabled,
+            frame_bytes_max: settings.number("sasl.server.max.receive.size")?,
+            failure_delay: Duration::from_millis(settings.number("connection.failed.authentication.delay.ms")?),
+        })
+    }
+
+    fn load_mechanism(
+        &mut self,
+        listener: &str,
+        supported: &Supported,
+        settings: &SecuritySettings,
+        java: &JavaOptions,
+    ) -> Result<Arc<dyn Mechanism>, String> {
+        let name = supported.name;
+        let modules = jaas::server_modules(settings, listener, name, java)?;
+        check_classes(supported, settings, &modules)?;
+        let own_module = || {
+            let own = modules.iter().find(|module| module.class == supported.module);
+            own.ok_or_else(|| format!("the JAAS configuration of {name} has no {}", supported.module))
+        };
+        if let Some(hash) = scram::Mechanism::named(name) {
+            return Ok(Arc::new(Scram { hash, tokens: self.tokens.clone() }));
+        }
+        match name {
+            "PLAIN" => Ok(Arc::new(Plain::new(&modules))),
+            "OAUTHBEARER" => Ok(Arc::new(self.load_oauth(listener, settings, own_module()?, java)?)),
+            _ => kerberos::load(settings, own_module()?, java),
+        }
+    }
+
+    fn load_oauth(
+        &mut self,
+        listener: &str,
+        settings: &SecuritySettings,
+        module: &LoginModule,
+        java: &JavaOptions,
+    ) -> Result<OAuthBearer, String> {
+        let handler = settings.text(HANDLER).and_then(|class| class.strip_prefix(KAFKA_PACKAGE));
+        let names_signed = handler.is_some_and(|class| SIGNED_HANDLERS.contains(&class));
+        if names_signed && settings.is_prefixed(HANDLER) {
+            let validator = SignedValidator::new(settings, module, java)?;
+            self.warnings.extend(validator.warnings().map(|warning| format!("listener {listener}: {warning}")));
+            self.key_sources.push(validator.source.clone());
+            return Ok(OAuthBearer::Signed(validator));
+        }
+        let (lower_case, class) = (listener.to_ascii_lowercase(), SIGNED_HANDLERS[0]);
+        let advice =
+            format!("To verify signatures set listener.name.{lower_case}.oauthbearer.{HANDLER}={KAFKA_PACKAGE}{class}");
+        // Kafka would let everybody in here, though the file asks for signed tokens.
+        let names_unsecured =
+            handler == Some(UNSECURED_HANDLER) || module.options().any(|(name, _)| name.starts_with("unsecured"));
+        if names_signed || (!names_unsecured && settings.text("sasl.oauthbearer.jwks.endpoint.url").is_some()) {
+            return Err(format!("OAUTHBEARER would ignore the JWKS and accept unsecured tokens. {advice}"));
+        }
+        self.warnings.push(format!(
+            "listener {listener} accepts unsecured OAUTHBEARER tokens: anybody can log in as any user. {advice}"
+        ));
+        UnsecuredValidator::new(module).map(OAuthBearer::Unsecured)
+    }
+}
+
+/// A class that is not Kafka's own may keep somebody out whom corelog would let in.
+fn check_classes(supported: &Supported, settings: &SecuritySettings, modules: &[LoginModule]) -> Result<(), String> {
+    if let Some(foreign) = modules.iter().find(|module| SUPPORTED.iter().all(|known| known.module != module.class)) {
+        let (name, class) = (supported.name, foreign.class.escape_debug());
+        return Err(format!("the JAAS configuration (sasl.jaas.config) of {name} names {class}: {NO_JAVA}"));
+    }
+    for key in [HANDLER, "sasl.login.class", "sasl.login.callback.handler.class", "sasl.client.callback.handler.class"]
+    {
+        // Without the mechanism's prefix Kafka ignores the handler, so it may be another mechanism's.
+        let fits = |class: &str| key != HANDLER || !settings.is_prefixed(key) || supported.handlers.contains(&class);
+        if settings.text(key).is_some_and(|class| !class.strip_prefix(KAFKA_PACKAGE).is_some_and(fits)) {
+            return Err(settings.invalid(key, NO_JAVA));
+        }
+    }
+    Ok(())
+}

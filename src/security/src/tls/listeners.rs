@@ -1,0 +1,103 @@
+//! The certificates in use on each listener, and their renewal. Shared by all cores, which look here once per connection.
+
+use super::server::{CLIENT_AUTH, ServerTls};
+use super::{client, stores};
+use corelog_config::{Config, Listeners, LiveSettings, SecuritySettings};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Settings by the name of their listener.
+pub type ByListener = BTreeMap<String, SecuritySettings>;
+
+/// All listeners that use TLS.
+#[derive(Default)]
+pub struct TlsListeners {
+    /// The listener to which this broker also connects.
+    inter_broker: Option<String>,
+    wanted: Mutex<ByListener>,
+    /// The settings and the fingerprint of the files that were last tried. Held while loading, so never by a core.
+    tried: Mutex<BTreeMap<String, (SecuritySettings, Vec<u8>)>>,
+    in_use: Mutex<BTreeMap<String, Arc<ServerTls>>>,
+    failed_reloads: AtomicU64,
+}
+
+impl TlsListeners {
+    /// Nothing is loaded before the first [`Self::reload`].
+    pub fn new(config: &Config, live: &LiveSettings) -> Self {
+        let inter_broker = config.is_member().then(|| config.listeners.inter_broker.clone());
+        Self { inter_broker, wanted: Mutex::new(Self::settings(&config.listeners, live)), ..Self::default() }
+    }
+
+    /// The `ssl.*` settings of those of `listeners` that use TLS.
+    pub fn settings(listeners: &Listeners, live: &LiveSettings) -> ByListener {
+        let secured = listeners.broker.iter().filter(|listener| listener.protocol.uses_tls());
+        let settings = secured.map(|listener| {
+            // A SASL_SSL listener asks for client certificates only by a key with its own prefix (KIP-684).
+            let applies = |key: &str| key.contains("ssl.") && !(listener.protocol.uses_sasl() && key == CLIENT_AUTH);
+            (listener.name.clone(), SecuritySettings::of_live_listener(live, &listener.name).only(applies))
+        });
+        settings.collect()
+    }
+
+    /// What the next [`Self::reload`] loads for these listeners.
+    pub fn configure(&self, settings: ByListener) {
+        lock(&self.wanted).extend(settings);
+    }
+
+    /// What a new connection of `listener` uses.
+    pub fn get(&self, listener: &str) -> Option<Arc<ServerTls>> {
+        lock(&self.in_use).get(listener).cloned()
+    }
+
+    /// Of all listeners.
+    pub fn all(&self) -> BTreeMap<String, Arc<ServerTls>> {
+        lock(&self.in_use).clone()
+    }
+
+    /// How often changed stores were refused.
+    pub fn failed_reloads(&self) -> u64 {
+        self.failed_reloads.load(Ordering::Relaxed)
+    }
+
+    /// Loads what `listener` would use with `settings`, and changes nothing. Blocking.
+    pub fn load(&self, listener: &str, settings: &SecuritySettings) -> Result<ServerTls, String> {
+        let loaded = ServerTls::load(settings).and_then(|mut new| {
+            if let Some(old) = self.get(listener) {
+                new.check_replaces(&old, settings)?;
+            }
+            if self.inter_broker.as_deref() == Some(listener) {
+                new.client = Some(client::inter_broker_config(settings, &new)?);
+            }
+            Ok(new)
+        });
+        loaded.map_err(|why| format!("listener {listener}: {why}"))
+    }
+
+    /// Loads the listeners whose settings or files have changed, and names them. One that fails keeps what it has, and
+    /// is tried again after the next change. Blocking.
+    pub fn reload(&self) -> Vec<Result<String, String>> {
+        let mut tried = lock(&self.tried);
+        let wanted = lock(&self.wanted).clone();
+        let mut outcomes = Vec::new();
+        for (listener, settings) in wanted {
+            let fingerprint = stores::fingerprint(&settings);
+            let source = (settings, fingerprint);
+            if tried.get(&listener) == Some(&source) {
+                continue;
+            }
+            let outcome = self.load(&listener, &source.0).map(|new| {
+                lock(&self.in_use).insert(listener.clone(), Arc::new(new));
+                listener.clone()
+            });
+            self.failed_reloads.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
+            outcomes.push(outcome);
+            tried.insert(listener, source);
+        }
+        outcomes
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

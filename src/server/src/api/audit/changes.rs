@@ -1,0 +1,106 @@
+//! The lines of one administrative request: one for each resource.
+
+use crate::api::RequestContext;
+use corelog_base::ErrorCode;
+use corelog_security::audit::{Actor, Entry, Event};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::hash::Hash;
+
+/// Failures with a line of their own; the rest is counted. Otherwise one request could fill the files.
+const FAILURES_MAX: u64 = 100;
+
+/// Where a request's changes are told.
+pub struct Changes<'a> {
+    /// The request.
+    pub ctx: &'a RequestContext,
+    actor: Actor,
+    failures: u64,
+}
+
+impl<'a> Changes<'a> {
+    /// Takes the principal as it is now.
+    pub fn new(ctx: &'a RequestContext) -> Self {
+        Self { ctx, actor: ctx.actor(), failures: 0 }
+    }
+
+    /// One resource, with the error code that the client got for it.
+    pub fn add(&mut self, resource_type: &str, name: &str, error_code: i16, details: Value) {
+        self.add_with(resource_type, name, error_code, || details);
+    }
+
+    /// The same for one of very many resources, whose `details` are built only if they get a line.
+    pub fn add_with(&mut self, resource_type: &str, name: &str, error_code: i16, details: impl FnOnce() -> Value) {
+        use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
+        let resource = Some((resource_type, name));
+        match ErrorCode::from_wire(error_code) {
+            ErrorCode::None => self.record(Entry { event: Event::Changed, resource, result: "OK", details: details() }),
+            // These have their `denied` line.
+            ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed => {}
+            error => {
+                self.failures += 1;
+                if self.failures <= FAILURES_MAX {
+                    self.record(Entry {
+                        event: Event::ChangeFailed,
+                        resource,
+                        result: error.name(),
+                        details: details(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Tells how many failures have no line.
+    pub fn finish(self) {
+        if self.failures > FAILURES_MAX {
+            let details = json!({ "unnamed": self.failures - FAILURES_MAX });
+            self.record(Entry { event: Event::ChangeFailed, resource: None, result: "FAILED", details });
+        }
+    }
+
+    fn record(&self, entry: Entry<'_>) {
+        if let Some(log) = &self.ctx.shard.shared.audit {
+            log.record(&self.actor, entry);
+        }
+    }
+}
+
+/// A response's error codes by resource: responses do not keep the order of their requests.
+pub struct Codes<K> {
+    by_resource: HashMap<K, i16>,
+    of_request: i16,
+}
+
+impl<K: Eq + Hash> Codes<K> {
+    /// `of_request` is the top-level error code, or 0. Of a resource that is answered twice, a success counts.
+    pub fn new(of_request: i16, results: impl Iterator<Item = (K, i16)>) -> Self {
+        let mut by_resource = HashMap::new();
+        for (resource, code) in results {
+            let known = by_resource.entry(resource).or_insert(code);
+            if code == 0 {
+                *known = 0;
+            }
+        }
+        Self { by_resource, of_request }
+    }
+
+    /// The error code of one resource.
+    pub fn of(&self, resource: K) -> i16 {
+        match self.of_request {
+            0 => self.by_resource.get(&resource).copied().unwrap_or(ErrorCode::UnknownServerError.code()),
+            error => error,
+        }
+    }
+}
+
+/// The [`Codes`] of a response's topics, by topic name and partition index.
+macro_rules! partition_codes {
+    ($of_request:expr, $topics:expr, $name:ident) => {{
+        let results = $topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.$name, it.partition_index), it.error_code)));
+        $crate::api::audit::changes::Codes::new($of_request, results)
+    }};
+}
+pub(super) use partition_codes;

@@ -1,0 +1,124 @@
+//! What requests leave in the audit log. Changes are read from the request and its response, so the log says what the
+//! client was told, and handlers need not know of it.
+
+mod changes;
+mod configs;
+mod denials;
+mod groups;
+mod security;
+mod topics;
+
+pub use denials::Denials;
+pub use groups::RecentCommit;
+
+use super::table::{Api, ReplyFuture};
+use super::{Close, Reply, RequestContext, Response};
+use crate::shard::Requester;
+use bytes::Bytes;
+use changes::Changes;
+use corelog_base::local::oneshot;
+use corelog_protocol::{ApiKey, DecodeError, decode_all, decode_request};
+use corelog_ring::runtime;
+use corelog_security::audit::Actor;
+use futures_lite::future::poll_once;
+use std::rc::Rc;
+
+/// Writes the lines for a request's body and its response's.
+type Describe = fn(&mut Changes<'_>, Bytes, Bytes) -> Result<(), DecodeError>;
+
+/// `None` for requests that are not administrative.
+fn describer(ctx: &RequestContext, body: &Bytes) -> Option<Describe> {
+    macro_rules! by {
+        ($describe:path) => {
+            Some(|out, request, response| {
+                let version = out.ctx.api_version;
+                $describe(out, &decode_request(request, version)?, &decode_all(response, version)?);
+                Ok(())
+            })
+        };
+    }
+    match ctx.api_key {
+        ApiKey::CreateTopics => by!(topics::create),
+        ApiKey::DeleteTopics => by!(topics::delete),
+        ApiKey::CreatePartitions => by!(topics::create_partitions),
+        ApiKey::DeleteRecords => by!(topics::delete_records),
+        ApiKey::AlterReplicaLogDirs => by!(topics::alter_log_dirs),
+        ApiKey::AlterPartitionReassignments => by!(topics::reassign),
+        ApiKey::ElectLeaders => by!(topics::elect_leaders),
+        ApiKey::WriteTxnMarkers => by!(topics::write_markers),
+        ApiKey::AlterConfigs => by!(configs::replace),
+        ApiKey::IncrementalAlterConfigs => by!(configs::alter),
+        ApiKey::AlterClientQuotas => by!(configs::alter_quotas),
+        ApiKey::UpdateFeatures => by!(configs::update_features),
+        ApiKey::UnregisterBroker => by!(configs::unregister_broker),
+        ApiKey::AddRaftVoter => by!(configs::add_voter),
+        ApiKey::RemoveRaftVoter => by!(configs::remove_voter),
+        ApiKey::CreateAcls => by!(security::create_acls),
+        ApiKey::DeleteAcls => by!(security::delete_acls),
+        ApiKey::AlterUserScramCredentials => by!(security::alter_credentials),
+        ApiKey::CreateDelegationToken => by!(security::create_token),
+        ApiKey::RenewDelegationToken => by!(security::renew_token),
+        ApiKey::ExpireDelegationToken => by!(security::expire_token),
+        ApiKey::DeleteGroups => by!(groups::delete),
+        ApiKey::LeaveGroup => by!(groups::remove_members),
+        ApiKey::OffsetDelete => by!(groups::delete_offsets),
+        ApiKey::OffsetCommit if groups::is_reset(ctx, body) => by!(groups::reset_offsets),
+        ApiKey::AlterShareGroupOffsets => by!(groups::alter_share_offsets),
+        ApiKey::DeleteShareGroupOffsets => by!(groups::delete_share_offsets),
+        _ => None,
+    }
+}
+
+/// Starts the handler. An audited one runs to its end even if the client disconnects, because its change may too.
+pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFuture {
+    let Some(describe) = ctx.shard.shared.audit.as_ref().and_then(|_| describer(&ctx, &body)) else {
+        return (api.handle)(ctx, body);
+    };
+    let (shard, handler) = (ctx.shard.clone(), (api.handle)(ctx.clone(), body.clone()));
+    let mut audited: ReplyFuture = Box::pin(async move {
+        let mut changes = Changes::new(&ctx);
+        let reply = handler.await;
+        ctx.pause_after_handler().await;
+        if let Reply::Send(Response::Memory(response)) = &reply
+            && let Err(e) = describe(&mut changes, body, response.clone())
+        {
+            tracing::error!(api = %ctx.api_key, error = %e, "cannot write the request to the audit log");
+        }
+        changes.finish();
+        reply
+    });
+    Box::pin(async move {
+        // Ordered work happens in the first poll, which a new task would delay.
+        if let Some(reply) = poll_once(&mut audited).await {
+            return reply;
+        }
+        let rest = match shard.request_time_bucket() {
+            Some(bucket) => super::throttle::timed(shard, bucket, audited),
+            None => audited,
+        };
+        let (send, reply) = oneshot();
+        runtime::spawn(async move { send.send(rest.await) }).detach();
+        reply.await.unwrap_or(Reply::Close(Close::Stopping))
+    })
+}
+
+impl RequestContext {
+    fn actor(&self) -> Actor {
+        Actor {
+            principal: Some(self.connection.principal.borrow().clone()),
+            peer: self.connection.peer,
+            listener: self.connection.listener.clone(),
+            client_id: self.client_id.as_deref().map(str::to_owned),
+            api: Some(self.api_key.name()),
+        }
+    }
+
+    /// For topics that are created in the background because of this request.
+    pub fn requester(&self) -> Requester {
+        Requester {
+            quota: self.mutation_quota(),
+            actor: self.shard.shared.audit.as_ref().map(|_| self.actor()),
+            origin: Some(self.origin()),
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The answer of a fetch: headers from memory, records as file ranges in the gaps.
+
+use super::plan::{Plan, Planned};
+use crate::api::RequestContext;
+use crate::api::reply::{Reply, Response};
+use crate::partition::Fetched;
+use crate::shard::fetch_session::{Answer, Key, SessionWatch};
+use bytes::Bytes;
+use corelog_base::logging::REQUEST;
+use corelog_base::{BrokerId, ErrorCode, Uuid};
+use corelog_log::FileRange;
+use corelog_protocol::messages::FetchResponse;
+use corelog_protocol::messages::fetch_response::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use corelog_protocol::{Records, Str};
+use std::collections::VecDeque;
+
+/// First version that tells endpoints of the current leader (KIP-951).
+const WITH_ENDPOINTS: i16 = 16;
+/// First version with the tagged current leader and diverging epoch.
+const WITH_LEADER: i16 = 12;
+
+/// A fetch that fails as a whole.
+pub fn failed(ctx: &RequestContext, error: ErrorCode) -> Reply {
+    without_records(ctx, FetchResponse { error_code: error.code(), ..FetchResponse::default() })
+}
+
+/// A fetch that only tells its throttle time. Clients take such a response to a full fetch to open no session.
+pub fn throttled(ctx: &RequestContext, plan: &Plan) -> Reply {
+    let mut response = FetchResponse { throttle_time_ms: 1, ..FetchResponse::default() };
+    if plan.incremental {
+        response.session_id = plan.session_id;
+    } else {
+        drop(ctx.shard.fetch_sessions.borrow_mut().take(plan.session_id));
+    }
+    without_records(ctx, response)
+}
+
+fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
+    ctx.count_errors(&response);
+    ctx.throttle(&mut response);
+    match Response::of(&response, ctx.api_version) {
+        Ok(response) => Reply::Send(response),
+        Err(close) => Reply::Close(close),
+    }
+}
+
+/// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
+pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> Reply {
+    trim(&mut plan, max_bytes);
+    let mut builder = ResponseBuilder::new(plan.session_id);
+    let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
+    let mut session = plan.session(&mut sessions).map(|(session, kept)| {
+        *kept = watch;
+        session
+    });
+    for Planned { key, slot, is_watched, answer: mut fetched, .. } in std::mem::take(&mut plan.partitions) {
+        // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
+        fetched.records.iter_mut().for_each(FileRange::drop_known_partial_batch);
+        let answer = Answer {
+            high_watermark: fetched.high_watermark,
+            log_start: fetched.log_start_offset,
+            has_data: !fetched.is_empty(),
+            is_urgent: fetched.is_urgent(),
+            is_watched,
+            idle_at: plan.idle_at(&fetched),
+        };
+        if session.as_mut().is_none_or(|session| session.note_answer(slot, answer)) || !plan.incremental {
+            count(ctx, &key, &fetched);
+            builder.add(ctx, &key, fetched);
+        }
+    }
+    drop(sessions);
+    ctx.throttle(&mut builder.response);
+    builder.finish(ctx)
+}
+
+/// A response, and the file ranges for its gaps.
+pub struct ResponseBuilder {
+    response: FetchResponse,
+    files: VecDeque<FileRange>,
+    leaders: Vec<BrokerId>,
+}
+
+impl ResponseBuilder {
+    pub fn new(session_id: i32) -> Self {
+        let response = FetchResponse { session_id, ..FetchResponse::default() };
+        Self { response, files: VecDeque::new(), leaders: Vec::new() }
+    }
+
+    pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: Fetched) {
+        tracing::debug!(
+            target: REQUEST,
+            partition = format_args!("{}-{}", key.topic, key.partition),
+            bytes = fetched.records.as_ref().map_or(0, |range| range.len),
+            high_watermark = fetched.high_watermark,
+            error = fetched.error.name(),
+            "fetch result"
+        );
+        self.leaders.extend(fetched.current_leader.map(|(leader, _)| leader));
+        push(&mut self.response.responses, key, partition_data(ctx, key, &fetched));
+        self.files.extend(fetched.records.filter(|range| range.len > 0));
+    }
+
+    pub fn finish(mut self, ctx: &RequestContext) -> Reply {
+        if ctx.api_version >= WITH_ENDPOINTS {
+            self.response.node_endpoints = ctx
+                .leader_endpoints(self.leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+        }
+        ctx.count_errors(&self.response);
+        match Response::with_files(&self.response, ctx.api_version, self.files) {
+            Ok(response) => Reply::Send(response),
+            Err(close) => Reply::Close(close),
+        }
+    }
+}
+
+/// Counts what is answered for a partition. A topic that does not exist gets no counter: clients name what they like.
+fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
+    let topic = match fetched.error {
+        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => {
+            Uuid::ZERO
+        }
+        _ if !key.topic_id.is_zero() => key.topic_id,
+        _ => ctx.shard.borrow_image().topic_by_name(&key.topic).map_or(Uuid::ZERO, |topic| topic.id),
+    };
+    let failed = fetched.error != ErrorCode::None;
+    ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
+}
+
+/// Drops the batch that a quota's limit has cut: the client would discard it, and pay for it again.
+pub async fn trim_to_batches(plan: &mut Plan, max_bytes: u32) {
+    trim(plan, max_bytes);
+    let is_cut = plan.partitions.iter().map(|it| u64::from(it.answer.len())).sum::<u64>() == u64::from(max_bytes);
+    let last = plan.partitions.iter_mut().rev().find_map(|it| it.answer.records.as_mut().filter(|range| range.len > 0));
+    if let Some(range) = last.filter(|_| is_cut) {
+        range.len = range.whole_batches_len().await.unwrap_or(range.len);
+    }
+}
+
+/// Owners on several cores each filled the whole limit: the earlier partitions win.
+fn trim(plan: &mut Plan, max_bytes: u32) {
+    let mut left = max_bytes;
+    let mut first = true;
+    for Planned { cached, answer, .. } in &mut plan.partitions {
+        let Some(range) = answer.records.as_mut().filter(|range| range.len > 0) else { continue };
+        if !first {
+            range.len = range.len.min(left).min(cached.max_bytes.max(0) as u32);
+        }
+        first = false;
+        left = left.saturating_sub(range.len);
+    }
+}
+
+/// Of what is not there Kafka lists no aborted transactions; of what fails later it has no list.
+fn absent(error: ErrorCode) -> Option<&'static Vec<(i64, i64)>> {
+    const NONE: &Vec<(i64, i64)> = &Vec::new();
+    use ErrorCode::{InconsistentTopicId, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+    matches!(error, UnknownTopicOrPartition | UnknownTopicId | InconsistentTopicId | TopicAuthorizationFailed)
+        .then_some(NONE)
+}
+
+fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> PartitionData {
+    let mut data = PartitionData {
+        partition_index: key.partition,
+        error_code: fetched.error.code(),
+        high_watermark: fetched.high_watermark,
+        last_stable_offset: fetched.last_stable_offset,
+        log_start_offset: fetched.log_start_offset,
+        preferred_read_replica: fetched.preferred_replica.unwrap_or(BrokerId::NONE).0,
+        aborted_transactions: fetched.aborted.as_ref().or(absent(fetched.error)).map(|list| {
+            list.iter()
+                .map(|(producer_id, first_offset)| AbortedTransaction {
+                    producer_id: *producer_id,
+                    first_offset: *first_offset,
+                })
+                .collect()
+        }),
+        // Empty, not null, where there is nothing: librdkafka refuses null.
+        records: Some(match fetched.len() {
+            0 => Records::Bytes(Bytes::new()),
+            len => Records::Gap(len),
+        }),
+        ..PartitionData::default()
+    };
+    if ctx.api_version >= WITH_LEADER {
+        if let Some((epoch, end_offset)) = fetched.diverging {
+            data.diverging_epoch = EpochEndOffset { epoch, end_offset };
+        }
+        if let Some((leader, epoch)) = fetched.current_leader {
+            data.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
+        }
+    }
+    data
+}
+
+fn push(responses: &mut Vec<FetchableTopicResponse>, key: &Key, partition: PartitionData) {
+    match responses.last_mut() {
+        Some(last) if last.topic_id == key.topic_id && *last.topic == *key.topic => last.partitions.push(partition),
+        _ => responses.push(FetchableTopicResponse {
+            topic: Str::from(&*key.topic),
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+        }),
+    }
+}

@@ -1,0 +1,20 @@
+//! AlterPartitionReassignments (key 45, v0-1): other replicas for partitions (KIP-455).
+
+use crate::api::error_response::ErrorResponse;
+use crate::api::{Close, RequestContext};
+use corelog_cluster::controller::alter_partition_reassignments;
+use corelog_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+
+/// Answers one request.
+pub async fn handle(
+    ctx: &RequestContext,
+    request: AlterPartitionReassignmentsRequest,
+) -> Result<AlterPartitionReassignmentsResponse, Close> {
+    if request.topics.is_empty() {
+        // The defaults of the message, as Apache Kafka leaves them.
+        return Ok(AlterPartitionReassignmentsResponse { error_message: Some("".into()), ..Default::default() });
+    }
+    let (node, asked) = (ctx.local_node(), request.clone());
+    let altered = ctx.shard.change_metadata(move |image, _| alter_partition_reassignments(image, &asked, node));
+    Ok(altered.await.unwrap_or_else(|error| request.error_response(ctx.api_version, error, None)))
+}

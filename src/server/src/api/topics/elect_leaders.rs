@@ -1,0 +1,46 @@
+//! ElectLeaders (key 43, v0-2): the preferred leader, or any where there is none (KIP-183, 460).
+
+use crate::api::RequestContext;
+use crate::api::error_response::ErrorResponse;
+use crate::api::reply::Close;
+use crate::shard::Shard;
+use corelog_base::ErrorCode;
+use corelog_cluster::controller::{Decision, elect_leaders};
+use corelog_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use corelog_ring::runtime;
+use std::time::Duration;
+
+const UNCLEAN: i8 = 1;
+/// How long an unclean election waits for live brokers to report their logs, and how often it looks.
+const LOG_ENDS_WAIT_MAX: Duration = Duration::from_secs(5);
+const LOG_ENDS_POLL: Duration = Duration::from_millis(20);
+
+/// Answers one request.
+pub async fn handle(ctx: &RequestContext, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Close> {
+    let (node, asked) = (ctx.local_node(), request.clone());
+    let elected = if ctx.shard.is_controller() && request.election_type == UNCLEAN {
+        let shard = ctx.shard.clone();
+        // A task of its own, because a handler is not always polled.
+        runtime::spawn(async move { elect_best_logs(&shard, &asked).await }).await
+    } else {
+        ctx.shard.change_metadata(move |image, _| elect_leaders(image, &asked, node)).await
+    };
+    Ok(elected.unwrap_or_else(|error| request.error_response(ctx.api_version, error, None)))
+}
+
+async fn elect_best_logs(shard: &Shard, request: &ElectLeadersRequest) -> Result<ElectLeadersResponse, ErrorCode> {
+    let deadline = shard.now().mono.plus(LOG_ENDS_WAIT_MAX);
+    loop {
+        let elected = shard.control(|controller, image, at| {
+            if at.now.mono < deadline && controller.expects_log_ends(image, at.now) {
+                return Decision::unchanged(None);
+            }
+            let Decision { records, response } = controller.elect_leaders(image, request, at.now);
+            Decision { records, response: Some(response) }
+        });
+        match elected.await? {
+            Some(response) => return Ok(response),
+            None => runtime::sleep(LOG_ENDS_POLL).await,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Producers waiting for their batch to be committed.
+
+use super::RequiredAcks;
+use corelog_base::local::{self, Receiver, Sender};
+use corelog_base::{ErrorCode, Instant, Offset};
+use corelog_ring::prefetch;
+use std::collections::VecDeque;
+
+/// What a waiting producer is told.
+pub type AckResult = Result<(), ErrorCode>;
+
+/// What a producer waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingAck {
+    pub(super) required: Offset,
+    pub(super) acks: RequiredAcks,
+    pub(super) deadline: Instant,
+}
+
+struct Waiting {
+    required: Offset,
+    deadline: Instant,
+    answer: Sender<AckResult>,
+}
+
+/// The waiting producers of one partition, in the order of their batches.
+#[derive(Default)]
+pub struct Acks {
+    /// For the leader's write.
+    written: VecDeque<Waiting>,
+    /// For the high watermark.
+    committed: VecDeque<Waiting>,
+}
+
+impl Acks {
+    /// Waits until the log has reached `required` (exclusive) as `acks` asks, at most until `deadline`.
+    pub fn wait_for(&mut self, required: Offset, acks: RequiredAcks, deadline: Instant) -> Receiver<AckResult> {
+        let waiting = if acks == RequiredAcks::All { &mut self.committed } else { &mut self.written };
+        let (answer, receiver) = local::oneshot();
+        // Duplicates of batches still in flight may ask for less than those before them.
+        let place = waiting.iter().rposition(|w| w.required <= required).map_or(0, |i| i + 1);
+        waiting.insert(place, Waiting { required, deadline, answer });
+        receiver
+    }
+
+    /// Acknowledges what these offsets have passed.
+    pub fn complete(&mut self, written: Offset, high_watermark: Offset) {
+        for (waiting, reached) in [(&mut self.written, written), (&mut self.committed, high_watermark)] {
+            let done = waiting.partition_point(|w| w.required <= reached);
+            waiting.drain(..done).for_each(|w| w.answer.send(Ok(())));
+        }
+    }
+
+    /// Tells everyone `error`: the log failed, the leader changed or the partition goes.
+    pub fn fail_all(&mut self, error: ErrorCode) {
+        self.fail(error, |_| true);
+    }
+
+    /// The batches from `written` on could not be written. Those before may still commit.
+    pub fn fail_unwritten(&mut self, written: Offset) {
+        self.fail(ErrorCode::KafkaStorageError, |w| w.required > written);
+    }
+
+    /// Answers REQUEST_TIMED_OUT where the deadline has passed; the data stays and may commit.
+    pub fn expire(&mut self, now: Instant) {
+        self.fail(ErrorCode::RequestTimedOut, |w| w.deadline <= now);
+    }
+
+    fn fail(&mut self, error: ErrorCode, fails: impl Fn(&Waiting) -> bool) {
+        for waiting in [&mut self.written, &mut self.committed].into_iter().filter(|it| !it.is_empty()) {
+            let (failed, kept): (VecDeque<_>, _) = waiting.drain(..).partition(|w| fails(w) || w.answer.is_abandoned());
+            *waiting = kept;
+            failed.into_iter().for_each(|w| w.answer.send(Err(error)));
+        }
+    }
+
+    pub fn prefetch(&self) {
+        prefetch::next_slot(self.written.as_slices().0);
+        prefetch::next_slot(self.committed.as_slices().0);
+    }
+
+    /// Everyone who waits, with the way to answer them.
+    pub fn into_pending(self) -> Vec<(PendingAck, Sender<AckResult>)> {
+        let pending =
+            |acks| move |Waiting { required, deadline, answer }| (PendingAck { required, acks, deadline }, answer);
+        let written = self.written.into_iter().map(pending(RequiredAcks::Leader));
+        written.chain(self.committed.into_iter().map(pending(RequiredAcks::All))).collect()
+    }
+
+    /// True when nobody waits.
+    pub fn is_empty(&self) -> bool {
+        self.written.is_empty() && self.committed.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn completion_answers_exactly_those_below_the_committed_offset() {
+        let mut acks = Acks::default();
+        let far = Instant(1_000);
+        let first = acks.wait_for(Offset(5), RequiredAcks::All, far);
+        let second = acks.wait_for(Offset(9), RequiredAcks::All, far);
+        let duplicate = acks.wait_for(Offset(5), RequiredAcks::All, far);
+        acks.complete(Offset(9), Offset(5));
+        assert_eq!(first.try_take(), Some(Ok(())));
+        assert_eq!(duplicate.try_take(), Some(Ok(())));
+        assert_eq!(second.try_take(), None);
+        acks.fail_all(ErrorCode::KafkaStorageError);
+        assert_eq!(second.try_take(), Some(Err(ErrorCode::KafkaStorageError)));
+        assert!(acks.is_empty());
+    }
+
+    #[test]
+    fn only_the_late_ones_time_out() {
+        let mut acks = Acks::default();
+        let late = acks.wait_for(Offset(1), RequiredAcks::All, Instant(10));
+        let patient = acks.wait_for(Offset(2), RequiredAcks::All, Instant(20));
+        acks.expire(Instant(10));
+        assert_eq!(late.try_take(), Some(Err(ErrorCode::RequestTimedOut)));
+        assert_eq!(patient.try_take(), None);
+    }
+}

@@ -1,0 +1,175 @@
+//! What only a follower does: it appends the leader's batches as they are, and truncates where the logs diverge.
+
+use super::state::{Role, State};
+use super::{Partition, compacted};
+use bytes::Bytes;
+use corelog_base::{LeaderEpoch, Now, Offset, PartitionEpoch};
+use corelog_cluster::replication::FetchPosition;
+use corelog_log::{AppendError, EpochEnd, FetchedBatches, Truncation};
+use corelog_metadata::PartitionRegistration;
+use corelog_ring::runtime;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a truncation looks whether the log's flush or compaction has ended.
+const IDLE_POLL: Duration = Duration::from_millis(5);
+
+/// The leader's offsets, from a fetch response that found no divergence.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderOffsets {
+    /// Its high watermark.
+    pub high_watermark: Offset,
+    /// Its log start offset.
+    pub log_start: Offset,
+}
+
+/// Why fetched records were not appended.
+#[derive(Debug)]
+pub enum FollowerError {
+    /// The log has to be truncated first.
+    Truncate(Truncation),
+    /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
+    /// at this offset and take the same records: the leader would refuse a fetch from it.
+    StartsInsideBatch(Offset),
+    /// Compaction may have removed tombstones or transaction markers that this log needs. It has to start again at this
+    /// offset, the leader's log start offset.
+    MayLackTombstones(Offset),
+    /// The records or the disk.
+    Append(AppendError),
+}
+
+impl Partition {
+    /// Where to fetch from. The leader counts the offset as stored, so there is none until all is written, and flushed as
+    /// `flush.messages` asks.
+    pub fn fetch_position(&self) -> Option<FetchPosition> {
+        let state = self.state.borrow();
+        let ready = matches!(state.role, Role::Follower(_)) && !state.truncating && !state.log.is_offline();
+        let offset = state.log.end_offset();
+        (ready && state.log.committable_offset() == offset).then(|| FetchPosition {
+            leader_epoch: state.leader_epoch(),
+            offset,
+            last_fetched_epoch: state.log.epoch_at(offset.plus(-1)).unwrap_or(LeaderEpoch::UNKNOWN),
+            log_start: state.log.start_offset(),
+        })
+    }
+
+    /// False where the leader or the log changed since `requested`: the response must be dropped.
+    pub fn is_at(&self, requested: FetchPosition) -> bool {
+        self.fetch_position().is_some_and(|now| FetchPosition { log_start: requested.log_start, ..now } == requested)
+    }
+
+    /// The epoch of the last record and the log end offset, if the partition has no leader in this partition epoch.
+    /// Nothing is appended or truncated then.
+    pub fn end_without_leader(&self, epoch: PartitionEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.state.borrow();
+        let is_current = state.registration().is_some_and(|registration| registration.partition_epoch == epoch);
+        let end = state.log.end_offset();
+        (is_current && matches!(state.role, Role::None))
+            .then(|| (state.log.epoch_at(end.plus(-1)).unwrap_or(LeaderEpoch::UNKNOWN), end))
+    }
+
+    /// Records that are committed on the leader and missing here; `None` before the first response.
+    pub fn follower_lag(&self) -> Option<i64> {
+        let state = self.state.borrow();
+        let Role::Follower(Some(leader)) = state.role else { return None };
+        Some(leader.high_watermark.since(state.log.end_offset()).max(0))
+    }
+
+    /// Takes a fetch response. Returns the bytes that now wait to be written.
+    ///
+    /// # Errors
+    /// See [`FollowerError`]; nothing changed then.
+    pub fn append_fetched(&self, records: &Bytes, leader: LeaderOffsets, now: Now) -> Result<usize, FollowerError> {
+        let mut state = self.state.borrow_mut();
+        let end = state.log.end_offset();
+        let is_first = matches!(state.role, Role::Follower(None));
+        if is_first && state.high_watermark < end && state.log.epoch_at(end.plus(-1)).is_none() {
+            // Without an epoch the leader cannot have checked for divergence.
+            return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
+        }
+        let batches = FetchedBatches::scan(records, end, state.leader_epoch());
+        if batches.has_gaps || batches.lacks_records {
+            compacted::check_gap(&state, records, leader, now)?;
+        }
+        if batches.len > 0 {
+            let (epoch, was_empty) = (state.leader_epoch(), compacted::is_empty(&state));
+            append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
+            let State { log, copy, .. } = &mut *state;
+            copy.appended(epoch, was_empty, log.end_offset() >= leader.high_watermark, log.config(), now.mono);
+        }
+        state.has_gaps |= batches.has_gaps;
+        if state.has_gaps && batches.len > 0 && state.log.end_offset() >= leader.high_watermark {
+            state.has_gaps = false;
+            state.log.roll_after_accepted(now);
+        }
+        self.counts.skip_to(state.log.end_offset());
+        state.role = Role::Follower(Some(leader));
+        drop(state);
+        self.committed();
+        Ok(batches.len)
+    }
+
+    /// Where this log and the leader's agree at most, given where an epoch ends on the leader (KIP-101, KIP-279).
+    pub fn divergence(&self, leader: EpochEnd) -> Truncation {
+        let own = self.state.borrow().log.end_of_epoch(leader.epoch);
+        let own_end = if own == EpochEnd::UNDEFINED { self.end_offset() } else { own.end_offset };
+        Truncation::To(own_end.min(leader.end_offset))
+    }
+
+    /// How often the log was truncated since it was opened. Work that began under another count is void.
+    pub fn truncations(&self) -> u64 {
+        self.state.borrow().truncations
+    }
+
+    /// Until [`Self::end_truncation`] the partition neither fetches nor changes its role.
+    pub fn begin_truncation(&self) {
+        let mut state = self.state.borrow_mut();
+        (state.truncating, state.role) = (true, Role::Follower(None));
+        state.truncations += 1;
+    }
+
+    /// Truncates on the blocking pool, while readers wait. Must not be dropped before it ends.
+    ///
+    /// # Errors
+    /// The disk's: the log dir must go offline.
+    pub async fn truncate(&self, truncation: Truncation) -> io::Result<()> {
+        let mut job = loop {
+            match self.with_log(|log| log.begin_truncation(truncation)) {
+                Some(job) => break job,
+                None => runtime::sleep(IDLE_POLL).await,
+            }
+        };
+        let (result, job) = runtime::blocking(move || (job.run(), job)).await;
+        let mut state = self.state.borrow_mut();
+        state.log.complete_truncation(job, &result);
+        state.high_watermark = state.high_watermark.clamp(state.log.start_offset(), state.log.written_offset());
+        drop(state);
+        self.replaced.notify();
+        self.watches.fire();
+        result
+    }
+
+    /// Returns the registration that arrived meanwhile, which the caller has to apply.
+    pub fn end_truncation(&self) -> Option<Arc<PartitionRegistration>> {
+        let mut state = self.state.borrow_mut();
+        state.truncating = false;
+        state.deferred.take()
+    }
+}
+
+fn append(state: &mut State, batches: Bytes, leader_start: Offset, now: Now) -> Result<(), FollowerError> {
+    if state.log.health().is_full() {
+        return Err(FollowerError::Append(AppendError::DiskFull));
+    }
+    match state.log.append_as_follower(batches, now) {
+        Ok(_) => Ok(()),
+        // The leader cannot tell whether this log diverges below its start offset, so the batches there may not line up.
+        Err(AppendError::UnexpectedOffset { first, expected })
+            if expected <= leader_start.max(state.log.start_offset()) && first.0 >= 0 =>
+        {
+            Err(FollowerError::StartsInsideBatch(first))
+        }
+        Err(error) => Err(FollowerError::Append(error)),
+    }
+}

@@ -1,0 +1,228 @@
+//! Finding damage in an open log. Reads only raise a suspicion, which a task of the core then verifies.
+
+use super::{Fetched, Partition};
+use corelog_base::local::Event;
+use corelog_base::{ErrorCode, Offset, TopicIdPartition};
+use corelog_log::{Read, ReadError, ReadPlan};
+use corelog_record::legacy::is_legacy;
+use corelog_record::{BatchError, BatchView};
+use corelog_ring::errno;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// One step of a verification reads so much, or one larger batch.
+const VERIFY_BYTES: u32 = 1 << 20;
+
+/// The logs of one core that may be damaged, in the order of their turns. A log has at most one single offset and one
+/// longer range in it.
+#[derive(Default)]
+pub struct SuspectLogs {
+    queue: RefCell<VecDeque<(TopicIdPartition, Range<Offset>)>>,
+    queued: RefCell<BTreeSet<(TopicIdPartition, bool)>>,
+    added: Event,
+}
+
+impl SuspectLogs {
+    fn key(id: TopicIdPartition, offsets: &Range<Offset>) -> (TopicIdPartition, bool) {
+        (id, offsets.end.since(offsets.start) == 1)
+    }
+
+    fn add(&self, id: TopicIdPartition, offsets: Range<Offset>) {
+        if !offsets.is_empty() && self.queued.borrow_mut().insert(Self::key(id, &offsets)) {
+            self.queue.borrow_mut().push_back((id, offsets));
+            self.added.notify();
+        }
+    }
+
+    /// Whether the log of `id` waits for a verification.
+    pub fn contains(&self, id: &TopicIdPartition) -> bool {
+        self.queued.borrow().range((*id, false)..=(*id, true)).next().is_some()
+    }
+
+    /// Waits for a suspicion.
+    pub async fn next(&self) -> (TopicIdPartition, Range<Offset>) {
+        loop {
+            let added = self.added.listen();
+            let first = self.queue.borrow_mut().pop_front();
+            if let Some((id, offsets)) = first {
+                self.queued.borrow_mut().remove(&Self::key(id, &offsets));
+                return (id, offsets);
+            }
+            added.await;
+        }
+    }
+}
+
+/// The result of one step of a verification.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The batches before this offset are intact.
+    Intact(Offset),
+    /// Records are missing between two segments that do not look compacted. The next segment begins at this offset.
+    Gap(Offset),
+    /// The same, but the next segment has gaps too.
+    Compacted,
+    /// With the reason.
+    Damaged(String),
+    /// There is nothing to read, the log changed meanwhile, or the process lacks resources.
+    Unknown,
+}
+
+#[derive(Default)]
+pub(super) struct Integrity {
+    /// Unset on a standalone node, which has no other copy.
+    suspects: OnceCell<Rc<SuspectLogs>>,
+    pub(super) state: IntegrityState,
+}
+
+impl Integrity {
+    pub(super) fn with(state: IntegrityState) -> Self {
+        Self { suspects: OnceCell::new(), state }
+    }
+}
+
+/// The part that goes along to another core.
+#[derive(Default)]
+pub(super) struct IntegrityState {
+    refuses_gaps: Cell<bool>,
+    /// The log may start later than it should.
+    hides_log_start: Cell<bool>,
+    /// Since the last period began.
+    lowest_read: Cell<Option<Offset>>,
+    /// That of the period before, and in how many periods in a row it was the same.
+    repeated_read: Cell<Option<(Offset, u32)>>,
+}
+
+impl Partition {
+    /// From now on reads report what looks like damage, and do not skip a missing segment.
+    pub fn report_damage_to(&self, suspects: &Rc<SuspectLogs>) {
+        self.set_suspect_logs(suspects);
+        self.integrity.state.refuses_gaps.set(true);
+    }
+
+    /// Sets where reads report what looks like damage.
+    pub fn set_suspect_logs(&self, suspects: &Rc<SuspectLogs>) {
+        self.integrity.suspects.get_or_init(|| suspects.clone());
+    }
+
+    /// Lets reads skip missing offsets, as in Kafka.
+    pub fn accept_gaps(&self) {
+        self.integrity.state.refuses_gaps.set(false);
+    }
+
+    /// Keeps followers from deleting the records that this log has lost at its start.
+    pub fn hide_log_start_from_followers(&self) {
+        self.integrity.state.hides_log_start.set(true);
+    }
+
+    /// For a follower's fetch from `offset`. One that is behind the lost records waits until another replica leads, or
+    /// until gaps are accepted.
+    pub(super) fn hide_lost_start(&self, offset: Offset, fetched: &mut Fetched) {
+        if !self.integrity.state.hides_log_start.get() {
+            return;
+        }
+        fetched.log_start_offset = fetched.log_start_offset.min(0);
+        let is_behind = fetched.error == ErrorCode::OffsetOutOfRange && offset < self.start_offset();
+        if is_behind && self.integrity.state.refuses_gaps.get() {
+            fetched.error = ErrorCode::KafkaStorageError;
+        }
+    }
+
+    /// Asks for a verification of these offsets.
+    pub fn suspect(&self, offsets: Range<Offset>) {
+        if let Some(suspects) = self.integrity.suspects.get() {
+            suspects.add(self.id, offsets);
+        }
+    }
+
+    /// A read from `offset` has returned records.
+    pub(super) fn note_served(&self, offset: Offset) {
+        self.integrity.state.lowest_read.update(|lowest| Some(lowest.map_or(offset, |lowest| lowest.min(offset))));
+    }
+
+    /// Batches are sent without being read, so a wrong checksum shows only as a follower or consumer that fetches the same
+    /// offset again and again. To be called periodically.
+    pub fn suspect_stuck_reader(&self) {
+        let (lowest, before) = (self.integrity.state.lowest_read.take(), self.integrity.state.repeated_read.get());
+        let periods = before.filter(|(at, _)| Some(*at) == lowest).map_or(1, |(_, periods)| periods.saturating_add(1));
+        self.integrity.state.repeated_read.set(lowest.map(|at| (at, periods)));
+        if let Some(at) = lowest.filter(|_| periods == 2) {
+            self.suspect(at..at.plus(1));
+        }
+    }
+
+    /// True where a read from `offset` would skip the end of a segment in a log that is not compacted.
+    pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
+        plan.segment > offset && self.integrity.state.refuses_gaps.get() && !self.with_log(|log| log.config().compact)
+    }
+
+    /// Reads the batches from `offset` on and checks them.
+    pub async fn verify(&self, offset: Offset) -> Verdict {
+        let generation = self.settled_generation().await;
+        let verdict = match self.read_and_check(offset).await {
+            Ok(verdict) => verdict,
+            Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Damaged(error.to_string()),
+            Err(ReadError::Io(_) | ReadError::Offline | ReadError::OutOfRange { .. }) => Verdict::Unknown,
+        };
+        let has_changed = self.settled_generation().await != generation || offset < self.start_offset();
+        if has_changed { Verdict::Unknown } else { verdict }
+    }
+
+    async fn read_and_check(&self, offset: Offset) -> Result<Verdict, ReadError> {
+        let end = self.written_offset();
+        let plan = match self.with_log(|log| log.read(offset, VERIFY_BYTES, end, true))? {
+            Read::Ready(plan) => plan,
+            Read::Lookup(lookup) => lookup.run().await?,
+        };
+        let Some(range) = &plan.range else { return Ok(Verdict::Unknown) };
+        let bytes = range.file.read(range.position, range.len as usize).await?;
+        if bytes.len() < range.len as usize {
+            return Ok(Verdict::Damaged("the segment file is shorter than what was written to it".into()));
+        }
+        if let Some(aborted) = self.with_log(|log| log.aborted(&plan, offset, end)) {
+            aborted.run().await?;
+        }
+        Ok(match check_batches(&bytes, plan.segment) {
+            Err(error) => Verdict::Damaged(error.to_string()),
+            Ok((_, true)) if self.is_refused_gap(offset, &plan) => Verdict::Gap(plan.segment),
+            Ok((_, false)) if self.is_refused_gap(offset, &plan) => Verdict::Compacted,
+            Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
+            Ok(_) if is_legacy(&bytes) => Verdict::Unknown,
+            Ok(_) => Verdict::Damaged("the segment ends inside a batch".into()),
+        })
+    }
+}
+
+/// The offset after the last whole batch, and whether the batches follow `next` and each other without a gap.
+fn check_batches(mut bytes: &[u8], mut next: Offset) -> Result<(Offset, bool), BatchError> {
+    let mut is_contiguous = true;
+    while !bytes.is_empty() && !is_legacy(bytes) {
+        let batch = match BatchView::parse_checked(bytes) {
+            Err(BatchError::Truncated { .. }) => break,
+            parsed => parsed?,
+        };
+        is_contiguous &= batch.header().base_offset() == next;
+        next = Offset(batch.header().last_offset().0.saturating_add(1));
+        bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
+    }
+    Ok((next, is_contiguous))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_base::Uuid;
+
+    #[test]
+    fn a_log_is_queued_once_for_an_offset_and_once_for_a_range() {
+        let (suspects, id) = (SuspectLogs::default(), |partition| TopicIdPartition { topic_id: Uuid::ONE, partition });
+        for (partition, start, end) in [(1, 0, 90), (1, 5, 6), (1, 7, 8), (1, 10, 90), (0, 3, 3), (0, 3, 4)] {
+            suspects.add(id(partition), Offset(start)..Offset(end));
+        }
+        let queued: Vec<_> =
+            suspects.queue.borrow().iter().map(|(id, offsets)| (id.partition, offsets.start.0)).collect();
+        assert_eq!(queued, [(1, 0), (1, 5), (0, 3)]);
+    }
+}

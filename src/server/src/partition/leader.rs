@@ -1,0 +1,114 @@
+//! What only the leader does for replication: it serves its followers' fetches and keeps the ISR.
+
+use super::state::Role;
+use super::{Fetched, Partition, ReadAsk, read};
+use corelog_base::{BrokerId, ErrorCode, Instant, Offset};
+use corelog_cluster::replication::{FollowerFetch, Isr};
+use corelog_log::FirstSequence;
+use corelog_record::BatchHeader;
+use std::time::Duration;
+
+/// How long after an election a batch may arrive that was sent before its producer learned of an earlier one's refusal.
+const IN_FLIGHT_FOR: Duration = Duration::from_secs(2);
+
+impl Partition {
+    /// True where the first batch of this one's producer may have been refused just before the election. An unknown
+    /// producer may begin with any sequence number, and the retry of the first batch would then be out of order for ever.
+    pub fn may_overtake_first_batch(&self, records: &[u8], now: Instant) -> bool {
+        let state = self.state.borrow();
+        let is_new_leader = state.isr().is_some() && now.since(state.elected_at) < IN_FLIGHT_FOR;
+        let header = BatchHeader::of(records).filter(|_| is_new_leader && !self.has_queued_appends());
+        header.is_some_and(|it| {
+            it.has_producer() && it.base_sequence() > 0 && state.log.producers().get(it.producer_id()).is_none()
+        })
+    }
+
+    /// Producers' first batches that were accepted and could not be written, since the last call.
+    pub fn take_lost_first_batches(&self) -> Vec<FirstSequence> {
+        std::mem::take(&mut self.state.borrow_mut().lost_first_batches)
+    }
+
+    /// Looks at the ISR; `None` where this broker does not lead.
+    pub fn with_isr<R>(&self, look: impl FnOnce(&Isr) -> R) -> Option<R> {
+        self.state.borrow().isr().map(look)
+    }
+
+    /// Changes the ISR, and commits what is replicated after that; `None` where this broker does not lead.
+    pub fn update_isr<R>(&self, change: impl FnOnce(&mut Isr) -> R) -> Option<R> {
+        let changed = match &mut self.state.borrow_mut().role {
+            Role::Leader(isr) => change(isr),
+            Role::None | Role::Follower(_) => return None,
+        };
+        self.committed();
+        Some(changed)
+    }
+
+    /// Records a follower's progress, unless its fetch will be refused. True where an ISR change was proposed.
+    pub fn record_follower_fetch(&self, ask: &ReadAsk, fetch: FollowerFetch, now: Instant) -> bool {
+        if read::refusal(&self.state.borrow(), ask, false).is_some() {
+            return false;
+        }
+        let (end, high_watermark) = (self.written_offset(), self.high_watermark());
+        let log_start = self.with_isr(|isr| isr.follower(fetch.id).map(|follower| follower.log_start)).flatten();
+        let proposed = self.update_isr(|isr| isr.record_fetch(fetch, end, high_watermark, now));
+        if log_start != Some(fetch.log_start) {
+            // DeleteRecords waits for this.
+            self.watches.fire();
+        }
+        proposed == Some(true)
+    }
+
+    /// Reads for a follower. A large batch that the limit cuts off is left out: it would be sent twice.
+    pub async fn read_for_follower(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
+        let (max_bytes, offset) = (ask.max_bytes, ask.offset);
+        let mut fetched = self.read(ask, at_least_one).await;
+        self.hide_lost_start(offset, &mut fetched);
+        if let Some(range) = fetched.records.as_mut().filter(|range| range.len == max_bytes) {
+            range.len = range.len_without_large_partial_batch().await.unwrap_or(range.len);
+        }
+        fetched
+    }
+
+    /// True where the removal of lagging followers was proposed.
+    pub fn remove_lagging_followers(&self, lag_max: Duration, now: Instant) -> bool {
+        // This runs for all partitions, so it touches as little of an idle one as it can.
+        if self.with_isr(|isr| isr.has_lagging(|| self.written_offset(), lag_max, now)) != Some(true) {
+            return false;
+        }
+        let end = self.written_offset();
+        self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
+    }
+
+    /// True where every replica that could be elected in this leader's place has fetched from it `within` this time.
+    pub fn is_followed(&self, within: Duration, now: Instant) -> bool {
+        let state = self.state.borrow();
+        state.has_min_isr() && state.isr().is_some_and(|isr| isr.all_fetched(within, now))
+    }
+
+    /// True where another replica could be elected in this leader's place, and none has fetched from it for `silence`.
+    pub fn is_abandoned(&self, silence: Duration, now: Instant) -> bool {
+        let state = self.state.borrow();
+        let Some(isr) = state.isr() else { return false };
+        // Below the minimum ISR, the replicas that left it last are eligible leaders.
+        let has_successor = isr.committed().len() > 1 || isr.proposed().is_some() || !state.has_min_isr();
+        has_successor && now.since(state.elected_at) > silence && !isr.any_fetched(silence, now)
+    }
+
+    /// True while this leader may act on an ISR that its metadata does not show yet.
+    pub fn has_unrecorded_isr_change(&self) -> bool {
+        let state = self.state.borrow();
+        let both = state.isr().zip(state.registration());
+        both.is_some_and(|(isr, recorded)| isr.proposed().is_some() || isr.partition_epoch() > recorded.partition_epoch)
+    }
+
+    /// The smallest log start offset among the leader and the followers that are alive.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER.
+    pub fn low_watermark(&self, is_alive: impl Fn(BrokerId) -> bool) -> Result<Offset, ErrorCode> {
+        let state = self.state.borrow();
+        let followers = state.isr().ok_or(ErrorCode::NotLeaderOrFollower)?.followers();
+        let alive = followers.iter().filter(|follower| is_alive(follower.id));
+        Ok(alive.fold(state.log.start_offset(), |low, follower| low.min(follower.log_start)))
+    }
+}

@@ -1,0 +1,189 @@
+//! Reads for a fetch: ranges of segment files, up to the offset that the reader may see.
+
+use super::Partition;
+use super::ask::{ConsumerAsk, Fetched, ReadAsk, Reader};
+use super::error::read_code;
+use super::state::State;
+use super::unreadable::Place;
+use corelog_base::{ErrorCode, LeaderEpoch, Offset};
+use corelog_log::{EpochEnd, Read, ReadError, ReadLookup, ReadPlan};
+
+enum Begin {
+    Answer(Fetched),
+    Planned(ReadPlan, Fetched),
+    Look(ReadLookup, Fetched),
+}
+
+impl Partition {
+    /// Reads from `ask.offset`. With `at_least_one` a first batch larger than the limit is returned
+    /// whole, so that every consumer gets on.
+    pub async fn read(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
+        self.read_replica(ask, at_least_one, false).await
+    }
+
+    /// The same for a consumer, which may read from a follower or be sent to one.
+    pub async fn read_for_consumer(&self, ask: ConsumerAsk, at_least_one: bool) -> Fetched {
+        let ConsumerAsk { read, or_follower, same_rack } = ask;
+        let preferred_replica =
+            same_rack.and_then(|brokers| self.with_isr(|isr| isr.read_replica(&brokers, read.offset))?);
+        if preferred_replica.is_none() {
+            return self.read_replica(read, at_least_one, or_follower).await;
+        }
+        let state = self.state.borrow();
+        refusal(&state, &read, false).unwrap_or(Fetched { preferred_replica, ..told(&state, read.reader) })
+    }
+
+    async fn read_replica(&self, ask: ReadAsk, at_least_one: bool, or_follower: bool) -> Fetched {
+        loop {
+            let generation = self.settled_generation().await;
+            let (looked, fetched) = match self.begin_read(&ask, at_least_one, or_follower) {
+                Begin::Answer(fetched) => return fetched,
+                Begin::Planned(plan, fetched) => (Ok(plan), fetched),
+                Begin::Look(lookup, fetched) => {
+                    // Boxed, like the other rare steps: a read at the log end should have a small future.
+                    let looked = Box::pin(lookup.run()).await;
+                    if self.settled_generation().await != generation {
+                        // A compacted segment took the place of what was looked into: old and new may be mixed.
+                        continue;
+                    }
+                    (looked, fetched)
+                }
+            };
+            let plan = match looked {
+                Ok(plan) => plan,
+                Err(error) => return self.failed_read(ask.offset, &error),
+            };
+            if let Some(range) = &plan.range
+                && let Err(error) = range.file.check_readable(range.position, range.len as usize).await
+            {
+                return self.failed_read(ask.offset, &ReadError::from(error));
+            }
+            if self.with_log(|log| log.generation()) != generation {
+                continue;
+            }
+            if self.is_refused_gap(ask.offset, &plan) {
+                self.suspect(ask.offset..ask.offset.plus(1));
+                return Fetched::failed(ErrorCode::KafkaStorageError);
+            }
+            self.note_served(ask.offset);
+            self.note_read(Place::Offset(ask.offset));
+            self.with_log(|log| log.remember(&plan));
+            let upto = Offset(fetched.last_stable_offset);
+            let lookup = match ask.reader {
+                Reader::CommittedConsumer => self.with_log(|log| log.aborted(&plan, ask.offset, upto)),
+                Reader::Consumer | Reader::Replica { .. } => None,
+            };
+            let Some(lookup) = lookup else { return with_records(fetched, plan) };
+            let aborted = Box::pin(lookup.run()).await;
+            if self.settled_generation().await != generation {
+                continue; // the same: an index without what the old bytes still hold would let it through
+            }
+            return match aborted {
+                Ok(aborted) => with_records(Fetched { aborted: Some(aborted), ..fetched }, plan),
+                Err(error) => self.failed_read(ask.offset, &ReadError::from(error)),
+            };
+        }
+    }
+
+    pub(super) fn failed_read(&self, offset: Offset, error: &ReadError) -> Fetched {
+        if offset < self.start_offset() {
+            // Retention was faster: with file.delete.delay.ms=0 not even the file is left.
+            return Fetched::failed(ErrorCode::OffsetOutOfRange);
+        }
+        self.note_failed(Place::Offset(offset), error);
+        self.suspect(offset..offset.plus(1));
+        Fetched::failed(read_code(error))
+    }
+
+    /// Says that the log cannot be read, the first time.
+    pub(super) fn note_failed(&self, place: Place, error: &ReadError) {
+        match error {
+            ReadError::OutOfRange { .. } => {}
+            _ if self.unreadable.failed(place) => tracing::error!(
+                topic = %self.name.topic, partition = %self.name, %error,
+                "the log cannot be read"
+            ),
+            _ => tracing::debug!(topic = %self.name.topic, partition = %self.name, %error, "the log cannot be read"),
+        }
+    }
+
+    /// Says that the log can be read again, the first time.
+    pub(super) fn note_read(&self, place: Place) {
+        if self.unreadable.read(place) {
+            tracing::info!(topic = %self.name.topic, partition = %self.name, "the log can be read again");
+        }
+    }
+
+    fn begin_read(&self, ask: &ReadAsk, at_least_one: bool, or_follower: bool) -> Begin {
+        let state = self.state.borrow();
+        if let Some(refusal) = refusal(&state, ask, or_follower) {
+            return Begin::Answer(refusal);
+        }
+        let (base, end) = (told(&state, ask.reader), state.log.written_offset());
+        let upto = match ask.reader {
+            Reader::Consumer => state.high_watermark,
+            Reader::CommittedConsumer => state.last_stable_offset(),
+            Reader::Replica { .. } => end,
+        };
+        if ask.offset >= upto || (ask.max_bytes == 0 && !at_least_one) {
+            return Begin::Answer(base);
+        }
+        match state.log.read(ask.offset, ask.max_bytes, upto, at_least_one) {
+            Ok(Read::Ready(plan)) => Begin::Planned(plan, base),
+            Ok(Read::Lookup(lookup)) => Begin::Look(lookup, base),
+            Err(error) => Begin::Answer(Fetched::failed(read_code(&error))),
+        }
+    }
+}
+
+/// The answer to a read with the wrong leader, epoch or offset.
+pub(super) fn refusal(state: &State, ask: &ReadAsk, or_follower: bool) -> Option<Fetched> {
+    if let Err(error) = state.check_reader(ask.current_leader_epoch, or_follower) {
+        return Some(Fetched { current_leader: state.current_leader(error), ..Fetched::failed(error) });
+    }
+    let (start, end) = (state.log.start_offset(), state.log.written_offset());
+    if let Reader::Replica { id, .. } = ask.reader {
+        if !state.is_replica(id) {
+            // A client that calls itself a follower gets nothing a client may not have.
+            return Some(Fetched::failed(ErrorCode::UnknownLeaderEpoch));
+        }
+        let epoch = ask.last_fetched_epoch;
+        if ask.offset < start || (epoch != LeaderEpoch::UNKNOWN && state.log.end_of_epoch(epoch) == EpochEnd::UNDEFINED)
+        {
+            return Some(Fetched::failed(ErrorCode::OffsetOutOfRange));
+        }
+    }
+    if let Some(diverging) = diverging(state, ask) {
+        return Some(Fetched { diverging: Some(diverging), ..told(state, ask.reader) });
+    }
+    (ask.offset < start || ask.offset > end).then(|| Fetched::failed(ErrorCode::OffsetOutOfRange))
+}
+
+fn with_records(fetched: Fetched, plan: ReadPlan) -> Fetched {
+    Fetched { records: plan.range, ..fetched }
+}
+
+fn told(state: &State, reader: Reader) -> Fetched {
+    Fetched {
+        error: ErrorCode::None,
+        high_watermark: state.high_watermark.0,
+        last_stable_offset: state.last_stable_offset().0,
+        log_start_offset: state.log.start_offset().0,
+        records: None,
+        diverging: None,
+        aborted: (reader == Reader::CommittedConsumer).then(Vec::new),
+        current_leader: None,
+        preferred_replica: None,
+    }
+}
+
+/// Where the reader's log left ours, when its last epoch says so (KIP-595).
+fn diverging(state: &State, ask: &ReadAsk) -> Option<(i32, i64)> {
+    if ask.last_fetched_epoch == LeaderEpoch::UNKNOWN {
+        return None;
+    }
+    let end = state.log.end_of_epoch(ask.last_fetched_epoch);
+    let (epoch, offset) = (end.epoch, end.end_offset);
+    let unknown = epoch == LeaderEpoch::UNKNOWN || offset == Offset(-1);
+    (!unknown && (epoch < ask.last_fetched_epoch || offset < ask.offset)).then_some((epoch.0, offset.0))
+}

@@ -1,0 +1,218 @@
+//! The cursors of a partition and who may move them.
+
+use super::acks::Acks;
+use super::follower::LeaderOffsets;
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
+use corelog_cluster::replication::{Isr, LogCopy};
+use corelog_log::{FirstSequence, Log};
+use corelog_metadata::PartitionRegistration;
+use std::sync::Arc;
+
+/// What this replica is in the current leader epoch.
+pub enum Role {
+    /// The partition has no leader.
+    None,
+    Leader(Isr),
+    /// With the leader's offsets, once it has answered.
+    Follower(Option<LeaderOffsets>),
+}
+
+/// Owned by the partition's shard.
+pub struct State<A = Acks> {
+    /// The partition's log.
+    pub log: Log,
+    /// Raised by [`advance`](Self::advance) only, lowered by truncation only.
+    pub high_watermark: Offset,
+    /// `min.insync.replicas` of the topic.
+    pub min_isr: i32,
+    /// Producers waiting for their acknowledgement.
+    pub acks: A,
+    /// Producers' first batches that this leader accepted and could not write. The next append takes them.
+    pub lost_first_batches: Vec<FirstSequence>,
+    pub role: Role,
+    /// When this node last became the leader.
+    pub elected_at: Instant,
+    /// A truncation is under way.
+    pub truncating: bool,
+    pub truncations: u64,
+    /// The registration that waits for the end of the truncation.
+    pub deferred: Option<Arc<PartitionRegistration>>,
+    /// The active segment may hold batches that the leader had compacted.
+    pub has_gaps: bool,
+    /// Decides whether this follower may append such batches.
+    pub copy: LogCopy,
+    registration: Option<Arc<PartitionRegistration>>,
+}
+
+impl<A> State<A> {
+    /// The waiting producers are the only part that cannot go to another core.
+    pub fn replace_acks<B>(self, acks: B) -> (State<B>, A) {
+        let state = State {
+            log: self.log,
+            high_watermark: self.high_watermark,
+            min_isr: self.min_isr,
+            acks,
+            lost_first_batches: self.lost_first_batches,
+            role: self.role,
+            elected_at: self.elected_at,
+            truncating: self.truncating,
+            truncations: self.truncations,
+            deferred: self.deferred,
+            has_gaps: self.has_gaps,
+            copy: self.copy,
+            registration: self.registration,
+        };
+        (state, self.acks)
+    }
+}
+
+impl State {
+    /// A log nobody leads yet. Its high watermark starts at the log's end: a single replica has
+    /// committed whatever recovery kept.
+    pub fn new(log: Log, min_isr: i32) -> Self {
+        Self {
+            high_watermark: log.written_offset(),
+            log,
+            min_isr,
+            acks: Acks::default(),
+            lost_first_batches: Vec::new(),
+            role: Role::None,
+            elected_at: Instant(0),
+            truncating: false,
+            truncations: 0,
+            deferred: None,
+            has_gaps: false,
+            copy: LogCopy::default(),
+            registration: None,
+        }
+    }
+
+    /// Takes a newer registration.
+    pub fn apply(&mut self, registration: Arc<PartitionRegistration>, node: BrokerId, now: Instant) {
+        let current = self.registration();
+        if current.is_some_and(|c| registration.partition_epoch < c.partition_epoch) {
+            return;
+        }
+        if self.truncating {
+            self.deferred = Some(registration);
+            return;
+        }
+        if current.is_none_or(|c| (c.leader, c.leader_epoch) != (registration.leader, registration.leader_epoch)) {
+            self.begin_leader_epoch(&registration, node, now);
+        } else if let Role::Leader(isr) = &mut self.role {
+            isr.apply(&registration, now);
+        }
+        self.registration = Some(registration);
+    }
+
+    fn begin_leader_epoch(&mut self, registration: &PartitionRegistration, node: BrokerId, now: Instant) {
+        if registration.leader != node {
+            self.log.end_leader_epoch();
+            self.acks.fail_all(ErrorCode::NotLeaderOrFollower);
+            self.role = if registration.leader == BrokerId::NONE { Role::None } else { Role::Follower(None) };
+            return;
+        }
+        if self.isr().is_none() {
+            self.elected_at = now;
+        }
+        let end = self.log.end_offset();
+        self.log.note_epoch(registration.leader_epoch, end);
+        // After a restart in place the epoch has begun earlier.
+        let start = self.log.epochs().latest().map_or(end, |epoch| epoch.start);
+        self.role = Role::Leader(Isr::new(registration, start, now));
+    }
+
+    pub fn registration(&self) -> Option<&PartitionRegistration> {
+        self.registration.as_deref()
+    }
+
+    /// `None` where this node does not lead.
+    pub fn isr(&self) -> Option<&Isr> {
+        match &self.role {
+            Role::Leader(isr) => Some(isr),
+            Role::None | Role::Follower(_) => None,
+        }
+    }
+
+    /// The current leader epoch, -1 before the first registration.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.registration.as_ref().map_or(LeaderEpoch::UNKNOWN, |r| r.leader_epoch)
+    }
+
+    /// Leader and epoch, for clients that asked the wrong node or with an old epoch: `error` says which.
+    pub fn current_leader(&self, error: ErrorCode) -> Option<(BrokerId, LeaderEpoch)> {
+        let told = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+        self.registration.as_ref().filter(|_| told).map(|r| (r.leader, r.leader_epoch))
+    }
+
+    /// The one place where a request's leader epoch is checked (KIP-320): 74 older, 75 newer, 6
+    /// where this node does not lead.
+    pub fn check_leader(&self, current: LeaderEpoch) -> Result<(), ErrorCode> {
+        if current != LeaderEpoch::UNKNOWN {
+            match current.cmp(&self.leader_epoch()) {
+                std::cmp::Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
+                std::cmp::Ordering::Greater => return Err(ErrorCode::UnknownLeaderEpoch),
+                std::cmp::Ordering::Equal => {}
+            }
+        }
+        self.isr().map(drop).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The same for a read that a follower may serve too, if `or_follower`.
+    pub fn check_reader(&self, current: LeaderEpoch, or_follower: bool) -> Result<(), ErrorCode> {
+        match (self.check_leader(current), &self.role) {
+            // Only once the leader has found that this log does not diverge.
+            (Err(ErrorCode::NotLeaderOrFollower), Role::Follower(Some(_))) if or_follower => Ok(()),
+            (checked, _) => checked,
+        }
+    }
+
+    /// True where `broker` is one of the partition's replicas.
+    pub fn is_replica(&self, broker: BrokerId) -> bool {
+        self.registration.as_ref().is_some_and(|r| r.replicas.contains(&broker))
+    }
+
+    /// The size of the ISR. The leader may know of a change before the metadata does.
+    pub fn in_sync_count(&self) -> usize {
+        self.isr().map_or_else(|| self.registration().map_or(0, |r| r.isr.len()), |isr| isr.committed().len())
+    }
+
+    /// `min.insync.replicas`, at most the number of replicas.
+    pub fn effective_min_isr(&self) -> usize {
+        usize::try_from(self.min_isr).unwrap_or(1).min(self.registration().map_or(1, |r| r.replicas.len()))
+    }
+
+    pub fn has_min_isr(&self) -> bool {
+        self.in_sync_count() >= self.effective_min_isr()
+    }
+
+    /// Raises the high watermark as far as the role allows, and a follower's log start offset with it. Below the minimum ISR
+    /// it stands still, which keeps the eligible leader replicas complete (KIP-966). True when it moved.
+    pub fn advance(&mut self) -> bool {
+        let (before, stored) = (self.high_watermark, self.log.committable_offset());
+        match &self.role {
+            Role::Leader(isr) if self.has_min_isr() => self.high_watermark = before.max(isr.replicated_offset(stored)),
+            Role::Follower(Some(leader)) => {
+                self.high_watermark = before.max(leader.high_watermark.min(stored));
+                self.log.increment_start_offset(leader.log_start.min(self.high_watermark));
+            }
+            Role::Leader(_) | Role::Follower(None) | Role::None => return false,
+        }
+        self.log.high_watermark_moved(self.high_watermark);
+        self.check();
+        self.high_watermark > before
+    }
+
+    /// Below this a read-committed consumer may read.
+    pub fn last_stable_offset(&self) -> Offset {
+        self.log
+            .first_unstable_offset(self.high_watermark)
+            .map_or(self.high_watermark, |first| first.min(self.high_watermark))
+    }
+
+    fn check(&self) {
+        debug_assert!(self.log.start_offset() <= self.high_watermark, "log start above the high watermark");
+        debug_assert!(self.high_watermark <= self.log.written_offset(), "high watermark above what is written");
+        debug_assert!(self.log.written_offset() <= self.log.end_offset(), "written above accepted");
+    }
+}

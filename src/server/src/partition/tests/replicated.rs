@@ -1,0 +1,188 @@
+//! A partition with two replicas, in both roles.
+
+use super::*;
+use crate::partition::{FollowerError, LeaderOffsets};
+use bytes::Bytes;
+use corelog_base::{ProducerEpoch, ProducerId};
+use corelog_log::test_support::idempotent;
+use corelog_log::{AppendOrigin, EpochEnd, Truncation};
+use corelog_record::control::EndTxnMarker;
+use rand::{Rng, SeedableRng, rngs::StdRng};
+
+fn elect(partition: &Partition, leader: i32, leader_epoch: i32) {
+    let (replicas, isr, partition_epoch) = (vec![1, 2], vec![1, 2], leader_epoch);
+    let record = PartitionRecord { replicas, isr, leader, leader_epoch, partition_epoch, ..Default::default() };
+    partition.apply(Arc::new(PartitionRegistration::of(&record)), NODE, now().mono);
+}
+
+/// Runs `test` on an empty follower in leader epoch 5.
+fn with_follower(flush_messages: i64, test: impl AsyncFnOnce(Rc<Partition>)) {
+    block_on_test(async {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = partition(dir.path(), flush_messages);
+        elect(&partition, 2, 5);
+        test(partition).await;
+    });
+}
+
+/// A batch of one record for each offset and leader epoch.
+fn batches(of: &[(i64, i32)]) -> Bytes {
+    let batch = |&(offset, epoch)| {
+        let mut batch = BatchBuilder::new(Offset(offset)).leader_epoch(LeaderEpoch(epoch));
+        batch.append(now().wall, None, Some(b"value"), &[]);
+        batch.build()
+    };
+    of.iter().flat_map(batch).collect()
+}
+
+async fn replicate(partition: &Rc<Partition>, records: Bytes, high_watermark: i64) -> Result<usize, FollowerError> {
+    let leader = LeaderOffsets { high_watermark: Offset(high_watermark), log_start: Offset(0) };
+    let appended = partition.append_fetched(&records, leader, now());
+    partition.clone().write_accepted().await.unwrap();
+    appended
+}
+
+#[test]
+fn a_follower_confirms_only_what_is_flushed_where_the_topic_asks_for_that() {
+    with_follower(1, async |follower| {
+        replicate(&follower, batches(&[(0, 5)]), 9).await.unwrap();
+        assert_eq!((follower.fetch_position(), follower.high_watermark()), (None, Offset(0)));
+        follower.clone().flush_written(|| {}).await.unwrap();
+        assert_eq!((follower.fetch_position().unwrap().offset, follower.high_watermark()), (Offset(1), Offset(1)));
+    });
+}
+
+#[test]
+fn batches_that_are_cut_off_or_of_a_later_leader_are_left_out() {
+    with_follower(i64::MAX, async |follower| {
+        let first = batches(&[(0, 5)]);
+        for len in 0..first.len() {
+            assert_eq!(replicate(&follower, first.slice(..len), 0).await.unwrap(), 0);
+        }
+        assert_eq!(replicate(&follower, batches(&[(0, 5), (1, 6)]), 0).await.unwrap(), first.len());
+    });
+}
+
+#[test]
+fn a_damaged_batch_is_never_appended() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let mut random = StdRng::seed_from_u64(seed);
+    with_follower(i64::MAX, async |follower| {
+        for _ in 0..2_000 {
+            let mut bytes = batches(&[(0, 5)]).to_vec();
+            // The checksum covers neither the base offset nor the leader epoch.
+            let at = [random.random_range(8..12), random.random_range(16..bytes.len())][random.random_range(0..2)];
+            bytes[at] ^= random.random_range(1..=255u8);
+            let _ = replicate(&follower, bytes.into(), 0).await;
+            assert_eq!(follower.end_offset(), Offset(0), "byte {at}");
+        }
+    });
+}
+
+#[test]
+fn messages_of_format_0_are_replicated() {
+    let body = [0, 0, 255, 255, 255, 255, 0, 0, 0, 1, b'v'];
+    let mut crc = flate2::Crc::new();
+    crc.update(&body);
+    let message = [&0i64.to_be_bytes()[..], &15i32.to_be_bytes(), &crc.sum().to_be_bytes(), &body].concat();
+    let records = [&message[..], &batches(&[(1, 5)])].concat();
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, records.clone().into(), 2).await.unwrap();
+        assert_eq!(follower.high_watermark(), Offset(2));
+        assert!(std::fs::read(follower.file_of(Offset(0))).unwrap().starts_with(&records));
+    });
+}
+
+#[test]
+fn gaps_of_compaction_do_not_stay_in_the_active_segment() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 5), (7, 5)]), 9).await.unwrap();
+        replicate(&follower, batches(&[(8, 5)]), 9).await.unwrap();
+        replicate(&follower, batches(&[(9, 5)]), 9).await.unwrap();
+        assert_eq!(follower.with_log(|log| (log.segment_count(), log.active_base())), (2, Offset(9)));
+    });
+}
+
+#[test]
+fn an_election_waits_for_the_truncation_under_way() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 1), (1, 3), (2, 3)]), 0).await.unwrap();
+        let truncation = follower.divergence(EpochEnd { epoch: LeaderEpoch(2), end_offset: Offset(2) });
+        assert_eq!(truncation, Truncation::To(Offset(1)), "the leader never had epoch 3");
+        follower.begin_truncation();
+        elect(&follower, 1, 6);
+        follower.truncate(truncation).await.unwrap();
+        assert_eq!((follower.leads(), follower.fetch_position()), (None, None));
+        follower.apply(follower.end_truncation().unwrap(), NODE, now().mono);
+        assert_eq!(follower.with_isr(|isr| isr.epoch_start()), Some(Offset(1)));
+    });
+}
+
+#[test]
+fn an_epoch_in_which_nothing_was_written_leaves_no_trace() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 5)]), 0).await.unwrap();
+        elect(&follower, 1, 6);
+        elect(&follower, 2, 7);
+        replicate(&follower, batches(&[(1, 5)]), 0).await.unwrap();
+        assert_eq!(follower.with_log(|log| log.epochs().encode()), "0\n1\n5 0\n");
+    });
+}
+
+#[test]
+fn a_transaction_is_forgotten_once_its_marker_is_committed() {
+    block_on_test(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (partition, id, epoch) = (partition(dir.path(), i64::MAX), ProducerId(1), ProducerEpoch(0));
+        let mut data = BatchBuilder::new(Offset(0)).producer(id, epoch, 0).transactional();
+        data.append(now().wall, None, Some(b"value"), &[]);
+        let marker = BatchBuilder::marker(id, epoch, EndTxnMarker { commit: true, coordinator_epoch: 0 }, now().wall);
+        for batch in [data, marker] {
+            let terms = (AppendOrigin::Coordinator, Verification::Off);
+            assert!(partition.append_internal(batch.build(), terms, Instant(u64::MAX), now()).is_accepted());
+        }
+        let remembered = || partition.with_log(|log| log.first_unstable_offset(Offset(0)));
+        assert_eq!(remembered(), Some(Offset(0)));
+        partition.clone().write_accepted().await.unwrap();
+        assert_eq!(remembered(), None);
+    });
+}
+
+#[test]
+fn a_new_leader_waits_briefly_for_the_first_batch_of_an_unknown_producer() {
+    with_follower(i64::MAX, async |partition| {
+        replicate(&partition, idempotent(7, 0, 0, 1), 1).await.unwrap();
+        elect(&partition, 1, 6);
+        for (producer, sequence, after_ms, waits) in
+            [(8, 1, 0, true), (8, 0, 0, false), (7, 1, 0, false), (8, 1, 2_000, false)]
+        {
+            let batch = idempotent(producer, 0, sequence, 1);
+            assert_eq!(partition.may_overtake_first_batch(&batch, now().mono.plus_ms(after_ms)), waits);
+        }
+    });
+}
+
+#[test]
+fn a_follower_does_not_keep_uncommitted_records_before_a_gap_that_hides_the_start_of_an_epoch() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 1), (1, 1)]), 1).await.unwrap();
+        elect(&follower, 2, 6);
+        let appended = replicate(&follower, batches(&[(5, 6)]), 9).await;
+        assert!(matches!(appended, Err(FollowerError::Truncate(Truncation::To(Offset(1))))), "{appended:?}");
+    });
+}
+
+#[test]
+fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 1), (1, 1)]), 0).await.unwrap();
+        let mut batch = BatchBuilder::new(Offset(1)).leader_epoch(LeaderEpoch(5));
+        for _ in 0..2 {
+            batch.append(now().wall, None, Some(b"value"), &[]);
+        }
+        let leader = LeaderOffsets { high_watermark: Offset(3), log_start: Offset(2) };
+        let appended = follower.append_fetched(&batch.build(), leader, now());
+        assert!(matches!(appended, Err(FollowerError::StartsInsideBatch(Offset(1)))), "{appended:?}");
+    });
+}

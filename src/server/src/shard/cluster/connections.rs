@@ -1,0 +1,121 @@
+//! A core's connections to controllers and other brokers.
+//!
+//! A pooled request runs in a task of its own: an API handler is not always polled, and must not hold a connection
+//! that others wait for.
+
+use crate::shard::Shard;
+use corelog_base::BrokerId;
+use corelog_cluster::peer::{Cause, Connection, ConnectionOptions, Node, PeerError, Pool};
+use corelog_protocol::{ApiKey, Request};
+use corelog_ring::runtime;
+use corelog_security::outbound::Credentials;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Per core, for one API of one broker, and for forwarded requests.
+const POOLED_CONNECTIONS_MAX: usize = 4;
+
+/// Each has its own connections, so that a slow admin request never delays a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ControllerChannel {
+    /// Registration and heartbeats.
+    Heartbeat,
+    /// Changes of in-sync replicas.
+    AlterPartition,
+    /// AssignReplicasToDirs.
+    DirectoryAssignments,
+    /// Clients' admin requests and topic creation.
+    Forwarding,
+    /// AllocateProducerIds.
+    ProducerIds,
+}
+
+#[derive(Default)]
+pub(super) struct Pools {
+    controller: RefCell<BTreeMap<ControllerChannel, Rc<Pool>>>,
+    /// By API too: markers that wait for replication must not delay the verification of a produce.
+    brokers: RefCell<BTreeMap<(BrokerId, ApiKey), Rc<Pool>>>,
+}
+
+impl Shard {
+    /// The inter-broker listener of a registered broker, fenced or not.
+    pub fn broker_node(&self, id: BrokerId) -> Option<Node> {
+        let image = self.image();
+        let endpoint = image.broker(id)?.endpoint(&self.shared.config.listeners.inter_broker)?;
+        Some(Node { id, host: endpoint.host.clone(), port: endpoint.port })
+    }
+
+    /// A connection of the caller's own to a broker. `purpose` becomes part of the client id.
+    pub fn broker_connection(&self, node: Node, purpose: &str) -> Connection {
+        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.brokers))
+    }
+
+    /// A connection of the caller's own to a controller.
+    pub fn controller_connection(&self, node: Node, purpose: &str) -> Connection {
+        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.controllers))
+    }
+
+    /// Sends `request` once, over a pooled connection. Concurrent requests may overtake each other.
+    pub async fn send_to_broker<R: Request>(
+        &self,
+        id: BrokerId,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
+        let node = self.broker_node(id).ok_or(PeerError { node: None, cause: Cause::UnknownBroker(id) })?;
+        let (pool, request) = (self.broker_pool(id, R::API), request.clone());
+        runtime::spawn(async move { pool.send(&node, &request, timeout).await }).await
+    }
+
+    /// As [`corelog_cluster::peer::ActiveController::send`].
+    pub async fn send_to_controller<R: Request>(
+        &self,
+        channel: ControllerChannel,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
+        let (controller, pool) = (self.cluster.controller.clone(), self.controller_pool(channel));
+        let (request, random) = (request.clone(), self.random_u64());
+        runtime::spawn(async move { controller.send(&pool, &request, timeout, random).await }).await
+    }
+
+    fn broker_pool(&self, id: BrokerId, api: ApiKey) -> Rc<Pool> {
+        let mut pools = self.cluster.pools.brokers.borrow_mut();
+        if let Some(pool) = pools.get(&(id, api)) {
+            return pool.clone();
+        }
+        let image = self.image();
+        pools.retain(|(broker, _), _| image.broker(*broker).is_some());
+        let pool = Rc::new(Pool::new(
+            self.connection_options(api.name(), &self.shared.outbound.brokers),
+            POOLED_CONNECTIONS_MAX,
+        ));
+        pools.insert((id, api), pool.clone());
+        pool
+    }
+
+    fn controller_pool(&self, channel: ControllerChannel) -> Rc<Pool> {
+        let (purpose, connections_max) = match channel {
+            ControllerChannel::Heartbeat => ("heartbeat", 1),
+            ControllerChannel::AlterPartition => ("alter-partition", 1),
+            ControllerChannel::DirectoryAssignments => ("directory-assignments", 1),
+            ControllerChannel::ProducerIds => ("producer-ids", 1),
+            ControllerChannel::Forwarding => ("forwarding", POOLED_CONNECTIONS_MAX),
+        };
+        let new =
+            || Rc::new(Pool::new(self.connection_options(purpose, &self.shared.outbound.controllers), connections_max));
+        self.cluster.pools.controller.borrow_mut().entry(channel).or_insert_with(new).clone()
+    }
+
+    fn connection_options(&self, purpose: &str, credentials: &Arc<Credentials>) -> ConnectionOptions {
+        let setup_timeout_ms = self.shared.config.settings.number("socket.connection.setup.timeout.ms");
+        ConnectionOptions {
+            client_id: format!("broker-{}-{purpose}", self.shared.identity.node_id.0).into(),
+            setup_timeout: Duration::from_millis(setup_timeout_ms),
+            credentials: credentials.clone(),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A member's producer ids, in blocks from the controller (Kafka's `RPCProducerIdManager`).
+
+use super::ControllerChannel;
+use crate::shard::Shard;
+use corelog_base::local::Event;
+use corelog_base::{ErrorCode, ProducerId};
+use corelog_cluster::peer;
+use corelog_protocol::messages::AllocateProducerIdsRequest;
+use corelog_ring::runtime;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The next block is requested when fewer ids are left, so that producers do not notice a controller's fail-over.
+const PREFETCH_BELOW_IDS: i64 = 100;
+/// After this a producer is told to try again.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The blocks of one core.
+#[derive(Default)]
+pub(super) struct ProducerIdBlocks {
+    blocks: RefCell<VecDeque<Range<i64>>>,
+    is_requesting: Cell<bool>,
+    request_ended: Event,
+}
+
+impl Shard {
+    /// The next id; COORDINATOR_LOAD_IN_PROGRESS, which clients retry, while the controller gives none.
+    pub(in crate::shard) async fn producer_id_from_controller(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
+        if let Some(id) = self.take_producer_id() {
+            return Ok(id);
+        }
+        peer::before(self.now().mono.plus(WAIT_MAX), self.cluster.producer_ids.request_ended.listen()).await;
+        self.take_producer_id().ok_or(ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    fn take_producer_id(self: &Rc<Self>) -> Option<ProducerId> {
+        let state = &self.cluster.producer_ids;
+        let mut blocks = state.blocks.borrow_mut();
+        let id = blocks.iter_mut().find_map(Iterator::next);
+        blocks.retain(|block| !block.is_empty());
+        let left: i64 = blocks.iter().map(|block| block.end - block.start).sum();
+        drop(blocks);
+        if left < PREFETCH_BELOW_IDS && !state.is_requesting.replace(true) {
+            runtime::spawn(self.clone().refill_producer_ids()).detach();
+        }
+        id.map(ProducerId)
+    }
+
+    async fn refill_producer_ids(self: Rc<Self>) {
+        let state = &self.cluster.producer_ids;
+        match self.allocate_producer_id_block().await {
+            Ok(block) => state.blocks.borrow_mut().push_back(block),
+            Err(why) => {
+                tracing::warn!(error = %why, "cannot get producer ids from the controller");
+                runtime::sleep(RETRY_BACKOFF).await;
+            }
+        }
+        state.is_requesting.set(false);
+        state.request_ended.notify();
+    }
+
+    async fn allocate_producer_id_block(&self) -> Result<Range<i64>, String> {
+        let request =
+            AllocateProducerIdsRequest { broker_id: self.shared.identity.node_id.0, broker_epoch: self.broker_epoch() };
+        let sent = self.send_to_controller(ControllerChannel::ProducerIds, &request, REQUEST_TIMEOUT).await;
+        let response = sent.map_err(|e| e.to_string())?;
+        if response.error_code != 0 {
+            return Err(ErrorCode::from_wire(response.error_code).to_string());
+        }
+        let (start, len) = (response.producer_id_start, response.producer_id_len);
+        let end = start.checked_add(len.into()).filter(|_| start >= 0 && len > 0);
+        end.map(|end| start..end).ok_or_else(|| format!("it sent an invalid block of {len} ids from {start}"))
+    }
+}

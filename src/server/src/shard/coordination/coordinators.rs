@@ -1,0 +1,298 @@
+//! The coordinators of this core: one for each partition of an internal topic it leads. They start and stop with the
+//! leadership and load from the partition's log. Each kind of machine that a core can host is one [`Hosted`].
+
+use crate::partition::Partition;
+use crate::shard::Shard;
+use crate::shard::coordination::CoordinationChannels;
+use crate::shard::coordination::coordinator_log::PartitionLog;
+use corelog_base::local::{self, Receiver};
+use corelog_base::topic::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC};
+use corelog_base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
+use corelog_coordinator::group::{GroupConfig, Groups, RegexScan, Request, ScanLimits, ShareGroups};
+use corelog_coordinator::share::{ShareStateConfig, ShareStates, Work as ShareWork};
+use corelog_coordinator::transaction::Transactions;
+use corelog_coordinator::{Coordinator, CoordinatorConfig, Machine};
+use corelog_metadata::MetadataDelta;
+use corelog_record::Compression;
+use corelog_ring::{clock, process, runtime};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The coordinators of one kind on one core, by partition.
+pub struct Family<M: Machine> {
+    running: RefCell<BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Coordinator<M>>)>>,
+}
+
+impl<M: Machine> Default for Family<M> {
+    fn default() -> Self {
+        Self { running: RefCell::default() }
+    }
+}
+
+/// All coordinators of one core.
+#[derive(Default)]
+pub struct Coordinators {
+    groups: Family<Groups>,
+    share: Family<ShareStates>,
+    pub(in crate::shard) transactions: Family<Transactions>,
+    pub(in crate::shard) channels: CoordinationChannels,
+}
+
+/// A machine that cores host: where its state lies and what it is started with.
+pub trait Hosted: Machine {
+    /// The internal topic that holds its state.
+    const TOPIC: &'static str;
+
+    /// Where its coordinators stand among all.
+    fn family(all: &Coordinators) -> &Family<Self>;
+
+    /// What the coordinator of a partition called `name` is started with.
+    fn config(shard: &Shard, name: String) -> CoordinatorConfig<Self::Config>;
+
+    /// Does what a coordinator on `shard` wants done outside its log.
+    fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: Self::Work);
+
+    /// Whether clients act on the answer although it waits for no write, so that a deposed coordinator must not give it.
+    fn needs_current_leader(_request: &Self::Request) -> bool {
+        false
+    }
+}
+
+impl Hosted for Groups {
+    const TOPIC: &'static str = GROUP_METADATA_TOPIC;
+
+    fn family(all: &Coordinators) -> &Family<Self> {
+        &all.groups
+    }
+
+    fn needs_current_leader(request: &Request) -> bool {
+        matches!(request, Request::Fetch(..))
+    }
+
+    fn config(shard: &Shard, name: String) -> CoordinatorConfig<GroupConfig> {
+        let settings = &shard.shared.config.groups;
+        let machine = shard.group_numbers();
+        let commit_timeout = Duration::from_millis(u64::try_from(settings.offsets_commit_timeout_ms).unwrap_or(0));
+        let budget = shard.shared.state_budget.clone();
+        CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random, budget }
+    }
+
+    fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
+        let cache = shard.shared.subscription_patterns.clone();
+        let outcome = runtime::blocking_for_patterns(move || scan.run(&cache, ScanLimits::default()));
+        runtime::spawn(async move { coordinator.report(Request::RegexScanned(outcome.await), clock::now()) }).detach();
+    }
+}
+
+impl Hosted for ShareStates {
+    const TOPIC: &'static str = SHARE_GROUP_STATE_TOPIC;
+
+    fn family(all: &Coordinators) -> &Family<Self> {
+        &all.share
+    }
+
+    fn config(shard: &Shard, name: String) -> CoordinatorConfig<ShareStateConfig> {
+        let settings = &shard.shared.config.share;
+        let codec = i16::try_from(settings.state_topic_compression_codec).ok().and_then(Compression::from_id);
+        let machine = ShareStateConfig { updates_per_snapshot: settings.updates_per_snapshot.unsigned_abs() };
+        let commit_timeout = Duration::from_millis(u64::try_from(settings.write_timeout_ms).unwrap_or(0));
+        let compression = codec.unwrap_or(Compression::None);
+        CoordinatorConfig {
+            name,
+            machine,
+            commit_timeout,
+            compression,
+            random,
+            budget: shard.shared.state_budget.clone(),
+        }
+    }
+
+    fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: ShareWork) {
+        let ShareWork::DeleteBefore(offset) = work;
+        let index = coordinator.name().rsplit_once('-').and_then(|(_, index)| index.parse().ok());
+        let topic_id = shard.image().topic_by_name(SHARE_GROUP_STATE_TOPIC).map(|topic| topic.id);
+        let id = topic_id.zip(index).map(|(topic_id, partition)| TopicIdPartition { topic_id, partition });
+        if let Some(partition) = id.and_then(|id| shard.partition(&id))
+            && partition.delete_records(offset.0).is_ok()
+        {
+            shard.checkpoint_soon(&partition);
+        }
+    }
+}
+
+impl Shard {
+    /// Starts the coordinators of partitions this core has come to lead, stops those of partitions
+    /// it leads no longer or under another epoch.
+    pub(in crate::shard) fn follow_leadership(self: &Rc<Self>) {
+        self.follow_leadership_of::<Groups>();
+        self.follow_leadership_of::<ShareStates>();
+        self.follow_share_partitions();
+        self.follow_leadership_of::<Transactions>();
+    }
+
+    fn follow_leadership_of<M: Hosted>(self: &Rc<Self>) {
+        let image = self.image();
+        let ids = image.topic_by_name(M::TOPIC).into_iter().flat_map(|topic| {
+            topic.partitions.keys().map(|&partition| TopicIdPartition { topic_id: topic.id, partition })
+        });
+        let led: BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Partition>)> =
+            ids.filter_map(|id| self.partition(&id)).filter_map(|p| Some((p.id, (p.leads()?, p)))).collect();
+        let now = self.now();
+        let running = &M::family(&self.coordinators).running;
+        running.borrow_mut().retain(|id, (epoch, coordinator)| {
+            // A new epoch fails the appends in flight although they may stay in the log, so the log is loaded again.
+            let kept = led.get(id).is_some_and(|(current, _)| current == epoch);
+            if !kept {
+                coordinator.resign(now);
+            }
+            kept
+        });
+        if !self.is_unfenced() || self.is_stopping() {
+            return;
+        }
+        for (id, (epoch, partition)) in led {
+            if !running.borrow().contains_key(&id) {
+                let coordinator = self.start_coordinator::<M>(&partition, epoch);
+                running.borrow_mut().insert(id, (epoch, coordinator));
+            }
+        }
+    }
+
+    /// True once this start of the broker is registered and unfenced. Until then the image tells of the start before:
+    /// after a kill it still leads, in epochs that end in a moment, and what was loaded for them would be loaded again.
+    fn is_unfenced(&self) -> bool {
+        let own = &self.shared.identity;
+        let image = self.image();
+        image.broker(own.node_id).is_some_and(|broker| broker.incarnation_id == own.incarnation_id && !broker.fenced)
+    }
+
+    /// Replaces a running coordinator whose memory may differ from its log.
+    fn reload_coordinator<M: Hosted>(self: &Rc<Self>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
+        let running = &M::family(&self.coordinators).running;
+        let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
+        tracing::warn!(
+            topic = %partition.name.topic, partition = %partition.name,
+            "an append failed but may still commit; loading {} again",
+            M::WHAT
+        );
+        previous.resign(self.now());
+        let coordinator = self.start_coordinator::<M>(partition, epoch);
+        running.borrow_mut().insert(partition.id, (epoch, coordinator));
+    }
+
+    fn start_coordinator<M: Hosted>(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        epoch: LeaderEpoch,
+    ) -> Rc<Coordinator<M>> {
+        let config = M::config(self, partition.name.to_string());
+        let shard = Rc::downgrade(self);
+        let perform = move |coordinator, work| {
+            if let Some(shard) = shard.upgrade() {
+                M::perform(&shard, coordinator, work);
+            }
+        };
+        let log = PartitionLog::of(self, partition, epoch, Self::reload_coordinator::<M>);
+        let coordinator = Coordinator::new(config, Box::new(log), Box::new(perform));
+        coordinator.led_in(epoch);
+        coordinator.take_image(&self.image(), &MetadataDelta::default());
+        runtime::spawn(coordinator.clone().run()).detach();
+        coordinator
+    }
+
+    /// Tells the coordinators what has changed, and which topics are gone.
+    pub(in crate::shard) fn tell_coordinators(&self, delta: &MetadataDelta) {
+        let image = self.image();
+        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+            coordinator.take_image(&image, delta);
+        }
+        let topics: Vec<(String, Uuid)> = delta.deleted_topics().map(|(id, name)| (name.to_string(), id)).collect();
+        if topics.is_empty() {
+            return;
+        }
+        let now = self.now();
+        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+            coordinator.topics_deleted(&topics, now);
+        }
+        for (_, coordinator) in self.coordinators.share.running.borrow().values() {
+            coordinator.topics_deleted(&topics, now);
+        }
+    }
+
+    /// The coordinators of one kind on this core, those too that are loading or have failed.
+    pub fn coordinators_of<M: Hosted>(&self) -> Vec<Rc<Coordinator<M>>> {
+        let running = M::family(&self.coordinators).running.borrow();
+        running.values().map(|(_, coordinator)| coordinator.clone()).collect()
+    }
+
+    /// The numbers of groups: those of the start, but for what changes while the broker runs.
+    fn group_numbers(&self) -> GroupConfig {
+        let config = &self.shared.config;
+        let share = ShareGroups::new(&config.share);
+        let mut numbers = GroupConfig { share, is_member: self.is_member(), ..GroupConfig::from(&config.groups) };
+        let live = self.live();
+        numbers.consumer.assignment_interval_ms.default = live.settings.number("group.consumer.assignment.interval.ms");
+        numbers.streams.assignment_interval_ms.default = live.settings.number("group.streams.assignment.interval.ms");
+        numbers.share.numbers.assignment_interval_ms.default =
+            live.settings.number("group.share.assignment.interval.ms");
+        numbers
+    }
+
+    /// The broker's settings have changed: groups go by them from their next step on.
+    pub(in crate::shard) fn configure_groups(&self) {
+        let numbers = self.group_numbers();
+        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+            coordinator.configure(numbers.clone());
+        }
+    }
+
+    /// What transactions may do follows the finalized features.
+    pub(in crate::shard) fn configure_transactions(&self) {
+        let numbers = self.transaction_numbers();
+        for (_, coordinator) in self.coordinators.transactions.running.borrow().values() {
+            coordinator.configure(numbers.clone());
+        }
+    }
+
+    /// Stops all coordinators: the broker stops.
+    pub fn resign_coordinators(&self) {
+        self.resign_all::<Transactions>();
+        self.resign_all::<Groups>();
+        self.resign_all::<ShareStates>();
+        self.end_share_partitions();
+    }
+
+    fn resign_all<M: Hosted>(&self) {
+        let now = self.now();
+        for (_, coordinator) in M::family(&self.coordinators).running.take().into_values() {
+            coordinator.resign(now);
+        }
+    }
+
+    /// Asks the coordinator of partition `id`, which this core should lead; 16 where it does not.
+    /// The request is taken before this returns.
+    pub fn ask_coordinator<M: Hosted>(
+        &self,
+        id: &TopicIdPartition,
+        request: M::Request,
+        now: Now,
+    ) -> Receiver<M::Answer> {
+        if let Some((_, coordinator)) = M::family(&self.coordinators).running.borrow().get(id)
+            && !(M::needs_current_leader(&request) && self.may_be_deposed(id, now.mono))
+        {
+            return coordinator.ask(request, now);
+        }
+        let (sender, receiver) = local::oneshot();
+        sender.send(M::refuse(&request, ErrorCode::NotCoordinator));
+        receiver
+    }
+}
+
+/// Random bytes for the ids that coordinators make.
+pub(in crate::shard) fn random() -> [u8; 16] {
+    let mut bytes = [0; 16];
+    process::random_bytes(&mut bytes);
+    bytes
+}

@@ -1,0 +1,88 @@
+//! Following the metadata: opening the partitions this core gained, closing those it lost.
+
+use super::{Shard, removal};
+use corelog_base::{ErrorCode, TopicPartition};
+use corelog_config::TopicConfig;
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use corelog_ring::runtime;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Partitions that take new settings before others have their turn on this core.
+const RECONFIGURED_AT_ONCE: usize = 100;
+
+impl Shard {
+    /// Reads the current image without touching its reference count, which all cores share.
+    pub fn with_image<T>(&self, read: impl FnOnce(&MetadataImage) -> T) -> T {
+        read(&self.image.borrow())
+    }
+
+    /// Takes a newer image: `delta` says what differs from the one before. All cores have already removed the logs
+    /// whose names it gives to new topics.
+    pub async fn take_image(self: &Rc<Self>, image: Arc<MetadataImage>, delta: &MetadataDelta) {
+        let node = self.shared.identity.node_id;
+        let resettled = self.take_settings(&image, delta).await;
+        let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
+        // By id first: all cores would contend for the reference counts of names and registrations.
+        for id in delta.changed_partition_ids().filter(|id| self.owner_of(id) == self.index) {
+            let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else {
+                continue;
+            };
+            let (name, registration) = (TopicPartition::new(topic.name.clone(), id.partition), registration.clone());
+            let is_replica = registration.replicas.contains(&node);
+            reassigned.extend((!is_replica).then(|| (id, name.clone())));
+            match self.partition(&id) {
+                Some(partition) => self.apply_registration(&partition, registration),
+                None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
+                None => gained.push((id, name, registration)),
+            }
+        }
+        self.open(&image, gained).await;
+        let version = self.transaction_version();
+        self.take_quotas(&image);
+        *self.image.borrow_mut() = image;
+        if version != self.transaction_version() {
+            self.configure_transactions();
+        }
+        if resettled {
+            self.configure_groups();
+        }
+        if self.is_member() {
+            self.update_replication(delta, resettled);
+        }
+        self.reconfigure(delta, resettled).await;
+        removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
+        removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
+        self.follow_leadership();
+        self.tell_coordinators(delta);
+        self.image_taken.notify();
+    }
+
+    /// Changed settings of topics, and the broker's where topics take theirs from it, hold from the next append on.
+    async fn reconfigure(self: &Rc<Self>, delta: &MetadataDelta, all: bool) {
+        let topics: HashSet<&str> =
+            delta.changed_configs().filter(|(kind, _)| *kind == ResourceType::Topic).map(|(_, name)| name).collect();
+        if topics.is_empty() && !all {
+            return;
+        }
+        let image = self.image();
+        let mut known: HashMap<Arc<str>, TopicConfig> = HashMap::new();
+        // By id: a partition that the stop closes meanwhile must not be held.
+        let changed: HashSet<_> = topics.iter().filter_map(|name| Some(image.topic_by_name(name)?.id)).collect();
+        let ids: Vec<_> =
+            self.partitions.borrow().keys().filter(|id| all || changed.contains(&id.topic_id)).copied().collect();
+        for (done, id) in ids.into_iter().enumerate() {
+            let Some(partition) = self.partition(&id) else { continue };
+            let topic = &partition.name.topic;
+            let settings = known.entry(topic.clone()).or_insert_with(|| self.topic_config(&image, topic));
+            partition.reconfigure(self.log_config(settings), settings.min_insync_replicas);
+            self.flush_as_asked(&partition);
+            drop(partition);
+            if done % RECONFIGURED_AT_ONCE == RECONFIGURED_AT_ONCE - 1 {
+                runtime::yield_now().await;
+            }
+        }
+        self.wake_cleaner();
+    }
+}

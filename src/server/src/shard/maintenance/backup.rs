@@ -1,0 +1,172 @@
+//! Captures all logs of a running node at one instant, for `corelog backup`.
+//!
+//! Every core stops starting writes. When all have stopped, each notes what its logs hold and resumes at once. So every
+//! write that completed before that instant is captured, and none that started after it: a committed offset or a
+//! transaction marker is never captured without what it refers to. Segments stay until they are hard-linked.
+
+use crate::shard::{Shard, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_log::backup::{BackupHold, LogState, Staging, staging_dir};
+use corelog_log_dirs::{KNOWN_DIRS, all_dirs};
+use corelog_metadata::store::disk_marker::DISK_MARKER;
+use corelog_metadata::store::{METADATA_PARTITION_DIR, QUORUM_STATE, SnapshotId};
+use corelog_ring::copy::DirLock;
+use corelog_ring::{fs, runtime};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An attempt fails if a log is swapping in a compacted segment, or is truncated, moved or deleted meanwhile.
+const ATTEMPTS_MAX: u32 = 20;
+/// Multiplied by the number of the attempt.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+const COMMAND_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const STOPPING: &str = "the node is shutting down";
+
+/// A log's partition and generation, and its state.
+type Captured = (TopicIdPartition, u64, LogState);
+
+impl Shard {
+    /// On the first core: fills the staging directories of backup `id` and returns the instant that they show.
+    pub async fn stage_backup(self: &Rc<Self>, id: Uuid) -> Result<TimestampMs, String> {
+        // On a standalone node this keeps the metadata, and each partition's core, as they are.
+        let _turn = self.writer.turn.lock().await;
+        let mut outcome = Ok(None);
+        for attempt in 1..=ATTEMPTS_MAX {
+            outcome = self.try_stage(id).await;
+            if outcome != Ok(None) {
+                break;
+            }
+            runtime::sleep(RETRY_BACKOFF * attempt).await;
+        }
+        self.ask_each_core(Self::release_backup_holds).await?;
+        runtime::spawn(self.clone().remove_staging_after_command(id)).detach();
+        outcome?.ok_or_else(|| "partitions keep being truncated, moved or deleted; try again later".into())
+    }
+
+    /// `None` if another attempt is needed.
+    async fn try_stage(self: &Rc<Self>, id: Uuid) -> Result<Option<TimestampMs>, String> {
+        let offline: usize = self.ask_each_core(|core| core.offline_partitions()).await?.iter().sum();
+        if offline > 0 || !self.shared.log_dirs.are_all_online() {
+            return Err("a log directory or partition is offline, so the backup would be incomplete".into());
+        }
+        // Whatever the first step returns, the second must run: it resumes the writes.
+        let paused = self.ask_each_core(Self::pause_writes).await;
+        let instant = self.now().wall;
+        let captured = paused.and(self.ask_each_core(Self::capture_and_resume).await)?;
+        let Some(captured) = captured.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let logs: Arc<[Captured]> = captured.into_iter().flatten().collect();
+        for dir in all_dirs(&self.shared.config) {
+            let (path, logs, has_metadata) = (dir.clone(), logs.clone(), dir == self.shared.config.metadata_log_dir);
+            match runtime::blocking(move || stage(&path, id, &logs, has_metadata)).await {
+                Ok(()) => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+                Err(error) => return Err(format!("cannot create hard links in {}: {error}", dir.display())),
+            }
+        }
+        let total = logs.len();
+        let unchanged =
+            self.ask_each_core(move |core| logs.iter().filter(|log| core.is_unchanged(log)).count()).await?;
+        if self.is_stopping() {
+            return Err(STOPPING.into());
+        }
+        Ok((unchanged.iter().sum::<usize>() == total).then_some(instant))
+    }
+
+    async fn ask_each_core<R: Send + 'static>(
+        self: &Rc<Self>,
+        ask: impl Fn(&Rc<Self>) -> R + Clone + Send + 'static,
+    ) -> Result<Vec<R>, String> {
+        let calls = (0..self.shard_count()).map(|core| {
+            let ask = ask.clone();
+            self.call(ShardIndex(core), move |core| async move { ask(&core) })
+        });
+        join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| STOPPING.to_owned())).collect()
+    }
+
+    fn pause_writes(self: &Rc<Self>) {
+        let partitions = self.open_partitions();
+        for partition in &partitions {
+            partition.with_log(|log| log.hold_for_backup(BackupHold::SegmentsAndWrites));
+        }
+        self.maintenance.paused_for_backup.replace(partitions);
+    }
+
+    /// `None` if a log was opened after the pause, or its files are being replaced.
+    fn capture_and_resume(self: &Rc<Self>) -> Option<Vec<Captured>> {
+        let captured = self.open_partitions().into_iter().map(|partition| {
+            let high_watermark = partition.high_watermark();
+            partition.with_log(|log| {
+                let was_paused = log.hold_for_backup(BackupHold::Segments) == BackupHold::SegmentsAndWrites;
+                let cleaned = self.shared.log_dirs.dir_of(log.dir())?.cleaned(&partition.name);
+                (was_paused && !log.is_replacing())
+                    .then(|| (partition.id, log.generation(), log.state_for_backup(high_watermark, cleaned)))
+            })
+        });
+        let captured = captured.collect();
+        // This list also has the partitions that were closed meanwhile and wait for their last write.
+        for partition in self.maintenance.paused_for_backup.take() {
+            partition.with_log(|log| log.hold_for_backup(BackupHold::Segments));
+            if !partition.with_log(|log| log.is_idle()) {
+                self.mark_dirty(&partition);
+            }
+        }
+        captured
+    }
+
+    fn is_unchanged(&self, (id, generation, _): &Captured) -> bool {
+        self.partition(id).is_some_and(|partition| {
+            // A log without the hold is another one, after a move between log directories.
+            partition.with_log(|log| {
+                log.hold_for_backup(BackupHold::Segments) == BackupHold::Segments && log.generation() == *generation
+            })
+        })
+    }
+
+    fn release_backup_holds(self: &Rc<Self>) {
+        for partition in self.open_partitions() {
+            partition.with_log(|log| log.hold_for_backup(BackupHold::None));
+        }
+        self.wake_cleaner();
+    }
+
+    /// The links keep deleted segments on disk, so they must not outlive a command that was killed.
+    async fn remove_staging_after_command(self: Rc<Self>, id: Uuid) {
+        loop {
+            runtime::sleep(COMMAND_POLL_INTERVAL).await;
+            let config = self.shared.config.clone();
+            let remove = move || {
+                drop(DirLock::try_acquire(&config.metadata_log_dir)?);
+                all_dirs(&config).iter().try_for_each(|dir| fs::remove_dir_all(&staging_dir(dir, id)))
+            };
+            match runtime::blocking(remove).await {
+                Ok(()) => return,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(error) => return tracing::warn!("a backup's hard links remain until the next start: {error}"),
+            }
+        }
+    }
+}
+
+fn stage(dir: &Path, id: Uuid, logs: &[Captured], has_metadata: bool) -> io::Result<()> {
+    let mut staging = Staging::create(dir, id)?;
+    if has_metadata {
+        let is_kraft_file = |name: &str| name == QUORUM_STATE || SnapshotId::parse(name).is_some();
+        staging.add_directory(METADATA_PARTITION_DIR, is_kraft_file)?;
+        // By the copy of its disk marker a controller notices that it was restored. No link: it changes in place.
+        let marker = format!("{METADATA_PARTITION_DIR}/{DISK_MARKER}");
+        if fs::exists(&dir.join(&marker)) {
+            staging.copy(&marker)?;
+        }
+    }
+    staging.copy(META_PROPERTIES)?;
+    for name in [KNOWN_DIRS, "bootstrap.checkpoint"].into_iter().filter(|name| fs::exists(&dir.join(name))) {
+        staging.copy(name)?;
+    }
+    logs.iter().try_for_each(|(.., log)| staging.add_log(log))?;
+    staging.finish()
+}

@@ -1,0 +1,164 @@
+//! Step 2 of appending, a turn's worth at a time.
+//!
+//! Requests that are read in one turn of the loop enqueue their batches and mark their partitions.
+//! The flusher runs after them and carries what each partition collected to its file in one
+//! vectored write. Where the write completes at once (a plain write into the page cache) nothing is
+//! spawned; where it waits, the flusher goes on with the next partition.
+
+use crate::partition::{Partition, prefetch_all};
+use crate::shard::Shard;
+use corelog_base::Instant;
+use corelog_ring::runtime;
+use std::future::poll_fn;
+use std::rc::{Rc, Weak};
+use std::task::Poll;
+use std::time::Duration;
+
+/// How often producers' deadlines are looked at while any producer waits.
+const ACK_SWEEP: Duration = Duration::from_millis(200);
+/// Few at a time, because the kernel's part of a write fills the CPU's caches.
+const PREFETCHED_WRITES: usize = 8;
+
+impl Shard {
+    /// `partition` accepted something: it is written once what is runnable now has run.
+    pub(in crate::shard) fn mark_dirty(&self, partition: &Rc<Partition>) {
+        if partition.set_dirty(true) {
+            return;
+        }
+        let mut dirty = self.maintenance.dirty.borrow_mut();
+        dirty.push(partition.clone());
+        if dirty.len() == 1 {
+            self.maintenance.dirty_event.notify();
+        }
+    }
+
+    /// Writes what partitions accept, for as long as the core lives.
+    pub async fn flush_dirty(self: Rc<Self>) {
+        loop {
+            let listener = self.maintenance.dirty_event.listen();
+            if self.maintenance.dirty.borrow().is_empty() {
+                listener.await;
+                continue;
+            }
+            // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
+            runtime::let_others_run().await;
+            let mut dirty = self.maintenance.dirty.take().into_iter();
+            for step in 0.. {
+                if step % PREFETCHED_WRITES == 0 && dirty.len() > 1 {
+                    prefetch_all(dirty.as_slice().iter().take(PREFETCHED_WRITES).map(|it| (&**it, None)));
+                }
+                let Some(partition) = dirty.next() else { break };
+                self.write_begins().await;
+                partition.set_dirty(false);
+                self.write(partition).await;
+            }
+        }
+    }
+
+    /// Writes what `partition` accepted, after [`Self::write_begins`]. A write that has to wait goes on in its own task.
+    pub(in crate::shard) async fn write(self: &Rc<Self>, partition: Rc<Partition>) {
+        let (shard, id) = (self.clone(), partition.id);
+        let mut writing = Box::pin(async move {
+            shard.stats.writes.set(shard.stats.writes.get() + 1);
+            let written = partition.clone().write_accepted().await;
+            shard.holds_files(&partition);
+            shard.write_ended();
+            if let Err(e) = written {
+                shard.disk_failed(&partition, &e);
+            } else {
+                shard.flush_as_asked(&partition);
+                shard.handle_disk_full(&partition);
+                if partition.has_waiting_acks() {
+                    shard.sweep_acks(&partition);
+                }
+            }
+        });
+        let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;
+        if !done {
+            runtime::spawn(writing).detach();
+            self.partition(&id).inspect(|partition| self.sweep_acks(partition));
+        }
+    }
+
+    /// After a write: a flush where acknowledgements wait for it (`flush.messages`), one in the background where a
+    /// segment was closed, one planned where `flush.ms` ask for it.
+    pub(in crate::shard) fn flush_as_asked(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let rolled = partition.take_flush_due();
+        if rolled && partition.with_log(|log| log.config().compact) {
+            self.wake_cleaner();
+        }
+        if partition.must_flush() {
+            runtime::spawn(self.clone().flush(partition.clone())).detach();
+            self.sweep_acks(partition);
+        } else if rolled {
+            runtime::spawn_background(self.clone().flush(partition.clone())).detach();
+        } else {
+            self.plan_flush(partition);
+        }
+    }
+
+    async fn flush(self: Rc<Self>, partition: Rc<Partition>) {
+        let count = || self.stats.flushes.set(self.stats.flushes.get() + 1);
+        match partition.clone().flush_written(count).await {
+            Ok(true) => self.checkpoint_soon(&partition),
+            Ok(false) => {}
+            Err(e) => self.disk_failed(&partition, &e),
+        }
+    }
+
+    /// What is written now is flushed in `flush.ms`, if it was not before. A log that is idle has no timer.
+    fn plan_flush(self: &Rc<Self>, partition: &Rc<Partition>) {
+        let after = partition.with_log(|log| {
+            let unflushed = log.flushed_offset() < log.written_offset();
+            Some(log.config().flush_ms).filter(|ms| unflushed && *ms < i64::MAX)
+        });
+        if let Some(ms) = after {
+            self.flush_at(partition, self.now().mono.plus_ms(ms));
+        }
+    }
+
+    /// Plans a flush for `due`, unless one is planned.
+    pub(in crate::shard) fn flush_at(self: &Rc<Self>, partition: &Rc<Partition>, due: Instant) {
+        if !partition.plan_timed_flush(due) {
+            return;
+        }
+        // Whoever closes or deletes the partition does not wait for the timer.
+        let (shard, partition) = (self.clone(), Rc::downgrade(partition));
+        runtime::spawn_background(async move {
+            runtime::sleep_until(due).await;
+            if let Some(partition) = Weak::upgrade(&partition) {
+                partition.flush_timer_fired();
+                shard.flush(partition).await;
+            }
+        })
+        .detach();
+    }
+
+    /// Checks the deadlines of the partition's producers until none waits. An idle broker has no timer for it.
+    pub(in crate::shard) fn sweep_acks(self: &Rc<Self>, partition: &Partition) {
+        if partition.is_swept.replace(true) {
+            return;
+        }
+        let mut swept = self.maintenance.swept.borrow_mut();
+        swept.push(partition.id);
+        if swept.len() > 1 {
+            return;
+        }
+        drop(swept);
+        let shard = self.clone();
+        runtime::spawn(async move {
+            while !shard.maintenance.swept.borrow().is_empty() {
+                runtime::sleep(ACK_SWEEP).await;
+                let now = shard.now().mono;
+                shard.maintenance.swept.borrow_mut().retain(|id| {
+                    shard.partition(id).is_some_and(|partition| {
+                        partition.expire_acks(now);
+                        partition.is_swept.set(partition.has_waiting_acks());
+                        partition.is_swept.get()
+                    })
+                });
+            }
+        })
+        .detach();
+    }
+}

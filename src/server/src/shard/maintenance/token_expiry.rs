@@ -1,0 +1,22 @@
+//! Removes expired delegation tokens from the metadata.
+
+use crate::shard::Shard;
+use corelog_cluster::controller::delegation_tokens;
+use corelog_ring::runtime;
+use std::rc::Rc;
+use std::time::Duration;
+
+impl Shard {
+    /// Sweeps every `delegation.token.expiry.check.interval.ms`, where tokens are enabled. Runs on the first core.
+    pub async fn sweep_delegation_tokens(self: Rc<Self>) {
+        let Some(config) = self.shared.sasl.tokens.clone() else { return };
+        loop {
+            runtime::sleep(Duration::from_millis(config.sweep_interval_ms)).await;
+            while let Ok(removed @ 1..) =
+                self.change_metadata(|image, at| delegation_tokens::sweep(image, at.now.wall)).await
+            {
+                tracing::info!("removed {removed} expired delegation tokens");
+            }
+        }
+    }
+}

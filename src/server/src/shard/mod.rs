@@ -1,0 +1,193 @@
+//! One core: its mailbox, its partitions, its coordinators, its view of the metadata.
+//!
+//! A [`Shard`] is an `Rc` that never leaves its thread. Other cores reach it by mail only: a job
+//! that runs here and an answer that goes home. Everything a handler needs hangs off it.
+
+mod auto_create;
+mod calls;
+mod changes;
+pub mod cluster;
+mod control;
+mod coordination;
+mod failure;
+pub mod fetch_session;
+pub mod fetch_watch;
+mod image;
+mod maintenance;
+mod opening;
+mod partitions;
+pub mod placement;
+mod producer_ids;
+mod removal;
+pub mod repair;
+pub mod replication;
+mod requester;
+pub mod security;
+mod services;
+mod settings;
+pub mod share;
+mod slots;
+mod stats;
+mod stop;
+mod waits;
+
+pub use calls::{CallFuture, Job, ShardStopped};
+pub use changes::{CONTROLLER, Circumstances};
+pub use cluster::ControllerChannel;
+pub use control::ControllerFacts;
+pub use coordination::coordinators::Hosted;
+pub use failure::Ending;
+pub use maintenance::open_files::budget as open_files_budget;
+pub use placement::log_dirs::LogInDir;
+pub use placement::move_limits::MoveLimits;
+pub use requester::Requester;
+pub use security::quotas::quota_registry;
+pub use services::{Endpoint, Identity, SharedServices};
+pub use share::ShareFacts;
+pub use slots::Slots;
+pub use stats::{ApiStats, Counted, Fetches, ShardStats};
+
+use crate::partition::Partition;
+use crate::telemetry::{Telemetry, TelemetryConfig};
+use corelog_base::local::Event;
+use corelog_base::state_budget::StateKind;
+use corelog_base::{IdMap, Now, TopicIdPartition};
+use corelog_config::LiveSettings;
+use corelog_metadata::MetadataImage;
+use corelog_ring as ring;
+use corelog_ring::mailbox::Sender;
+use corelog_security::quota::Bucket;
+use fetch_session::SessionCache;
+use std::cell::{Ref, RefCell};
+use std::collections::{BTreeMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A core's number among the broker's cores, from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ShardIndex(pub usize);
+
+/// Clients whose own metrics are kept (`ClientMetricsManager.CACHE_MAX_SIZE`), and of how many series of each. A client
+/// has some fifty, and some ten for each partition or broker it talks to.
+const CLIENT_INSTANCES_MAX: usize = 16_384;
+const SERIES_PER_INSTANCE_MAX: usize = 1_000;
+
+/// What lives on one core.
+pub struct Shard {
+    /// Which core this is.
+    pub index: ShardIndex,
+    /// What all cores share, read-only.
+    pub shared: Arc<SharedServices>,
+    /// Plain counters, merged at scrape.
+    pub stats: ShardStats,
+    peers: Vec<Sender<Job>>,
+    calls: calls::Calls,
+    cluster: cluster::Cluster,
+    control: control::Control,
+    authentication: security::authentication::Authentication,
+    image: RefCell<Arc<MetadataImage>>,
+    live: RefCell<Arc<LiveSettings>>,
+    partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
+    offline: RefCell<HashSet<TopicIdPartition>>,
+    /// Where partitions and logs are, and their moves.
+    pub placement: placement::Placement,
+    maintenance: maintenance::Maintenance,
+    /// Fetchers, sessions of followers and ISR changes.
+    pub replication: replication::Replication,
+    waits: waits::Waits,
+    coordinators: coordination::coordinators::Coordinators,
+    /// Share partitions of this core, and share sessions opened on it.
+    pub share_queues: share::ShareQueues,
+    /// Incremental fetch sessions opened on this core.
+    pub fetch_sessions: RefCell<SessionCache>,
+    /// The client instances this core remembers.
+    pub telemetry: RefCell<Telemetry>,
+    /// A member's standing in its cluster.
+    pub membership: cluster::membership::Membership,
+    writer: changes::Writer,
+    auto_create: auto_create::AutoCreate,
+    streams_topics: coordination::streams_topics::StreamsTopics,
+    producer_ids: producer_ids::ProducerIds,
+    /// The `request_percentage` bucket of the request that runs at this moment.
+    request_time: RefCell<Option<Arc<Bucket>>>,
+    image_taken: Event,
+    stop: stop::StopState,
+}
+
+impl Shard {
+    /// A shard without partitions yet; `peers` are the mailboxes of all cores, its own included.
+    pub fn new(
+        index: ShardIndex,
+        shared: Arc<SharedServices>,
+        peers: Vec<Sender<Job>>,
+        image: Arc<MetadataImage>,
+    ) -> Rc<Self> {
+        let (fetch_sessions, share_sessions) = (shared.fetch_sessions.clone(), shared.share_sessions.clone());
+        let telemetry = TelemetryConfig {
+            instances_max: CLIENT_INSTANCES_MAX.div_ceil(peers.len().max(1)),
+            series_per_instance_max: SERIES_PER_INSTANCE_MAX,
+            push_bytes_max: usize::try_from(shared.telemetry_bytes_max()).unwrap_or(0),
+        };
+        let [fetch_budget, share_budget, telemetry_budget] =
+            [StateKind::FetchSessions, StateKind::Share, StateKind::Telemetry]
+                .map(|it| shared.state_budget.of(it).clone());
+        let live = LiveSettings::new(&shared.config, &BTreeMap::new(), &BTreeMap::new());
+        Rc::new(Self {
+            index,
+            shared,
+            stats: ShardStats::default(),
+            placement: placement::Placement::new(peers.len()),
+            peers,
+            calls: calls::Calls::default(),
+            cluster: cluster::Cluster::default(),
+            control: control::Control::default(),
+            authentication: security::authentication::Authentication::default(),
+            image: RefCell::new(image),
+            live: RefCell::new(Arc::new(live)),
+            partitions: RefCell::default(),
+            offline: RefCell::default(),
+            maintenance: maintenance::Maintenance::default(),
+            replication: replication::Replication::default(),
+            waits: waits::Waits::default(),
+            coordinators: coordination::coordinators::Coordinators::default(),
+            share_queues: share::ShareQueues::new(index, share_sessions, share_budget),
+            fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions, fetch_budget)),
+            telemetry: RefCell::new(Telemetry::new(telemetry, telemetry_budget)),
+            membership: cluster::membership::Membership::default(),
+            writer: changes::Writer::default(),
+            auto_create: auto_create::AutoCreate::default(),
+            streams_topics: coordination::streams_topics::StreamsTopics::default(),
+            producer_ids: producer_ids::ProducerIds::default(),
+            request_time: RefCell::default(),
+            image_taken: Event::default(),
+            stop: stop::StopState::default(),
+        })
+    }
+
+    /// Both clocks.
+    pub fn now(&self) -> Now {
+        ring::clock::now()
+    }
+
+    /// The newest metadata this core has taken.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.borrow().clone()
+    }
+
+    /// The same without touching the reference count, which all cores share. Not to be held across an await.
+    pub fn borrow_image(&self) -> Ref<'_, MetadataImage> {
+        Ref::map(self.image.borrow(), Arc::as_ref)
+    }
+
+    /// How many cores the broker runs on.
+    pub fn shard_count(&self) -> usize {
+        self.peers.len()
+    }
+
+    /// 64 random bits.
+    pub fn random_u64(&self) -> u64 {
+        let mut bytes = [0; 8];
+        ring::process::random_bytes(&mut bytes);
+        u64::from_ne_bytes(bytes)
+    }
+}

@@ -1,0 +1,102 @@
+//! Removes the replicas of deleted topics and those that were reassigned to other brokers.
+//!
+//! A log's directory and checkpoints go by topic name and partition. When a removal returns, nothing uses that name any
+//! more, so any core may create a log under it.
+
+use super::Shard;
+use super::stop::RELEASE_TRIES;
+use crate::partition::Partition;
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
+use corelog_log::close::delete_dir;
+use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::runtime;
+use std::rc::Rc;
+use std::time::Duration;
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The partitions of deleted topics whose name belongs to a new topic in `image`.
+pub(super) fn replaced<'a>(
+    image: &'a MetadataImage,
+    delta: &'a MetadataDelta,
+) -> impl Iterator<Item = (TopicIdPartition, TopicPartition)> + 'a {
+    delta.deleted_partitions().filter(|(_, name)| image.topic_by_name(&name.topic).is_some())
+}
+
+/// Closes and deletes those of `replicas` that this core has. Waiting requests fail with `error`.
+pub(super) async fn remove(
+    shard: &Rc<Shard>,
+    replicas: impl Iterator<Item = (TopicIdPartition, TopicPartition)>,
+    error: ErrorCode,
+) {
+    let mut removed = Vec::new();
+    for (id, name) in replicas {
+        let was_offline = shard.offline.borrow_mut().remove(&id);
+        shard.maintenance.without_space.borrow_mut().remove(&id);
+        let partition = shard.partitions.borrow_mut().remove(&id);
+        if let Some(partition) = &partition {
+            shard.assign_fetcher(id);
+            shard.cancel_move(&id);
+            partition.close(error);
+        }
+        if was_offline || partition.is_some() {
+            shard.shared.replica_faults.remove(&id);
+            removed.push((id, name, partition));
+        }
+    }
+    if removed.is_empty() {
+        return;
+    }
+    shard.maintenance.replicas_removed.notify();
+    for (id, name, partition) in removed {
+        // Compaction, index repair and moves between log dirs work on paths without holding the partition.
+        while shard.maintenance.cleaner.is_busy(&id) {
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+        let was_open = partition.is_some();
+        if let Some(partition) = partition {
+            until_unused(partition).await;
+        }
+        delete(shard, id, name, was_open).await;
+    }
+    shard.write_checkpoints().await;
+}
+
+/// A task that holds the partition is waited for a few seconds. A disk operation is always waited for: if it ran later,
+/// it could change the files of the next log of this name.
+pub(super) async fn until_unused(partition: Rc<Partition>) {
+    for _ in 0..RELEASE_TRIES {
+        if Rc::strong_count(&partition) == 1 && partition.with_log(|log| log.is_idle()) {
+            return;
+        }
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+    partition.with_log(|log| log.set_offline());
+    while !partition.with_log(|log| log.has_no_job()) {
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Renames the directory at once, and removes its files after `file.delete.delay.ms`.
+async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, was_open: bool) {
+    let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
+    let (dirs, deleted) = (shard.shared.log_dirs.clone(), name.clone());
+    let rename = move || if was_open { dirs.delete(&deleted) } else { dirs.delete_unopened(&id, &deleted) };
+    match runtime::blocking(rename).await {
+        Ok(None) => {}
+        Ok(Some(path)) => runtime::spawn_background(async move {
+            runtime::sleep(Duration::from_millis(u64::try_from(delay).unwrap_or(0))).await;
+            if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
+                tracing::warn!(
+                    topic = %name.topic, partition = %name, error = %e,
+                    "cannot remove the files of a deleted partition"
+                );
+            }
+        })
+        .detach(),
+        Err(e) => tracing::error!(
+            topic = %name.topic, partition = %name, topic_id = %id.topic_id, error = %e,
+            "cannot delete the partition"
+        ),
+    }
+}

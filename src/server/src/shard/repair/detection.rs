@@ -1,0 +1,114 @@
+//! From errors of a member's logs to the faults of its replicas.
+
+use super::faults::{announce, clear_fault, set_fault};
+use super::steps::take_offline;
+use crate::partition::{Partition, Verdict};
+use crate::shard::failure::dir_of;
+use crate::shard::{Shard, removal};
+use corelog_base::{Offset, TopicIdPartition, TopicPartition};
+use corelog_cluster::replication::ReplicaFault;
+use corelog_log::dir::{DirState, state_of};
+use corelog_log::loss::Loss;
+use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
+use corelog_ring::{errno, runtime};
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The pause after a step of a verification, which reads about a megabyte.
+const VERIFY_PAUSE: Duration = Duration::from_millis(10);
+
+/// A log was opened: ends its fault, or records what it lacks.
+pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
+    let (id, name, faults) = (partition.id, &partition.name, &shard.shared.replica_faults);
+    let loss = shard.shared.log_dirs.take_loss(&id);
+    if !shard.is_member() {
+        return;
+    }
+    partition.with_log(|log| log.sync_topic_id_before_first_write());
+    partition.report_damage_to(&shard.replication.suspect_logs);
+    match loss {
+        Some(Loss::All) if faults.get(&id).is_some() => {
+            if faults.has_old_log(&id) {
+                // The leader may have the same gap, and rebuilding would never end.
+                partition.accept_gaps();
+            }
+            faults.advance(&id, ReplicaFault::Incomplete);
+            announce(shard, id);
+        }
+        Some(Loss::End(end)) if partition.end_offset() >= end => clear_fault(shard, id, name),
+        Some(loss @ (Loss::All | Loss::End(_))) => set_fault(shard, id, name, ReplicaFault::Incomplete, loss),
+        Some(loss @ (Loss::Segment(_) | Loss::Marked)) => {
+            partition.hide_log_start_from_followers();
+            set_fault(shard, id, name, ReplicaFault::Damaged, loss);
+        }
+        None => clear_fault(shard, id, name),
+    }
+}
+
+/// A log could not be opened or created.
+pub(in crate::shard) fn note_unopened(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, error: &io::Error) {
+    let fault = if errno::is_lack_of_resources(error) { ReplicaFault::NoResources } else { ReplicaFault::Unopened };
+    set_fault(shard, id, name, fault, error);
+}
+
+/// Takes only this replica offline after an error that says nothing about the disk. False where its log dir has to fail.
+pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition>, error: &io::Error) -> bool {
+    let can_report = shard.is_member() && shard.borrow_image().metadata_version() >= METADATA_VERSION_DIRECTORIES;
+    let is_of_log = !errno::is_of_disk(error);
+    let Some(dir) = dir_of(partition).filter(|_| can_report && is_of_log && !shard.is_stopping()) else { return false };
+    let (id, name) = (partition.id, partition.name.clone());
+    if !shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, partition)) {
+        return true;
+    }
+    let was_incomplete = shard.shared.replica_faults.get(&id) == Some(ReplicaFault::Incomplete);
+    let loss = if was_incomplete { Loss::All } else { Loss::End(partition.written_offset()) };
+    shard.shared.log_dirs.note_loss(id, loss);
+    partition.with_log(|log| log.set_offline());
+    take_offline(shard, id);
+    set_fault(shard, id, &name, ReplicaFault::Closed, error);
+    let (shard, partition, error) = (shard.clone(), partition.clone(), io::Error::new(error.kind(), error.to_string()));
+    runtime::spawn(async move {
+        // Whoever opens or removes the log next waits for this pause to end.
+        while !shard.pause_cleaning(id) {
+            runtime::sleep(removal::POLL_INTERVAL).await;
+        }
+        removal::until_unused(partition).await;
+        shard.resume_cleaning(id);
+        let path = dir.clone();
+        if !matches!(runtime::blocking(move || state_of(&path)).await, Ok(DirState::Formatted)) {
+            shard.dir_failed(&dir, &name.to_string(), &error);
+        }
+    })
+    .detach();
+    true
+}
+
+/// Verifies what reads on this core suspect.
+pub async fn verify_suspects(shard: Rc<Shard>) {
+    while !shard.is_stopping() {
+        let (id, offsets) = shard.replication.suspect_logs.next().await;
+        if matches!(shard.shared.replica_faults.get(&id), None | Some(ReplicaFault::Rebuilding)) {
+            verify(&shard, id, offsets).await;
+        }
+        runtime::sleep(VERIFY_PAUSE).await;
+    }
+}
+
+/// One step. The rest of a long range queues behind the other suspects.
+async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
+    let Some(partition) = shard.partition(&id) else { return };
+    let name = &partition.name;
+    let was_compacted = || shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.cleaned(name).is_some());
+    let cause = match partition.verify(offset).await {
+        Verdict::Unknown => return,
+        Verdict::Intact(next) => return partition.suspect(next..end),
+        Verdict::Gap(next) if !was_compacted() => format!("the records from offset {offset} to {next} are missing"),
+        Verdict::Gap(_) | Verdict::Compacted => return partition.accept_gaps(),
+        Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
+    };
+    if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {
+        set_fault(shard, id, name, ReplicaFault::Damaged, cause);
+    }
+}

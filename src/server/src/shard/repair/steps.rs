@@ -1,0 +1,151 @@
+//! Performs repairs on the core that owns the replicas.
+
+use super::faults::{announce, clear_fault};
+use crate::partition::Partition;
+use crate::shard::stop::{RELEASE_TRIES, into_log};
+use crate::shard::{Shard, removal};
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use corelog_cluster::replication::{Repair, ReplicaFault};
+use corelog_ring::runtime;
+use std::rc::Rc;
+
+/// The caller keeps new metadata from the cores meanwhile.
+pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) {
+    let (image, faults) = (shard.image(), &shard.shared.replica_faults);
+    let mut to_open = Vec::new();
+    for (id, repair) in repairs {
+        let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else { continue };
+        let name = TopicPartition::new(topic.name.clone(), id.partition);
+        if faults.get(&id).is_some() && !shard.is_stopping() && prepare(&shard, id, &name, repair).await {
+            until_idle(&shard, id).await;
+            to_open.push((id, name, registration.clone()));
+        }
+    }
+    if to_open.is_empty() {
+        return;
+    }
+    let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
+    shard.open(&image, to_open).await;
+    ids.into_iter().for_each(|id| shard.assign_fetcher(id));
+    shard.follow_leadership();
+}
+
+/// True where the log has to be opened now.
+async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, repair: Repair) -> bool {
+    match (repair, shard.partition(&id)) {
+        (Repair::Reopen, None) => return true,
+        (Repair::RestoreTopicId, None) => return restore_topic_id(shard, id, name).await,
+        (Repair::Rebuild, partition) => {
+            drop(partition);
+            return discard(shard, id, name).await;
+        }
+        (Repair::Close, Some(partition)) => close(shard, partition).await,
+        (Repair::ServeDamaged, Some(partition)) => {
+            partition.accept_gaps();
+            if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
+                let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
+                // If this fails, the next start reports the fault again.
+                drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+            }
+        }
+        (Repair::Release, Some(_)) => release(shard, id, name),
+        (Repair::Finish, Some(partition)) if partition.leads().is_none() && partition.follower_lag() != Some(0) => {}
+        (Repair::Finish | Repair::Reopen, Some(_)) => clear_fault(shard, id, name),
+        (Repair::RestoreTopicId, Some(_))
+        | (Repair::Close | Repair::ServeDamaged | Repair::Release | Repair::Finish, None) => {}
+    }
+    false
+}
+
+fn release(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) {
+    if shard.shared.replica_faults.has_old_log(&id) {
+        shard.shared.replica_faults.advance(&id, ReplicaFault::Rebuilding);
+        announce(shard, id);
+    } else {
+        clear_fault(shard, id, name);
+    }
+}
+
+/// The controller has asked where this log ends, so it compares logs. It will not take a replica that returns from `LOST`
+/// for complete, and an incomplete one can go online.
+pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
+    let node = shard.shared.identity.node_id;
+    let is_offline =
+        shard.borrow_image().partition(&partition.id).is_some_and(|it| it.directory_of(node) == Uuid::LOST);
+    if is_offline && shard.shared.replica_faults.get(&partition.id) == Some(ReplicaFault::Incomplete) {
+        release(shard, partition.id, &partition.name);
+    }
+}
+
+/// Stops serving a replica. Its files stay as they are.
+pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc<Partition>> {
+    let partition = shard.partitions.borrow_mut().remove(&id)?;
+    shard.offline.borrow_mut().insert(id);
+    shard.assign_fetcher(id);
+    shard.cancel_move(&id);
+    partition.close(ErrorCode::KafkaStorageError);
+    shard.maintenance.replicas_removed.notify();
+    shard.follow_leadership();
+    Some(partition)
+}
+
+/// Compaction, index repair and moves work on a log's paths without holding its partition.
+async fn until_idle(shard: &Shard, id: TopicIdPartition) {
+    while shard.maintenance.cleaner.is_busy(&id) {
+        runtime::sleep(removal::POLL_INTERVAL).await;
+    }
+}
+
+async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
+    let (id, name, high_watermark) = (partition.id, partition.name.clone(), partition.high_watermark());
+    take_offline(shard, id);
+    until_idle(shard, id).await;
+    let (dirs, mut tries) = (shard.shared.log_dirs.clone(), RELEASE_TRIES);
+    match into_log(partition, &mut tries).await {
+        Some(log) => runtime::blocking(move || dirs.close_all(vec![(log, high_watermark)], 1)).await,
+        None => dirs.of_partition(&name).into_iter().for_each(|dir| dir.leave_unclean()),
+    }
+}
+
+async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {
+    let faults = &shard.shared.replica_faults;
+    if let Some(partition) = take_offline(shard, id) {
+        faults.advance(&id, ReplicaFault::Closed);
+        removal::until_unused(partition).await;
+    }
+    until_idle(shard, id).await;
+    shard.maintenance.cleaner.forget(&id);
+    let (dirs, discarded) = (shard.shared.log_dirs.clone(), name.clone());
+    match runtime::blocking(move || dirs.discard(id, &discarded)).await {
+        Ok(None) => true,
+        Ok(Some(path)) => {
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "rebuilding the replica from its leader; the old log is kept as {} until the new one is in sync",
+                path.display()
+            );
+            faults.keep_old_log(&id, path);
+            true
+        }
+        Err(error) => {
+            tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot set the log aside; retrying");
+            // What kept the log from being opened may have ended.
+            faults.get(&id) == Some(ReplicaFault::Unopened)
+        }
+    }
+}
+
+async fn restore_topic_id(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
+    let (dirs, restored) = (shard.shared.log_dirs.clone(), name.clone());
+    match runtime::blocking(move || dirs.restore_topic_id(&restored, id.topic_id)).await {
+        Ok(false) => {}
+        Ok(true) => tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "rewrote the malformed partition.metadata, because no other replica has all records"
+        ),
+        Err(error) => {
+            tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot rewrite partition.metadata")
+        }
+    }
+    true
+}

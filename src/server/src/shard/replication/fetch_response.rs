@@ -1,0 +1,232 @@
+//! What a follower does with a fetch response: append, truncate, or retry later.
+
+use super::by_topic;
+use super::fetcher::Fetcher;
+use super::throttles::Side;
+use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
+use crate::shard::Shard;
+use bytes::Bytes;
+use corelog_base::local::Event;
+use corelog_base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_cluster::peer::{Connection, PeerError};
+use corelog_cluster::replication::FetchPosition;
+use corelog_log::{EpochEnd, Truncation};
+use corelog_protocol::Records;
+use corelog_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The core's other tasks run after so many bytes were checked and written.
+const YIELD_AFTER_BYTES: usize = 256 << 10;
+/// The next fetch goes without the partitions whose disk takes longer.
+const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
+/// Errors are normal while metadata spreads. So many in a row take over two seconds.
+const FAILURES_BEFORE_WARNING: u32 = 10;
+
+type Requested = (TopicIdPartition, FetchPosition);
+
+fn records_of(data: &PartitionData) -> &[u8] {
+    if let Some(Records::Bytes(records)) = &data.records { records } else { &[] }
+}
+
+impl Shard {
+    pub(super) async fn take_fetch_response(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        connection: &mut Connection,
+        response: FetchResponse,
+    ) -> Result<(), PeerError> {
+        let (mut out_of_range, mut writing, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for topic in response.responses {
+            let mut partitions = topic.partitions.into_iter();
+            for step in 0.. {
+                if step % PREFETCHED_MAX == 0 && partitions.len() > 1 {
+                    let next = partitions.as_slice().iter().take(PREFETCHED_MAX);
+                    let id = |partition| TopicIdPartition { topic_id: topic.topic_id, partition };
+                    self.prefetch(next.map(|data| (id(data.partition_index), records_of(data))));
+                }
+                let Some(data) = partitions.next() else { break };
+                if bytes >= YIELD_AFTER_BYTES {
+                    bytes = 0;
+                    runtime::yield_now().await;
+                }
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
+                let Some(position) = fetcher.session.borrow().requested(&id) else { continue };
+                let Some(partition) = self.follower_at((id, position)) else {
+                    self.retry_partition(fetcher, id, "the log changed during the fetch");
+                    continue;
+                };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                    out_of_range.push((id, position));
+                }
+                let appended = self.take_partition_data(fetcher, &partition, data);
+                if appended > 0 {
+                    bytes += appended;
+                    self.placement.meter.record(&partition, appended);
+                    self.write_begins().await;
+                    self.write(partition.clone()).await;
+                    writing.extend(partition.fetch_position().is_none().then_some(id));
+                }
+            }
+        }
+        if !writing.is_empty() {
+            or(self.until_written(writing), runtime::sleep(WRITE_WAIT_MAX)).await;
+        }
+        if out_of_range.is_empty() { Ok(()) } else { Box::pin(self.reset_offsets(connection, out_of_range)).await }
+    }
+
+    fn follower_at(&self, (id, position): Requested) -> Option<Rc<Partition>> {
+        self.partition(&id).filter(|partition| partition.is_at(position) && !self.is_stopping())
+    }
+
+    /// Returns the bytes that were appended.
+    fn take_partition_data(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        partition: &Rc<Partition>,
+        data: PartitionData,
+    ) -> usize {
+        let id = partition.id;
+        if data.error_code != 0 {
+            self.retry_partition(fetcher, id, ErrorCode::from_wire(data.error_code));
+            return 0;
+        }
+        let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
+        let records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
+        let leader =
+            LeaderOffsets { high_watermark: Offset(data.high_watermark), log_start: Offset(data.log_start_offset) };
+        let appended = if end_offset.0 >= 0 {
+            Err(FollowerError::Truncate(partition.divergence(EpochEnd { epoch, end_offset })))
+        } else {
+            partition.append_fetched(&records, leader, self.now())
+        };
+        match appended {
+            Ok(bytes) => {
+                fetcher.session.borrow_mut().partition_fetched(id);
+                self.record_replicated(Side::Follower, &id, bytes);
+                return bytes;
+            }
+            Err(FollowerError::Truncate(truncation)) => {
+                self.retry_partition(fetcher, id, "the logs diverge");
+                self.truncate_to_leader(partition.clone(), truncation);
+            }
+            Err(FollowerError::MayLackTombstones(start)) => {
+                self.retry_partition(fetcher, id, "the leader has compacted records that this replica lacks");
+                self.copy_log_again(partition, start);
+            }
+            Err(FollowerError::StartsInsideBatch(first)) => {
+                self.retry_partition(fetcher, id, "the leader's log starts inside a batch");
+                self.start_truncation(partition.clone(), Truncation::StartAt(first), Some((records, leader)));
+            }
+            Err(FollowerError::Append(error)) => self.retry_partition(fetcher, id, error),
+        }
+        0
+    }
+
+    fn truncate_to_leader(self: &Rc<Self>, partition: Rc<Partition>, truncation: Truncation) {
+        let name = &partition.name;
+        let cleaned = self.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
+        let widened = partition.widen_truncation(truncation, cleaned, self.shared.identity.node_id);
+        if widened != truncation {
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "copying the leader's log again: it lacks committed records, as after an unclean election, and \
+                 compaction may have removed the earlier values of their keys here"
+            );
+        }
+        self.start_truncation(partition, widened, None);
+    }
+
+    fn copy_log_again(self: &Rc<Self>, partition: &Rc<Partition>, start: Offset) {
+        if partition.start_copy_again(self.shared.identity.node_id, self.now().mono) {
+            let (name, end) = (&partition.name, partition.end_offset());
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
+                 offset {end}, where this replica ends"
+            );
+            self.start_truncation(partition.clone(), Truncation::StartAt(start), None);
+        }
+    }
+
+    fn retry_partition(&self, fetcher: &Fetcher, id: TopicIdPartition, cause: impl Display) {
+        let now = self.now().mono;
+        let failures = fetcher.session.borrow_mut().partition_failed(id, self.live().replication.fetch_backoff, now);
+        if let Some(partition) = self.partition(&id).filter(|_| failures >= FAILURES_BEFORE_WARNING) {
+            let (name, offset, leader) = (&partition.name, partition.end_offset(), fetcher.leader);
+            tracing::warn!(
+                topic = %name.topic, partition = %name, broker = %leader, error = %cause,
+                "fetch of offset {offset} from the leader failed {failures} times"
+            );
+        }
+    }
+
+    async fn until_written(&self, ids: Vec<TopicIdPartition>) {
+        let changed = Rc::new(Event::default());
+        let watch = Watch::notifying(changed.clone());
+        for id in ids {
+            while let Some(partition) = self.partition(&id).filter(|partition| partition.fetch_position().is_none()) {
+                watch.take_changed();
+                partition.write_watches.add(&watch, 0);
+                drop(partition);
+                changed.listen().await;
+            }
+        }
+    }
+
+    /// The leader's log ends before these positions, or begins after them.
+    async fn reset_offsets(
+        self: &Rc<Self>,
+        connection: &mut Connection,
+        mut all: Vec<Requested>,
+    ) -> Result<(), PeerError> {
+        all.sort_by_key(|(id, _)| *id);
+        let ends = self.leader_offsets(connection, &all, LATEST).await?;
+        let starts = self.leader_offsets(connection, &all, EARLIEST).await?;
+        for (id, position) in all {
+            let truncation = match (starts.get(&id), ends.get(&id)) {
+                (_, Some(end)) if *end < position.offset => Truncation::To(*end),
+                (Some(start), _) if *start > position.offset => Truncation::StartAt(*start),
+                _ => continue,
+            };
+            if let Some(partition) = self.follower_at((id, position)) {
+                self.truncate_to_leader(partition, truncation);
+            }
+        }
+        Ok(())
+    }
+
+    async fn leader_offsets(
+        &self,
+        connection: &mut Connection,
+        partitions: &[Requested],
+        timestamp: i64,
+    ) -> Result<BTreeMap<TopicIdPartition, Offset>, PeerError> {
+        let image = self.image();
+        let partition = |(id, position): &Requested| ListOffsetsPartition {
+            partition_index: id.partition,
+            current_leader_epoch: position.leader_epoch.0,
+            timestamp,
+            ..ListOffsetsPartition::default()
+        };
+        let topics = by_topic(partitions, |(id, _)| *id).filter_map(|(topic_id, partitions)| {
+            let name = (&*image.topic_by_id(&topic_id)?.name).into();
+            Some(ListOffsetsTopic { name, partitions: partitions.iter().map(partition).collect() })
+        });
+        let replica_id = self.shared.identity.node_id.0;
+        let request = ListOffsetsRequest { replica_id, topics: topics.collect(), ..ListOffsetsRequest::default() };
+        let mut offsets = BTreeMap::new();
+        for topic in connection.send(&request, self.live().replication.socket_timeout).await?.topics {
+            let Some(topic_id) = image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
+            for found in topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0) {
+                offsets.insert(TopicIdPartition { topic_id, partition: found.partition_index }, Offset(found.offset));
+            }
+        }
+        Ok(offsets)
+    }
+}

@@ -1,0 +1,211 @@
+//! Replica fetchers. Each core has its own connection to each leader, so fetched records never cross cores.
+
+use super::by_topic;
+use super::throttles::Side;
+use crate::shard::Shard;
+use corelog_base::local::Event;
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition, Uuid};
+use corelog_cluster::peer::Connection;
+use corelog_cluster::replication::{FetchPosition, FetchSession, NextFetch, ReplicaFault};
+use corelog_protocol::ApiKey;
+use corelog_protocol::messages::fetch_request::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Producers of a partition that has just changed its leader wait until it is fetched. So a long poll is abandoned for it
+/// after this time, and polls stay this short for [`SHORT_POLLS_FOR`], since more partitions tend to follow.
+const SHORT_POLL: Duration = Duration::from_millis(20);
+const SHORT_POLLS_FOR: Duration = Duration::from_secs(1);
+/// A new partition waits no longer for a short poll: the connection may date from before the leader crashed.
+const DEAD_AFTER: Duration = Duration::from_secs(5);
+/// Each failed request in a row adds this to the back-off: a leader that restarts in place is soon back.
+const BACKOFF_STEP: Duration = Duration::from_millis(10);
+/// A throttle that is lifted takes effect within this time.
+const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// First version that carries the broker epoch (KIP-903).
+const WITH_REPLICA_STATE: i16 = 15;
+
+/// The leader, and the number among this core's fetchers for it.
+type FetcherId = (BrokerId, usize);
+
+#[derive(Default)]
+pub(super) struct Fetchers {
+    running: RefCell<BTreeMap<FetcherId, Rc<Fetcher>>>,
+    assigned: RefCell<BTreeMap<TopicIdPartition, (FetcherId, LeaderEpoch)>>,
+}
+
+#[derive(Default)]
+pub(super) struct Fetcher {
+    pub(super) leader: BrokerId,
+    pub(super) session: RefCell<FetchSession>,
+    partition_added: Event,
+    short_polls_until: Cell<Instant>,
+}
+
+impl Shard {
+    /// Gives a partition to the fetcher for its leader, or to none where this core does not follow it.
+    pub(in crate::shard) fn assign_fetcher(self: &Rc<Self>, id: TopicIdPartition) {
+        let Fetchers { running, assigned } = &self.replication.fetchers;
+        let wanted = self.fetcher_for(&id);
+        let before = match wanted {
+            Some(wanted) => assigned.borrow_mut().insert(id, wanted),
+            None => assigned.borrow_mut().remove(&id),
+        };
+        if before == wanted {
+            return;
+        }
+        if let Some(fetcher) = before.and_then(|(fetcher_id, _)| running.borrow().get(&fetcher_id).cloned()) {
+            fetcher.session.borrow_mut().remove(id);
+        }
+        let Some((fetcher_id, _)) = wanted else { return };
+        let known = running.borrow().get(&fetcher_id).cloned();
+        let fetcher = known.unwrap_or_else(|| Rc::new(Fetcher { leader: fetcher_id.0, ..Fetcher::default() }));
+        fetcher.session.borrow_mut().add(id);
+        fetcher.short_polls_until.set(self.now().mono.plus(SHORT_POLLS_FOR));
+        fetcher.partition_added.notify();
+        if running.borrow_mut().insert(fetcher_id, fetcher.clone()).is_none() {
+            runtime::spawn(self.clone().run_fetcher(fetcher_id, fetcher)).detach();
+        }
+    }
+
+    fn fetcher_for(&self, id: &TopicIdPartition) -> Option<(FetcherId, LeaderEpoch)> {
+        let (leader, epoch) = self.partition(id).filter(|_| self.replication.started.get())?.follows()?;
+        let node = self.shared.identity.node_id;
+        let directory = self.with_image(|image| {
+            Some(image.partition(id).filter(|it| it.replicas.contains(&node))?.directory_of(node))
+        })?;
+        // Fetching would take an offline replica back into the ISR. An incomplete one has no other way out of the ELR.
+        if directory == Uuid::LOST && self.shared.replica_faults.get(id) != Some(ReplicaFault::Incomplete) {
+            return None;
+        }
+        if self.with_image(|image| image.broker(node).is_some_and(|it| it.in_controlled_shutdown))
+            && !self.is_in_isr(id)
+        {
+            return None;
+        }
+        let per_core = self.live().replication.fetchers.div_ceil(self.shard_count()).max(1);
+        let spread = usize::from(id.topic_id.0[15]) + id.partition.unsigned_abs() as usize / self.shard_count();
+        Some(((leader, spread % per_core), epoch))
+    }
+
+    fn is_in_isr(&self, id: &TopicIdPartition) -> bool {
+        self.with_image(|image| image.partition(id).is_some_and(|it| it.isr.contains(&self.shared.identity.node_id)))
+    }
+
+    async fn run_fetcher(self: Rc<Self>, id: FetcherId, fetcher: Rc<Fetcher>) {
+        let (mut connection, mut failures, leader) = (None, 0u32, fetcher.leader);
+        while !self.is_stopping() && !fetcher.session.borrow().is_empty() {
+            let Err(cause) = self.fetch_once(&fetcher, &mut connection).await else {
+                failures = 0;
+                continue;
+            };
+            fetcher.session.borrow_mut().request_failed();
+            if fetcher.session.borrow().is_empty() {
+                break;
+            }
+            failures = failures.saturating_add(1);
+            self.replication.stats.failed_fetches.update(|n| n + 1);
+            tracing::warn!(broker = %leader, error = %cause, "fetch from broker {leader} failed, retrying");
+            let backoff = (BACKOFF_STEP * failures).min(self.live().replication.fetch_backoff).max(BACKOFF_STEP);
+            or(runtime::sleep(backoff), fetcher.partition_added.listen()).await;
+        }
+        self.replication.fetchers.running.borrow_mut().remove(&id);
+    }
+
+    async fn fetch_once(self: &Rc<Self>, fetcher: &Fetcher, connection: &mut Option<Connection>) -> Result<(), String> {
+        let node = self
+            .broker_node(fetcher.leader)
+            .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
+        connection.take_if(|connection| *connection.node() != node);
+        let connection = connection.get_or_insert_with(|| self.broker_connection(node, "replica-fetcher"));
+        let live = self.live();
+        let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
+        let version = connection.version(ApiKey::Fetch, timeout).await.map_err(|error| error.to_string())?;
+        let now = self.now().mono;
+        let next = fetcher.session.borrow_mut().next_request(now, |id| self.next_position(id));
+        let until_retry = fetcher.session.borrow().next_retry().map(|at| at.since(now));
+        let added = fetcher.partition_added.listen();
+        let Some(next) = next else {
+            or(runtime::sleep(until_retry.unwrap_or_default()), added).await;
+            return Ok(());
+        };
+        let is_short = now < fetcher.short_polls_until.get();
+        let wait = until_retry.into_iter().chain(is_short.then_some(SHORT_POLL)).fold(wait_max, Duration::min);
+        let request = self.fetch_request(&next, wait, version);
+        let abandoned = async {
+            added.await;
+            runtime::sleep(if is_short { DEAD_AFTER } else { SHORT_POLL }).await;
+            None
+        };
+        let response = or(async { Some(connection.send(&request, timeout).await) }, abandoned).await;
+        let response = response.transpose().map_err(|error| error.to_string())?;
+        match response.map(|response| (ErrorCode::from_wire(response.error_code), response)) {
+            Some((ErrorCode::None, response)) => {
+                fetcher.session.borrow_mut().request_succeeded(response.session_id);
+                return self
+                    .take_fetch_response(fetcher, connection, response)
+                    .await
+                    .map_err(|error| error.to_string());
+            }
+            Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}")),
+            _ => fetcher.session.borrow_mut().request_failed(),
+        }
+        Ok(())
+    }
+
+    /// Where to fetch a partition from, or how long to leave it out.
+    fn next_position(&self, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
+        let partition = self.partition(id).ok_or(THROTTLE_WAIT_MAX)?;
+        if let Some(time) = self.replication_throttle(Side::Follower, id)
+            && partition.follower_lag() != Some(0)
+            && !self.is_in_isr(id)
+        {
+            return Err(time.min(THROTTLE_WAIT_MAX));
+        }
+        partition.fetch_position().ok_or(SHORT_POLL)
+    }
+
+    fn fetch_request(&self, next: &NextFetch, wait: Duration, version: i16) -> FetchRequest {
+        let live = self.live();
+        let partition = |(id, position): &(TopicIdPartition, FetchPosition)| FetchPartition {
+            partition: id.partition,
+            current_leader_epoch: position.leader_epoch.0,
+            fetch_offset: position.offset.0,
+            last_fetched_epoch: position.last_fetched_epoch.0,
+            log_start_offset: position.log_start.0,
+            partition_max_bytes: live.replication.partition_max_bytes,
+            ..FetchPartition::default()
+        };
+        let topics = by_topic(&next.updated, |(id, _)| *id).map(|(topic_id, updated)| FetchTopic {
+            topic_id,
+            partitions: updated.iter().map(partition).collect(),
+            ..FetchTopic::default()
+        });
+        let forgotten = by_topic(&next.forgotten, |id| *id).map(|(topic_id, ids)| ForgottenTopic {
+            topic_id,
+            partitions: ids.iter().map(|id| id.partition).collect(),
+            ..ForgottenTopic::default()
+        });
+        let request = FetchRequest {
+            max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+            min_bytes: live.replication.fetch_min_bytes,
+            max_bytes: live.replication.response_max_bytes,
+            session_id: next.session_id,
+            session_epoch: next.session_epoch,
+            topics: topics.collect(),
+            forgotten_topics_data: forgotten.collect(),
+            ..FetchRequest::default()
+        };
+        let replica_id = self.shared.identity.node_id.0;
+        if version < WITH_REPLICA_STATE {
+            return FetchRequest { replica_id, ..request };
+        }
+        FetchRequest { replica_state: ReplicaState { replica_id, replica_epoch: self.broker_epoch() }, ..request }
+    }
+}

@@ -1,0 +1,319 @@
+//! The partitions of a follower's fetch session, on the core that owns them.
+//!
+//! A partition whose follower is in sync, at the log end and knows the high watermark is idle: it is watched, and costs
+//! nothing per request. All others are pending and are read in every round.
+
+use super::may_join_isr;
+use super::throttles::Side;
+use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
+use crate::shard::placement::locations::Owners;
+use crate::shard::{Shard, ShardIndex};
+use corelog_base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
+use corelog_cluster::replication::{FetchPosition, FollowerFetch};
+use corelog_config::ReplicaSelector;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+/// A session keeps so many partitions more than the core has: the follower's metadata may be ahead.
+const UNKNOWN_PARTITIONS_MAX: usize = 10_000;
+
+/// The core of the connection, and the number of the session's wait there.
+pub(super) type SessionKey = (ShardIndex, u64);
+
+/// What holds for all partitions of a request.
+#[derive(Clone, Copy)]
+pub struct FollowerRequest {
+    /// The follower.
+    pub replica: BrokerId,
+    /// Its broker epoch, or -1.
+    pub broker_epoch: i64,
+    /// Bytes to wait for.
+    pub min_bytes: u64,
+    /// Bytes to return at most; the first batch of each core always fits.
+    pub max_bytes: u32,
+    /// When the request arrived.
+    pub received: Instant,
+    /// When to answer with what there is.
+    pub deadline: Instant,
+}
+
+/// A change of a session.
+pub struct PartitionUpdate {
+    /// The partition.
+    pub id: TopicIdPartition,
+    /// Where to read, and how many bytes; `None` removes it.
+    pub fetch: Option<(FetchPosition, u32)>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Round {
+    pub request: FollowerRequest,
+    /// Tells the rounds of one request from those of the next.
+    pub epoch: i32,
+    /// Idle partitions are read too.
+    pub refresh: bool,
+    /// This core's part of the request's limit.
+    pub max_bytes: u32,
+}
+
+#[derive(Default)]
+pub(super) struct RoundResult {
+    pub results: Vec<(TopicIdPartition, Fetched)>,
+    /// The response must not wait.
+    pub urgent: bool,
+    /// Some partitions are not idle.
+    pub pending: bool,
+}
+
+struct Entry {
+    id: TopicIdPartition,
+    fetch: Option<(FetchPosition, u32)>,
+    /// The high watermark and log start offset that the follower knows.
+    sent: Option<(i64, i64)>,
+    /// The request in which its progress was last recorded.
+    recorded_in: i32,
+    /// Registered for writes (under twice its slot) and for the high watermark (under the number after that).
+    watched: [bool; 2],
+    pending: bool,
+}
+
+#[derive(Default)]
+struct Entries {
+    slots: HashMap<TopicIdPartition, usize>,
+    by_slot: IdMap<usize, Entry>,
+    next_slot: usize,
+    /// In the order in which they are served.
+    pending: Vec<usize>,
+}
+
+impl Entries {
+    fn set_pending(&mut self, slot: usize) -> Option<&mut Entry> {
+        let entry = self.by_slot.get_mut(&slot)?;
+        if !std::mem::replace(&mut entry.pending, true) {
+            self.pending.push(slot);
+        }
+        Some(entry)
+    }
+
+    fn update(&mut self, PartitionUpdate { id, fetch }: PartitionUpdate) {
+        let slot = *self.slots.entry(id).or_insert_with(|| {
+            self.next_slot += 1;
+            let entry = Entry { id, fetch, sent: None, recorded_in: 0, watched: [false; 2], pending: false };
+            self.by_slot.insert(self.next_slot, entry);
+            self.next_slot
+        });
+        if let Some(entry) = self.set_pending(slot) {
+            let epoch = |fetch: Option<(FetchPosition, u32)>| fetch.map(|(position, _)| position.leader_epoch);
+            entry.sent = entry.sent.filter(|_| epoch(entry.fetch) == epoch(fetch));
+            entry.fetch = fetch;
+        }
+    }
+
+    /// Removes the entries for which `has_left` holds, and returns those that the follower still fetches.
+    fn take_moved(&mut self, has_left: impl Fn(&TopicIdPartition) -> bool) -> Vec<PartitionUpdate> {
+        let mut moved = Vec::new();
+        self.slots.retain(|id, slot| {
+            let has_left = has_left(id);
+            let fetch = has_left.then(|| self.by_slot.remove(slot)?.fetch).flatten();
+            moved.extend(fetch.map(|_| PartitionUpdate { id: *id, fetch }));
+            !has_left
+        });
+        moved
+    }
+
+    fn take_changes(&mut self, watch: &Watch, refresh: bool) {
+        for changed in watch.take_changed() {
+            if let Some(entry) = self.set_pending(changed / 2) {
+                entry.watched[changed % 2] = false;
+            }
+        }
+        let before = self.pending.len();
+        for (slot, entry) in self.by_slot.iter_mut().take_while(|_| refresh).filter(|(_, entry)| !entry.pending) {
+            entry.pending = true;
+            self.pending.push(*slot);
+        }
+        self.pending[before..].sort_unstable();
+    }
+}
+
+struct Session {
+    watch: Rc<Watch>,
+    /// Taken out during a round.
+    entries: RefCell<Entries>,
+}
+
+/// The sessions that have partitions on this core.
+#[derive(Default)]
+pub(super) struct Sessions(RefCell<BTreeMap<SessionKey, Rc<Session>>>);
+
+impl Sessions {
+    pub(super) fn remove(&self, key: SessionKey) {
+        self.0.borrow_mut().remove(&key);
+    }
+
+    /// Takes the partitions out of a session that `owners` place on another core than `here`. Also says whether any are left.
+    pub(super) fn take_moved(
+        &self,
+        key: SessionKey,
+        owners: &Owners,
+        here: ShardIndex,
+    ) -> (Vec<PartitionUpdate>, bool) {
+        let sessions = self.0.borrow();
+        let Some(mut entries) = sessions.get(&key).map(|it| it.entries.borrow_mut()) else {
+            return (Vec::new(), false);
+        };
+        (entries.take_moved(|id| owners.of(id) != here), !entries.slots.is_empty())
+    }
+
+    /// New metadata may have brought what waiting fetches asked for.
+    pub(super) fn retry_pending(&self) {
+        for session in self.0.borrow().values().filter(|session| !session.entries.borrow().pending.is_empty()) {
+            session.watch.wake();
+        }
+    }
+}
+
+impl Shard {
+    /// One round of a fetch. The session is registered before this returns, so that its removal cannot come first.
+    pub(super) fn read_for_session(
+        self: Rc<Self>,
+        key: SessionKey,
+        updates: Vec<PartitionUpdate>,
+        round: Round,
+    ) -> impl Future<Output = RoundResult> {
+        let new = || Rc::new(Session { watch: self.watch_for(key.0, key.1), entries: RefCell::default() });
+        let session = self.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
+        async move {
+            let (mut entries, mut result) = (session.entries.take(), RoundResult::default());
+            let entries_max = self.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
+            for update in updates {
+                let id = update.id;
+                let is_known = || self.partition(&id).is_some() || self.has_moved_away(&id);
+                if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || is_known() {
+                    entries.update(update);
+                } else if update.fetch.is_some() {
+                    result.results.push((id, self.absent_for_follower(&id)));
+                }
+            }
+            entries.take_changes(&session.watch, round.refresh);
+            self.read_pending(&mut entries, &session.watch, round, &mut result).await;
+            result.pending = !entries.pending.is_empty();
+            session.entries.replace(entries);
+            result
+        }
+    }
+
+    async fn read_pending(
+        self: &Rc<Self>,
+        entries: &mut Entries,
+        watch: &Rc<Watch>,
+        round: Round,
+        result: &mut RoundResult,
+    ) {
+        // Consumers that read from followers see records only when those know the high watermark.
+        let follower_reads = self.live().replication.selector == ReplicaSelector::RackAware;
+        let (mut left, mut served) = (round.max_bytes, Vec::new());
+        let pending = std::mem::take(&mut entries.pending);
+        for (step, slot) in pending.iter().copied().enumerate() {
+            if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
+                let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| entries.by_slot.get(slot));
+                self.prefetch(next.map(|entry| (entry.id, &[][..])));
+            }
+            let Some(entry) = entries.by_slot.get_mut(&slot) else { continue };
+            let Some((position, max_bytes)) = entry.fetch else {
+                entry.pending = false;
+                // One that is still watched keeps its slot, or adding it again would watch it twice.
+                if entry.watched == [false; 2] {
+                    entries.slots.remove(&entry.id);
+                    entries.by_slot.remove(&slot);
+                }
+                continue;
+            };
+            let fetched = if let Some(partition) = self.partition(&entry.id) {
+                if !std::mem::replace(&mut entry.watched[0], true) {
+                    partition.write_watches.add(watch, slot * 2);
+                }
+                if follower_reads && !std::mem::replace(&mut entry.watched[1], true) {
+                    partition.watches.add(watch, slot * 2 + 1);
+                }
+                self.read_entry(&partition, entry, position, (max_bytes.min(left), served.is_empty()), round).await
+            } else if self.has_moved_away(&entry.id) {
+                // The session's core takes it to the new owner when the move ends.
+                entries.pending.push(slot);
+                continue;
+            } else {
+                self.absent_for_follower(&entry.id)
+            };
+            if !fetched.is_empty() {
+                left = if self.files_are_scarce() { 0 } else { left.saturating_sub(fetched.len()) };
+                served.push(slot);
+            } else if entry.pending {
+                entries.pending.push(slot);
+            }
+            report(entry, fetched, follower_reads, result);
+        }
+        // Last in the next round, so that no partition starves.
+        entries.pending.append(&mut served);
+    }
+
+    /// Records the follower's progress, reads, and decides whether the partition stays pending.
+    async fn read_entry(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        entry: &mut Entry,
+        position: FetchPosition,
+        (max_bytes, at_least_one): (u32, bool),
+        round: Round,
+    ) -> Fetched {
+        let FollowerRequest { replica: id, broker_epoch, received, .. } = round.request;
+        let FetchPosition { leader_epoch: current_leader_epoch, offset, last_fetched_epoch, log_start } = position;
+        let reader = Reader::Replica { id, epoch: broker_epoch };
+        let ask = ReadAsk { offset, max_bytes, current_leader_epoch, last_fetched_epoch, reader };
+        // A delayed request of the follower's previous process says nothing about its log today.
+        if broker_epoch != -1 && self.with_image(|image| image.broker(id).is_some_and(|it| it.epoch > broker_epoch)) {
+            return Fetched::failed(ErrorCode::NotLeaderOrFollower);
+        }
+        let in_sync = partition.with_isr(|isr| isr.committed().contains(&id)) == Some(true);
+        if std::mem::replace(&mut entry.recorded_in, round.epoch) != round.epoch || entry.sent.is_none() || !in_sync {
+            let eligible = self.with_image(|image| may_join_isr(image, id, broker_epoch));
+            let fetch = FollowerFetch { id, broker_epoch, offset, log_start, eligible };
+            if partition.record_follower_fetch(&ask, fetch, received) {
+                self.replication.isr_changes.submit(entry.id);
+            }
+        }
+        let throttled = !in_sync && self.replication_throttle(Side::Leader, &entry.id).is_some();
+        let ask = if throttled { ReadAsk { max_bytes: 0, ..ask } } else { ask };
+        let fetched = partition.read_for_follower(ask, at_least_one && !throttled).await;
+        if fetched.records.is_some() {
+            self.record_replicated(Side::Leader, &entry.id, fetched.len() as usize);
+            self.placement.meter.record(partition, fetched.len() as usize);
+            self.holds_files(partition);
+            self.repair_damaged_indexes(partition);
+        }
+        let is_complete = offset == partition.written_offset() && offset.0 == fetched.high_watermark;
+        entry.pending = !in_sync || !is_complete || fetched.is_urgent();
+        fetched
+    }
+
+    fn absent_for_follower(&self, id: &TopicIdPartition) -> Fetched {
+        let is_known = self.with_image(|image| image.topic_by_id(&id.topic_id).is_some());
+        Fetched::failed(if is_known { self.why_absent(id) } else { ErrorCode::UnknownTopicId })
+    }
+}
+
+/// Adds a partition to the response, if the follower learns something from it.
+fn report(entry: &mut Entry, fetched: Fetched, follower_reads: bool, result: &mut RoundResult) {
+    use ErrorCode::{UnknownLeaderEpoch, UnknownTopicId, UnknownTopicOrPartition};
+    let offsets = (!fetched.is_urgent()).then_some((fetched.high_watermark, fetched.log_start_offset));
+    let sent = std::mem::replace(&mut entry.sent, offsets);
+    result.urgent |= match (sent, offsets) {
+        // This broker is about to get the follower's metadata, and a Java follower would back off for a second.
+        (_, None) => !matches!(fetched.error, UnknownLeaderEpoch | UnknownTopicId | UnknownTopicOrPartition),
+        (Some(sent), Some(now)) => sent.1 != now.1 || (follower_reads && sent.0 != now.0),
+        (None, Some(_)) => false,
+    };
+    if offsets.is_none() || sent != offsets || !fetched.is_empty() {
+        result.results.push((entry.id, fetched));
+    }
+}

@@ -1,0 +1,170 @@
+//! A follower's fetch session, on the core of its connection.
+//!
+//! It ends with the connection and takes no slot, so consumers cannot crowd followers out. Its partitions are kept by the
+//! cores that own them (`follower_reads`), and only cores on which something happened are asked.
+
+use super::admission::REFRESHES_PER_SESSION;
+use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey};
+use crate::partition::Fetched;
+use crate::shard::placement::locations::Owners;
+use crate::shard::waits::FetchWait;
+use crate::shard::{Shard, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_base::{Instant, TopicIdPartition};
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often within `replica.lag.time.max.ms` the progress of idle partitions is recorded.
+const REFRESHES_PER_LAG_TIME: u32 = 8;
+
+#[derive(Default)]
+struct Owner {
+    updates: Vec<PartitionUpdate>,
+    /// It has to be asked in the next round.
+    due: bool,
+}
+
+/// See the module.
+pub struct FollowerSession {
+    /// The session id on the wire.
+    pub id: i32,
+    /// The epoch that the next request must have.
+    pub epoch: i32,
+    shard: Rc<Shard>,
+    key: SessionKey,
+    wait: Rc<FetchWait>,
+    owners: BTreeMap<ShardIndex, Owner>,
+    /// The table that assigned its partitions to `owners`. After a move it is out of date until the next round.
+    placed_by: Arc<Owners>,
+    refreshed_at: Option<Instant>,
+}
+
+impl FollowerSession {
+    /// A session without partitions.
+    pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
+        let (number, wait) = shard.begin_wait();
+        let (key, owners) = ((shard.index, number), BTreeMap::new());
+        let placed_by = shard.locations().owners();
+        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
+    }
+
+    /// Adds, changes or removes a partition with the next fetch.
+    pub fn update(&mut self, update: PartitionUpdate) {
+        let owner = self.owners.entry(self.placed_by.of(&update.id)).or_default();
+        owner.updates.push(update);
+        owner.due = true;
+    }
+
+    /// The owner of each partition that the request updates, or else each owner once.
+    pub fn cores_in_use(&self) -> impl Iterator<Item = ShardIndex> {
+        let least = usize::from(self.owners.values().all(|owner| owner.updates.is_empty()));
+        self.owners.iter().flat_map(move |(core, owner)| std::iter::repeat_n(*core, owner.updates.len().max(least)))
+    }
+
+    /// Gives the partitions that have changed their core to their new owners.
+    async fn follow_moves(&mut self) {
+        self.placed_by = self.shard.locations().owners();
+        let calls = self.owners.keys().map(|core| {
+            let (key, placed_by) = (self.key, self.placed_by.clone());
+            self.shard.call(*core, move |owner| {
+                std::future::ready(owner.replication.sessions.take_moved(key, &placed_by, owner.index))
+            })
+        });
+        let answers = join_all(calls.collect()).await;
+        let (mut updates, mut unsent) = (Vec::new(), Vec::new());
+        for ((core, owner), answer) in std::mem::take(&mut self.owners).into_iter().zip(answers) {
+            let (moved, has_more) = answer.unwrap_or_default();
+            updates.extend(moved);
+            unsent.extend(owner.updates);
+            if has_more {
+                self.owners.insert(core, Owner { updates: Vec::new(), due: owner.due });
+            } else {
+                self.leave(core);
+            }
+        }
+        // The request's own updates are the newer ones.
+        updates.into_iter().chain(unsent).for_each(|update| self.update(update));
+    }
+
+    fn leave(&self, owner: ShardIndex) {
+        let key = self.key;
+        let leave = move |shard: &Rc<Shard>| {
+            shard.replication.sessions.remove(key);
+            shard.waits.remove_watch(key);
+        };
+        // At once on this core: the next round may bring other partitions, and would come before a job in the mailbox.
+        if owner == self.shard.index { leave(&self.shard) } else { self.shard.post(owner, leave) }
+    }
+
+    /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
+    pub async fn fetch(&mut self, request: FollowerRequest) -> BTreeMap<TopicIdPartition, Fetched> {
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        let mut refresh = self.refreshed_at.is_none_or(|at| request.received >= at.plus(self.refresh_interval()));
+        if refresh {
+            self.refreshed_at = Some(request.received);
+        }
+        let mut results = BTreeMap::new();
+        let mut changed = self.wait.take_changed();
+        let mut expired = request.deadline <= request.received;
+        let shard = self.shard.clone();
+        loop {
+            let moved = shard.locations().next_change();
+            if !shard.locations().is_current(&self.placed_by) {
+                Box::pin(self.follow_moves()).await;
+            }
+            self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));
+            let cores = self.owners.values().filter(|owner| owner.due).count().max(1) as u32;
+            let round = Round { request, epoch: self.epoch, refresh, max_bytes: request.max_bytes / cores };
+            let urgent = self.read(round, &mut results).await;
+            let bytes = results.values().map(|fetched| u64::from(fetched.len())).sum::<u64>();
+            if urgent || expired || bytes >= request.min_bytes {
+                return results;
+            }
+            let moved_or_expired = async {
+                or(moved, runtime::sleep_until(request.deadline)).await;
+                Vec::new()
+            };
+            changed = or(self.wait.changed(), moved_or_expired).await;
+            // One more round at the end brings the newest high watermarks.
+            (refresh, expired) = (false, self.shard.now().mono >= request.deadline);
+        }
+    }
+
+    /// Without a controller, only its followers' fetches tell this broker that it still leads an idle partition.
+    fn refresh_interval(&self) -> Duration {
+        let usual = self.shard.live().replication.lag_time_max / REFRESHES_PER_LAG_TIME;
+        let unrenewed_for = self.shard.now().mono.since(self.shard.cluster.session_renewed());
+        let session = self.shard.shared.config.member.as_ref().map(|member| member.session_timeout);
+        let in_doubt = session.filter(|timeout| unrenewed_for >= *timeout / 2);
+        in_doubt.map_or(usual, |timeout| usual.min(timeout / REFRESHES_PER_SESSION))
+    }
+
+    /// Asks the owners that are due. True where the response must not wait.
+    async fn read(&mut self, round: Round, results: &mut BTreeMap<TopicIdPartition, Fetched>) -> bool {
+        let key = self.key;
+        let calls = self.owners.iter_mut().filter(|(_, owner)| owner.due).map(|(core, owner)| {
+            let updates = std::mem::take(&mut owner.updates);
+            self.shard.call(*core, move |shard| shard.read_for_session(key, updates, round))
+        });
+        let reads = join_all(calls.collect()).await;
+        let mut urgent = false;
+        for (owner, read) in self.owners.values_mut().filter(|owner| owner.due).zip(reads) {
+            let read = read.unwrap_or_default();
+            owner.due = read.pending;
+            urgent |= read.urgent;
+            results.extend(read.results);
+        }
+        urgent
+    }
+}
+
+impl Drop for FollowerSession {
+    fn drop(&mut self) {
+        self.shard.end_wait(self.key.1, &[]);
+        self.owners.keys().for_each(|owner| self.leave(*owner));
+    }
+}

@@ -1,0 +1,203 @@
+//! Replication on one core: the fetchers of the partitions it follows, and for those it leads the followers' sessions and
+//! the requests that change the ISR. See docs/REPLICATION.md.
+
+pub(super) mod admission;
+mod alter_partition;
+mod fetch_response;
+mod fetcher;
+mod follower_reads;
+mod follower_session;
+mod throttles;
+mod truncation;
+
+pub use admission::has_session_expired;
+pub use follower_reads::{FollowerRequest, PartitionUpdate};
+pub use follower_session::FollowerSession;
+
+use super::{CONTROLLER, Shard};
+use crate::partition::{Partition, SuspectLogs};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
+use corelog_cluster::replication::{RefusedBatches, UnderReplicated};
+use corelog_config::ReplicaSelector;
+use corelog_metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, PartitionRegistration};
+use corelog_ring::runtime;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Periodic work runs no more often, whatever is configured.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// One core's part.
+#[derive(Default)]
+pub struct Replication {
+    /// For the metrics.
+    pub stats: ReplicationStats,
+    /// The logs that reads found suspect.
+    pub(super) suspect_logs: Rc<SuspectLogs>,
+    started: Cell<bool>,
+    fetchers: fetcher::Fetchers,
+    sessions: follower_reads::Sessions,
+    isr_changes: alter_partition::IsrChanges,
+    throttles: throttles::Throttles,
+    pub(super) refused_batches: RefCell<RefusedBatches>,
+    under_replicated: RefCell<UnderReplicated>,
+    /// The last renewal of the session whose expiry was logged.
+    isolation_logged: Cell<Option<Instant>>,
+}
+
+impl Replication {
+    /// On a member: takes over a partition that has come to `shard` from another core.
+    pub(super) fn adopt(&self, shard: &Rc<Shard>, partition: &Partition) {
+        partition.set_suspect_logs(&self.suspect_logs);
+        if let Some(registration) = shard.borrow_image().partition(&partition.id) {
+            self.under_replicated.borrow_mut().update(partition.id, registration, shard.shared.identity.node_id);
+        }
+        shard.assign_fetcher(partition.id);
+    }
+}
+
+/// Counters since the start.
+#[derive(Debug, Default)]
+pub struct ReplicationStats {
+    /// Removals from an ISR that this leader proposed and the controller accepted.
+    pub isr_shrinks: Cell<u64>,
+    /// The same for additions.
+    pub isr_expands: Cell<u64>,
+    /// Proposals that the controller refused.
+    pub failed_isr_updates: Cell<u64>,
+    /// Elections of this broker from outside the ISR.
+    pub unclean_elections: Cell<u64>,
+    /// Bytes appended as a follower.
+    pub bytes_in: Cell<u64>,
+    /// Bytes sent to followers.
+    pub bytes_out: Cell<u64>,
+    /// Truncations as a follower.
+    pub truncations: Cell<u64>,
+    /// Fetch requests to leaders that got no response.
+    pub failed_fetches: Cell<u64>,
+}
+
+impl Shard {
+    /// Begins to fetch from leaders and to watch followers, until the core stops serving.
+    pub fn start_replication(self: &Rc<Self>) {
+        if self.replication.started.replace(true) {
+            return;
+        }
+        if let (ReplicaSelector::Unsupported(class), CONTROLLER) = (&self.live().replication.selector, self.index) {
+            tracing::warn!("replica.selector.class={class} is not supported: consumers fetch from the leader");
+        }
+        self.open_partitions().iter().for_each(|partition| self.assign_fetcher(partition.id));
+        runtime::spawn(self.clone().send_isr_changes()).detach();
+        runtime::spawn(self.clone().remove_lagging_followers()).detach();
+        runtime::spawn_background(self.clone().checkpoint_high_watermarks()).detach();
+    }
+
+    /// Makes a partition leader or follower.
+    pub(super) fn apply_registration(&self, partition: &Partition, registration: Arc<PartitionRegistration>) {
+        let (led, unclean) = (partition.leads(), registration.recovery == LeaderRecoveryState::Recovering);
+        let node = self.shared.identity.node_id;
+        self.replication.under_replicated.borrow_mut().update(partition.id, &registration, node);
+        partition.apply(registration, node, self.now().mono);
+        let Some(epoch) = partition.leads().filter(|_| led.is_none() && self.is_member()) else { return };
+        let (name, end) = (&partition.name, partition.end_offset());
+        if unclean {
+            self.replication.stats.unclean_elections.update(|n| n + 1);
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "became leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"
+            );
+        } else if epoch.0 > 0 {
+            tracing::info!(topic = %name.topic, partition = %name, "became leader in epoch {epoch} from offset {end}");
+        }
+    }
+
+    /// Acts on the image that this core has just taken.
+    pub(super) fn update_replication(self: &Rc<Self>, delta: &MetadataDelta, settings_changed: bool) {
+        let image = self.image();
+        self.update_throttled_replicas(&image, delta);
+        delta.changed_partition_ids().for_each(|id| self.assign_fetcher(id));
+        let under_replicated = &self.replication.under_replicated;
+        under_replicated.borrow_mut().remove_topics(delta.deleted_topics().map(|(id, _)| id));
+        let affected = if settings_changed || delta.brokers.contains(&self.shared.identity.node_id) {
+            self.open_partitions()
+        } else if delta.brokers.is_empty() {
+            Vec::new()
+        } else {
+            under_replicated.borrow_mut().resolve(|id| self.partition(id))
+        };
+        for partition in affected {
+            partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
+            // DeleteRecords does not wait for a fenced follower.
+            partition.watches.fire();
+            self.assign_fetcher(partition.id);
+        }
+        self.replication.sessions.retry_pending();
+    }
+
+    /// The leader to name in a response with `error` (KIP-951).
+    pub fn current_leader(&self, id: &TopicIdPartition, error: ErrorCode) -> Option<(BrokerId, LeaderEpoch)> {
+        if error != ErrorCode::NotLeaderOrFollower {
+            return None;
+        }
+        let leader = self.with_image(|image| image.partition(id).map(|it| (it.leader, it.leader_epoch)));
+        leader.filter(|(id, _)| *id != self.shared.identity.node_id)
+    }
+
+    /// True while a leader of this core may act on an ISR that the metadata does not show yet. Another process must not go
+    /// on in the same leader epoch then.
+    pub fn has_unrecorded_isr_changes(&self) -> bool {
+        self.open_partitions().iter().any(|partition| partition.has_unrecorded_isr_change())
+    }
+
+    async fn remove_lagging_followers(self: Rc<Self>) {
+        let lag_max = self.live().replication.lag_time_max;
+        let interval = (lag_max / 4).max(INTERVAL_MIN);
+        while !self.is_stopping() {
+            let before = self.now().mono;
+            runtime::sleep(interval).await;
+            let now = self.now().mono;
+            if now.since(before) > interval * 2 {
+                // This broker was paused: its followers' fetches are still in the sockets.
+                continue;
+            }
+            for partition in self.partitions.borrow().values() {
+                partition.suspect_stuck_reader();
+                if partition.remove_lagging_followers(lag_max, now) {
+                    self.replication.isr_changes.submit(partition.id);
+                }
+            }
+        }
+    }
+
+    async fn checkpoint_high_watermarks(self: Rc<Self>) {
+        let interval = self.live().replication.checkpoint_interval.max(INTERVAL_MIN);
+        while !self.is_stopping() {
+            for partition in self.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
+                self.set_checkpoint(partition);
+            }
+            // The files are shared, so one core writes for all.
+            if self.index == CONTROLLER {
+                self.write_checkpoints().await;
+            }
+            runtime::sleep(interval).await;
+        }
+    }
+}
+
+/// Whether the controller would accept a follower that fetches with this broker epoch (KIP-841, KIP-903).
+fn may_join_isr(image: &MetadataImage, id: BrokerId, broker_epoch: i64) -> bool {
+    image
+        .broker(id)
+        .is_some_and(|it| !it.fenced && !it.in_controlled_shutdown && [it.epoch, -1].contains(&broker_epoch))
+}
+
+/// Groups neighbours of the same topic, as requests list their partitions.
+fn by_topic<T>(
+    items: &[T],
+    id: impl Fn(&T) -> TopicIdPartition + Copy,
+) -> impl Iterator<Item = (corelog_base::Uuid, &[T])> {
+    let topics = items.chunk_by(move |a, b| id(a).topic_id == id(b).topic_id);
+    topics.filter_map(move |partitions| Some((id(partitions.first()?).topic_id, partitions)))
+}

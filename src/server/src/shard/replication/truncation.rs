@@ -1,0 +1,85 @@
+//! Truncating a follower's log, in a task of its own: the other partitions of its fetcher go on meanwhile.
+
+use crate::partition::{LeaderOffsets, Partition};
+use crate::shard::Shard;
+use bytes::Bytes;
+use corelog_log::Truncation;
+use corelog_ring::runtime;
+use std::io;
+use std::rc::Rc;
+
+impl Shard {
+    /// `fetched` is appended afterwards, in the same leader epoch.
+    pub(super) fn start_truncation(
+        self: &Rc<Self>,
+        partition: Rc<Partition>,
+        truncation: Truncation,
+        fetched: Option<(Bytes, LeaderOffsets)>,
+    ) {
+        log_truncation(&partition, truncation);
+        self.replication.stats.truncations.update(|n| n + 1);
+        partition.begin_truncation();
+        // Its copy may hold what is removed now.
+        let moving_to = self.cancel_move(&partition.id);
+        let shard = self.clone();
+        runtime::spawn(async move {
+            if let Err(error) = shard.truncate(&partition, truncation).await {
+                return shard.disk_failed(&partition, &error);
+            }
+            // Where this fails, the next fetch is out of range and starts over.
+            if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok())
+            {
+                shard.mark_dirty(&partition);
+            }
+            if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
+                shard.apply_registration(&partition, registration);
+                shard.assign_fetcher(partition.id);
+                shard.follow_leadership();
+            }
+            if let Some(target) = shard.cancel_move(&partition.id).or(moving_to)
+                && let Err(error) = shard.move_log(partition.id, target)
+            {
+                tracing::warn!(
+                    topic = %partition.name.topic, partition = %partition.name, %error,
+                    "cannot restart the move to another log dir after truncation"
+                );
+            }
+        })
+        .detach();
+    }
+
+    async fn truncate(&self, partition: &Rc<Partition>, truncation: Truncation) -> io::Result<()> {
+        partition.truncate(truncation).await?;
+        self.holds_files(partition);
+        // Before the next append: the old checkpoints would call new records flushed, committed and compacted.
+        self.set_checkpoint(partition);
+        if let Some(dir) = self.shared.log_dirs.of_partition(&partition.name) {
+            dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
+        }
+        self.write_checkpoints().await;
+        Ok(())
+    }
+}
+
+fn log_truncation(partition: &Partition, truncation: Truncation) {
+    let (name, end, high_watermark) = (&partition.name, partition.end_offset(), partition.high_watermark());
+    match truncation {
+        Truncation::To(offset) if offset < high_watermark => tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "truncating from offset {end} to {offset}, below the high watermark {high_watermark}: the leader lacks \
+             committed records, as after an unclean election"
+        ),
+        Truncation::To(offset) => {
+            tracing::info!(
+                topic = %name.topic, partition = %name,
+                "truncating from offset {end} to {offset} to match the leader"
+            )
+        }
+        Truncation::StartAt(offset) => {
+            tracing::info!(
+                topic = %name.topic, partition = %name,
+                "discarding the log, which ends at offset {end}, to restart at the leader's log start offset {offset}"
+            );
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! A core's part in quotas: following the metadata, and measuring the time that a request takes of it.
+
+use crate::shard::{CONTROLLER, Shard};
+use corelog_config::Config;
+use corelog_metadata::MetadataImage;
+use corelog_ring::clock;
+use corelog_security::quota::{Bucket, QuotaRegistry, QuotaRules, QuotaWindow};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A registry without quotas, with the windows of `config`.
+pub fn quota_registry(config: &Config) -> QuotaRegistry {
+    let window = |samples, seconds| QuotaWindow {
+        samples: config.settings.number(samples),
+        sample: Duration::from_secs(config.settings.number(seconds)),
+    };
+    QuotaRegistry::new(
+        window("quota.window.num", "quota.window.size.seconds"),
+        window("controller.quota.window.num", "controller.quota.window.size.seconds"),
+    )
+}
+
+impl Shard {
+    /// Puts the quotas of the next image in force. One core does it for all.
+    pub(in crate::shard) fn take_quotas(&self, next: &MetadataImage) {
+        if self.index != CONTROLLER || self.image().has_quotas_of(next) {
+            return;
+        }
+        // Quotas for all clients must not slow down votes and heartbeats.
+        let quotas =
+            next.client_quotas().filter(|(_, key, _)| !self.is_controller() || *key == "controller_mutation_rate");
+        let (rules, now) = (QuotaRules::new(quotas), clock::mono());
+        for quota in &rules.ignored {
+            tracing::warn!(
+                "quota {quota} is not enforced: its value must be positive, and an ip entity must be an IP address"
+            );
+        }
+        self.shared.quotas.set_rules(rules, now);
+    }
+
+    /// Runs one step of a request and charges its time to `bucket`, as will the cores that the step calls.
+    pub fn charge_time<T>(&self, bucket: &mut Option<Arc<Bucket>>, step: impl FnOnce() -> T) -> T {
+        let began = bucket.take().map(|bucket| {
+            self.request_time.replace(Some(bucket));
+            clock::mono()
+        });
+        let outcome = step();
+        if let Some(began) = began {
+            *bucket = self.request_time.take();
+            if let Some(bucket) = bucket {
+                let now = clock::mono();
+                bucket.charge(now.since(began).as_nanos() as u64, now);
+            }
+        }
+        outcome
+    }
+
+    /// Exempts the running request from `request_percentage`.
+    pub fn exempt_request_time(&self) {
+        self.request_time.take();
+    }
+
+    /// The `request_percentage` bucket of the running request.
+    pub fn request_time_bucket(&self) -> Option<Arc<Bucket>> {
+        self.request_time.borrow().clone()
+    }
+}

@@ -1,0 +1,114 @@
+//! What the cores share (read-only) and what single cores hold.
+
+use super::Job;
+use super::repair::ReplicaFaults;
+use super::security::connection_limits::ConnectionLimits;
+use super::slots::Slots;
+use crate::shard::placement::move_limits::MoveLimits;
+use corelog_base::pattern::re2::Re2Cache;
+use corelog_base::request_budget::RequestBudget;
+use corelog_base::state_budget::StateBudget;
+use corelog_base::{BrokerId, Uuid};
+use corelog_config::{Config, TopicDefaults, dynamic};
+use corelog_metadata::MetadataImage;
+use corelog_ring::mailbox::Sender;
+use corelog_security::audit::AuditLog;
+use corelog_security::outbound::Outbound;
+use corelog_security::quota::QuotaRegistry;
+use corelog_security::sasl::SaslConfig;
+use corelog_security::tls::TlsListeners;
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// Who this node is. One value, also on a single node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// `node.id`.
+    pub node_id: BrokerId,
+    /// From `meta.properties`.
+    pub cluster_id: Arc<str>,
+    /// A new one for each start of the process.
+    pub incarnation_id: Uuid,
+    /// One per log dir, in the order of `log.dirs`.
+    pub directory_ids: Vec<Uuid>,
+    /// That of the directory with the metadata log.
+    pub metadata_directory_id: Uuid,
+}
+
+/// An endpoint clients are told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The listener's name.
+    pub listener: Arc<str>,
+    /// Host name or address.
+    pub host: Arc<str>,
+    /// Port.
+    pub port: u16,
+}
+
+/// What all cores share.
+pub struct SharedServices {
+    /// The configuration, as it was at start.
+    pub config: Arc<Config>,
+    /// Who this node is.
+    pub identity: Identity,
+    /// What clients are told, one per listener.
+    pub endpoints: Vec<Endpoint>,
+    /// The log dirs.
+    pub log_dirs: Arc<corelog_log::dirs::LogDirs>,
+    /// The replicas that cannot do their job; empty on a standalone node.
+    pub replica_faults: ReplicaFaults,
+    /// True on a member while a disk blocks it.
+    pub refuses_connections: AtomicBool,
+    /// The metadata log's own dir where it is none of the log dirs: held for its lock.
+    pub metadata_dir: Option<Arc<corelog_log::dir::LogDir>>,
+    /// The mailbox of this node's controller, if it has one.
+    pub controller: Option<Sender<Job>>,
+    /// So many files of logs may be open in the process; beyond, idle ones are closed.
+    pub open_files_max: usize,
+    /// The certificates of the listeners that use TLS.
+    pub tls: TlsListeners,
+    /// TLS and SASL for connections to other nodes.
+    pub outbound: Outbound,
+    /// How many connections there may be.
+    pub connection_limits: Arc<ConnectionLimits>,
+    /// Slots for fetch sessions (`max.incremental.fetch.session.cache.slots`).
+    pub fetch_sessions: Arc<Slots>,
+    /// Slots for share sessions (`group.share.max.share.sessions`).
+    pub share_sessions: Arc<Slots>,
+    /// Slots for ListTransactions requests with a pattern, which are matched off the cores.
+    pub pattern_listings: Arc<Slots>,
+    /// The compiled patterns of consumer groups.
+    pub subscription_patterns: Arc<Re2Cache>,
+    /// The memory of requests in progress.
+    pub request_budget: Arc<RequestBudget>,
+    /// Memory for state that clients create.
+    pub state_budget: StateBudget,
+    /// Client quotas and their usage.
+    pub quotas: QuotaRegistry,
+    /// `None` where it is off.
+    pub audit: Option<Arc<AuditLog>>,
+    /// The SASL mechanisms of the listeners, and the key of delegation tokens.
+    pub sasl: SaslConfig,
+    /// Moves between log dirs.
+    pub moves: MoveLimits,
+}
+
+impl SharedServices {
+    /// The topic-level defaults in force with `image`.
+    pub fn topic_defaults(&self, image: &MetadataImage) -> Cow<'_, TopicDefaults> {
+        let (own, all) = image.broker_configs(self.identity.node_id);
+        dynamic::topic_defaults(&self.config, &own, &all)
+    }
+
+    /// `telemetry.max.bytes`: how much a client's metrics may be at once.
+    pub fn telemetry_bytes_max(&self) -> i32 {
+        self.config.settings.number("telemetry.max.bytes")
+    }
+
+    /// What clients of `listener` are told of this node.
+    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
+        self.endpoints.iter().find(|e| &*e.listener == listener)
+    }
+}

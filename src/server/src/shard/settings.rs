@@ -1,0 +1,108 @@
+//! The effective broker, topic and log configurations.
+
+use super::security::connection_limits::Bounds;
+use super::{CONTROLLER, Shard};
+use corelog_base::state_budget::StateKind;
+use corelog_config::{LiveSettings, TopicConfig, topic};
+use corelog_log::{LogConfig, TimestampType};
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use corelog_ring::runtime;
+use std::rc::Rc;
+use std::sync::Arc;
+
+impl Shard {
+    /// The broker's settings in force on this core.
+    pub fn live(&self) -> Arc<LiveSettings> {
+        self.live.borrow().clone()
+    }
+
+    /// Takes the broker's settings that changed with `image`; true where any did.
+    pub(super) async fn take_settings(self: &Rc<Self>, image: &MetadataImage, delta: &MetadataDelta) -> bool {
+        let node = self.shared.identity.node_id;
+        let own = node.to_string();
+        let changed =
+            |(kind, name): (ResourceType, &str)| kind == ResourceType::Broker && (name.is_empty() || name == own);
+        if !delta.changed_configs().any(changed) {
+            return false;
+        }
+        let before = self.live();
+        self.settle(image);
+        if self.index == CONTROLLER {
+            self.configure_tls(&self.live());
+            self.limit_connections().await;
+        }
+        if before.log_dirs.cordoned != self.live().log_dirs.cordoned {
+            self.cordon();
+        }
+        true
+    }
+
+    /// Puts the broker's settings in force as `image` has them.
+    pub(super) fn settle(&self, image: &MetadataImage) {
+        let (own, all) = image.broker_configs(self.shared.identity.node_id);
+        let live = LiveSettings::new(&self.shared.config, &own, &all);
+        if self.index == CONTROLLER && live.capped != self.live.borrow().capped {
+            live.capped.iter().for_each(|told| tracing::warn!("{told}"));
+        }
+        *self.live.borrow_mut() = Arc::new(live);
+    }
+
+    /// Lets in as many connections as the settings say now.
+    pub(super) async fn limit_connections(&self) {
+        let (config, limits) = (&self.shared.config, &self.shared.connection_limits);
+        let wanted = self.live().connection_limits(&config.listeners).unwrap_or_else(|why| {
+            tracing::warn!(error = %why, "ignoring invalid dynamic connection limits");
+            config.connection_limits.clone()
+        });
+        if wanted != limits.settings() {
+            limits.set(runtime::blocking(move || Bounds::of(wanted)).await);
+        }
+    }
+
+    /// A topic's settings: its own over the broker's in force.
+    pub fn topic_config(&self, image: &MetadataImage, name: &str) -> TopicConfig {
+        topic::resolve(image.topic_overrides(name), &self.live.borrow().topic_defaults)
+    }
+
+    /// The part of them that a log acts on.
+    pub(super) fn log_config(&self, topic: &TopicConfig) -> LogConfig {
+        LogConfig {
+            segment_bytes: topic.segment_bytes.unsigned_abs(),
+            // A compacted log closes its segments in time for max.compaction.lag.ms.
+            segment_ms: match topic.max_compaction_lag_ms {
+                lag if topic.cleanup_compact && lag > 0 => topic.segment_ms.min(lag),
+                _ => topic.segment_ms,
+            },
+            segment_jitter_ms: topic.segment_jitter_ms,
+            jitter_seed: if topic.segment_jitter_ms > 0 { self.random_u64() } else { 0 },
+            segment_index_bytes: topic.segment_index_bytes.unsigned_abs(),
+            index_interval_bytes: topic.index_interval_bytes.unsigned_abs(),
+            max_message_bytes: topic.max_message_bytes.unsigned_abs(),
+            timestamp_type: match topic.message_timestamp_type {
+                topic::TimestampType::CreateTime => TimestampType::CreateTime,
+                topic::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
+            },
+            timestamp_before_max_ms: topic.message_timestamp_before_max_ms,
+            timestamp_after_max_ms: topic.message_timestamp_after_max_ms,
+            delete: topic.cleanup_delete,
+            compact: topic.cleanup_compact,
+            retention_ms: topic.retention_ms,
+            retention_bytes: topic.retention_bytes,
+            min_compaction_lag_ms: topic.min_compaction_lag_ms,
+            max_compaction_lag_ms: topic.max_compaction_lag_ms,
+            min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
+            delete_retention_ms: topic.delete_retention_ms,
+            file_delete_delay_ms: topic.file_delete_delay_ms,
+            flush_messages: topic.flush_messages,
+            flush_ms: topic.flush_ms,
+            compression: topic.compression,
+            compression_gzip_level: topic.compression_gzip_level,
+            compression_lz4_level: topic.compression_lz4_level,
+            compression_zstd_level: topic.compression_zstd_level,
+            trust_compressed: self.shared.config.trust_compressed,
+            min_insync_replicas: topic.min_insync_replicas,
+            producer_id_expiration_ms: self.live.borrow().settings.number("producer.id.expiration.ms"),
+            producer_budget: self.shared.state_budget.of(StateKind::Producers).clone(),
+        }
+    }
+}
