@@ -224,7 +224,7 @@ fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<Confi
     if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
         return container::load(overrides, &outside);
     }
-    Given { file: file.map(read).transpose()?, overrides }.config(&outside)
+    Given { file: file.map(read).transpose().map_err(ConfigError::new)?, overrides }.config(&outside)
 }
 
 fn tell(text: &str, success: bool) -> ExitCode {

@@ -40,7 +40,7 @@ pub fn secure(address: Option<SocketAddr>, properties: &BTreeMap<String, String>
 /// `--command-config`: for all connections.
 pub fn secure_by_file(path: &Path) -> io::Result<()> {
     let read = std::fs::read(path).map_err(|e| e.to_string());
-    let properties = read.and_then(|bytes| corelog::config::properties::parse(&bytes));
+    let properties = read.and_then(|bytes| corelog::config::properties::parse(&bytes).map_err(|e| e.to_string()));
     secure(None, &properties.map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?)
 }
 

@@ -69,5 +69,6 @@ fn kept_levels(path: &Path) -> Result<LevelMap, String> {
         return Ok(LevelMap::new());
     }
     let bytes = fs::read_regular(path, LEVELS_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    logging::parse_levels(&file_text::decode(&bytes)?)
+    logging::parse_levels(&file_text::decode(&bytes).map_err(|error| error.to_string())?)
+        .map_err(|error| error.to_string())
 }

@@ -27,6 +27,12 @@ pub use run::{Handle, Running, Session, Stopped, run, start};
 #[derive(Debug)]
 pub struct Failure(pub String);
 
+impl Failure {
+    fn of(error: impl std::error::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)

@@ -106,14 +106,14 @@ pub fn run(config: Config) -> Result<(), Failure> {
 /// Locks the log directories, binds the listeners and starts the cores. A member continues `session` if all its directories
 /// were closed cleanly in that broker epoch.
 pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
-    probe::check(config.io_backend).map_err(Failure)?;
+    probe::check(config.io_backend).map_err(Failure::of)?;
     let nofile = limits::raise_open_files().map_err(|e| Failure(format!("cannot read the open file limit: {e}")))?;
     limits::grow_descriptor_table(nofile);
     let signals = Signals::install().map_err(|e| Failure(format!("cannot install signal handlers: {e}")))?;
     // Where it is refused the default action stays.
     let _ = signals.ignore_what_java_survives();
     super::banner::print_backend();
-    let mut opened = storage::open(&config, clock::now().wall).inspect_err(|_| warn(&config)).map_err(Failure)?;
+    let mut opened = storage::open(&config, clock::now().wall).inspect_err(|_| warn(&config)).map_err(Failure::of)?;
     opened.formatted.iter().for_each(|line| tracing::info!("{line}"));
     let prepared = prepare(config, opened.metadata.as_ref());
     let Prepared { server, combined_controller, cores, audit } =
@@ -169,16 +169,16 @@ struct Prepared {
 
 /// What may still refuse the start once the log directories are locked.
 fn prepare(config: Config, metadata: Option<&Peeked>) -> Result<Prepared, Failure> {
-    let config = storage::resolve_role(config, metadata).map_err(Failure)?;
+    let config = storage::resolve_role(config, metadata).map_err(Failure::of)?;
     warn(&config);
     let live = storage::takeover::settings_at_start(&config, metadata);
     let server = Server::bind(config, &live)?;
-    let of_controller = server.config.of_combined_controller().map_err(Failure)?;
+    let of_controller = server.config.of_combined_controller().map_err(Failure::of)?;
     Ok(Prepared {
         combined_controller: of_controller.map(|config| Server::bind(config, &live)).transpose()?,
         cores: Cores::choose(&server.config.cores, process::cores::available(), Quotas::get().cpus)?
             .with_shards(server.config.shards),
-        audit: audit::open(&server.config).map_err(Failure)?,
+        audit: audit::open(&server.config).map_err(Failure::of)?,
         server,
     })
 }

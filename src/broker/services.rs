@@ -73,9 +73,9 @@ impl Server {
     /// Blocking.
     pub fn bind(config: Config, live: &LiveSettings) -> Result<Self, Failure> {
         let tls = TlsListeners::new(&config, live);
-        let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
+        let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure::of)?;
         sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        let outbound = Outbound::load(&config, live).map_err(Failure)?;
+        let outbound = Outbound::load(&config, live).map_err(Failure::of)?;
         Ok(Self { held: bind::bind(&config.listeners.broker)?, config, tls, outbound, sasl })
     }
 

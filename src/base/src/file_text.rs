@@ -2,17 +2,23 @@
 
 use std::borrow::Cow;
 
+/// A file has 2 or 4 bytes a character.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the file is encoded in {encoding} but must be UTF-8: save it as UTF-8, or convert it with iconv -f {encoding} -t \
+     UTF-8"
+)]
+pub struct EncodingError {
+    encoding: &'static str,
+}
+
 /// Decodes UTF-8, with or without a byte order mark, and what is no UTF-8 as ISO-8859-1.
 ///
 /// # Errors
-/// The file is UTF-16 or UTF-32: a sentence that names the encoding and how to convert it. Java reads such a file as
-/// other text, so it would not work with Apache Kafka either.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+/// The file is UTF-16 or UTF-32. Java reads such a file as other text, so it would not work with Apache Kafka either.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     if let Some(encoding) = wide_encoding(bytes) {
-        return Err(format!(
-            "the file is encoded in {encoding} but must be UTF-8: save it as UTF-8, or convert it with iconv -f \
-             {encoding} -t UTF-8"
-        ));
+        return Err(EncodingError { encoding });
     }
     Ok(match std::str::from_utf8(bytes) {
         Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text).into(),
@@ -65,7 +71,7 @@ mod tests {
             (b"\xff\xfe\0\0a\0\0\0".to_vec(), "UTF-32"),
             (b"{\0}\0".to_vec(), "UTF-16LE"),
         ] {
-            let told = decode(&bytes).unwrap_err();
+            let told = decode(&bytes).unwrap_err().to_string();
             assert!(told.contains(&format!("in {name} ")) && told.contains(&format!("-f {name} ")), "{told}");
         }
     }

@@ -38,24 +38,35 @@ pub struct TopicIdPartition {
 /// The longest topic name Kafka takes, in characters.
 pub const TOPIC_NAME_MAX: usize = 249;
 
+/// Why a text is not a topic name, in Kafka's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TopicNameError {
+    #[error("Topic name is invalid: the empty string is not allowed")]
+    Empty,
+    #[error("Topic name is invalid: '{0}' is not allowed")]
+    Reserved(String),
+    #[error("Topic name is invalid: the length of '{0}' is longer than the max allowed length {TOPIC_NAME_MAX}")]
+    TooLong(String),
+    #[error(
+        "Topic name is invalid: '{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
+    )]
+    IllegalCharacter(String),
+}
+
 /// Kafka's rule for topic names (`org.apache.kafka.common.internals.Topic.validate`): 1 to 249 of
-/// `[a-zA-Z0-9._-]`, not `.` nor `..`. The error is the reason in words.
-pub fn validate_topic_name(name: &str) -> Result<(), String> {
+/// `[a-zA-Z0-9._-]`, not `.` nor `..`.
+pub fn validate_topic_name(name: &str) -> Result<(), TopicNameError> {
     if name.is_empty() {
-        return Err("Topic name is invalid: the empty string is not allowed".into());
+        return Err(TopicNameError::Empty);
     }
     if name == "." || name == ".." {
-        return Err(format!("Topic name is invalid: '{name}' is not allowed"));
+        return Err(TopicNameError::Reserved(name.into()));
     }
     if name.len() > TOPIC_NAME_MAX {
-        return Err(format!(
-            "Topic name is invalid: the length of '{name}' is longer than the max allowed length {TOPIC_NAME_MAX}"
-        ));
+        return Err(TopicNameError::TooLong(name.into()));
     }
     if !name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) {
-        return Err(format!(
-            "Topic name is invalid: '{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
-        ));
+        return Err(TopicNameError::IllegalCharacter(name.into()));
     }
     Ok(())
 }

@@ -67,7 +67,7 @@ impl Controller {
             shared.identity.metadata_directory_id,
             endpoints.collect(),
         )
-        .map_err(Failure)?;
+        .map_err(Failure::of)?;
         let open = async |store, peeked| Quorum::open(config.clone(), store, peeked).await;
         let Some(quorum) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
         let quorum = quorum.map_err(|error| Failure(error.to_string()))?;
@@ -81,7 +81,7 @@ impl Controller {
             registration::register(shard).await;
             std::future::pending().await
         };
-        or(quorum.run(self.clone()), registering).await.map_err(Failure)
+        or(quorum.run(self.clone()), registering).await.map_err(Failure::of)
     }
 
     fn tell_broker(&self, event: QuorumEvent) {

@@ -129,7 +129,7 @@ impl Member {
         self.facts().state = BrokerState::Recovery;
         let (shared, known) = (shard.shared.clone(), image.clone());
         let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
-        if runtime::blocking(reconcile).await.map_err(Failure)? == Checkpoints::MustBeWritten {
+        if runtime::blocking(reconcile).await.map_err(Failure::of)? == Checkpoints::MustBeWritten {
             let Some(written) = write_checkpoints(shard).await else { return Ok(()) };
             written?;
         }
@@ -187,7 +187,7 @@ impl Member {
             match Driver::run(member.clone(), config, log).await {
                 Ok(()) => {}
                 Err(why) if member.closing.get() => tracing::error!(error = %why, "closing the metadata log failed"),
-                Err(why) => member.shard.end(Ending::Failed(why)),
+                Err(why) => member.shard.end(Ending::Failed(why.to_string())),
             }
         })
     }

@@ -61,7 +61,7 @@ pub async fn run(member: Rc<Member>) {
         if member.shard.image().acls().is_empty()
             && let Err(why) = takeover::check_acls(&member.shard.shared.config, &image)
         {
-            member.shard.end(Ending::Failed(why));
+            member.shard.end(Ending::Failed(why.to_string()));
         }
         member.publish(image).await;
     }

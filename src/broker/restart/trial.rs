@@ -53,7 +53,7 @@ pub fn run(config: &Config, ports: &[u16]) -> Result<(), String> {
 pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     let running: Value = serde_json::from_str(running).map_err(|error| format!("--trial: {error}"))?;
     let metadata = store::peek(&config.metadata_log_dir).map_err(|error| error.to_string())?;
-    let config = &storage::resolve_role(config.clone(), metadata.as_ref())?;
+    let config = &storage::resolve_role(config.clone(), metadata.as_ref()).map_err(|error| error.to_string())?;
     let had = |list: &str, value: Value| running[list].as_array().is_some_and(|list| list.contains(&value));
     for (key, value) in fixed_settings(config).as_object().into_iter().flatten() {
         if running["fixed"].get(key).is_some_and(|old| old != value) {
@@ -69,15 +69,21 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
             member.controllers_property
         ));
     }
-    probe::check(config.io_backend)?;
+    probe::check(config.io_backend).map_err(|error| error.to_string())?;
     crate::broker::logging::open(&config.logging)?;
     Cores::choose(&config.cores, cores::available(), Quotas::get().cpus).map_err(|failure| failure.0)?;
     // Where the running broker holds the port, only the host can be tried.
     let mut listeners = config.listeners.broker.clone();
-    listeners.extend(config.of_combined_controller()?.into_iter().flat_map(|it| it.listeners.controller));
+    listeners.extend(
+        config
+            .of_combined_controller()
+            .map_err(|error| error.to_string())?
+            .into_iter()
+            .flat_map(|it| it.listeners.controller),
+    );
     listeners.iter_mut().filter(|listener| had("ports", listener.port.into())).for_each(|listener| listener.port = 0);
     bind::bind(&listeners).map_err(|failure| failure.0)?;
-    storage::takeover::check_restart(config)?;
-    audit::open(config)?;
+    storage::takeover::check_restart(config).map_err(|error| error.to_string())?;
+    audit::open(config).map_err(|error| error.to_string())?;
     Ok(PASSED.into())
 }

@@ -11,7 +11,7 @@ pub struct AdminListener {
 
 impl AdminListener {
     /// Reads `host:port`, an IPv6 address in brackets; nothing where the text is empty.
-    pub fn parse(text: &str) -> Result<Option<Self>, String> {
+    pub(crate) fn parse(text: &str) -> Result<Option<Self>, String> {
         let text = text.trim();
         if text.is_empty() {
             return Ok(None);

@@ -50,7 +50,7 @@ impl ClientMetrics {
         }
         let interval = match (set.get("interval.ms"), table.get("interval.ms")) {
             (Some(text), Some(key)) => {
-                let value = key.parse(text).map_err(InvalidClientMetrics::Config)?;
+                let value = key.parse(text).map_err(|error| InvalidClientMetrics::Config(error.to_string()))?;
                 let ms = value.text().and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
                 if !INTERVAL_MS.contains(&ms) {
                     return Err(InvalidClientMetrics::Request(format!(

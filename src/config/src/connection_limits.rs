@@ -1,5 +1,6 @@
 //! How many connections there may be: of the broker, of each listener, of each address (KIP-308, 402, 612).
 
+use super::ConfigError;
 use super::dynamic::{Dynamic, LiveSettings};
 use super::listeners::Listeners;
 use super::settings::Settings;
@@ -45,7 +46,7 @@ impl ConnectionLimitSettings {
     ///
     /// # Errors
     /// A sentence, also for limits that would let nobody in.
-    pub fn read(settings: &Settings, dynamic: Dynamic<'_>, listeners: &Listeners) -> Result<Self, String> {
+    pub(crate) fn read(settings: &Settings, dynamic: Dynamic<'_>, listeners: &Listeners) -> Result<Self, String> {
         let broker = ConnectionLimit { max: settings.number(MAX), per_second: settings.number(RATE) };
         let names = || listeners.broker.iter().map(|listener| &listener.name);
         let mut limits = BTreeMap::new();
@@ -92,8 +93,8 @@ impl LiveSettings {
     ///
     /// # Errors
     /// Where they would let nobody in: an earlier version took them.
-    pub fn connection_limits(&self, listeners: &Listeners) -> Result<ConnectionLimitSettings, String> {
-        ConnectionLimitSettings::read(&self.settings, self.dynamic(), listeners)
+    pub fn connection_limits(&self, listeners: &Listeners) -> Result<ConnectionLimitSettings, ConfigError> {
+        ConnectionLimitSettings::read(&self.settings, self.dynamic(), listeners).map_err(ConfigError::new)
     }
 }
 
@@ -109,7 +110,7 @@ fn limit_of_listener(
     let Some(text) = own.or(all).or(settings.unknown.get(&name)) else { return Ok(None) };
     match Table::broker().get(key).map(|key| key.parse(text)) {
         Some(Ok(Value::Int(n))) => Ok(u32::try_from(n).ok()),
-        Some(Err(e)) => Err(e.replace(key, &name)),
+        Some(Err(e)) => Err(e.to_string().replace(key, &name)),
         _ => Ok(None),
     }
 }

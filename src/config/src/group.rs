@@ -2,7 +2,7 @@
 
 use super::group_numbers::KINDS;
 use super::settings::Settings;
-use super::table::Table;
+use super::table::{Table, ValueError};
 use std::collections::BTreeMap;
 
 /// What has bounds, in the order in which Kafka looks at it.
@@ -16,11 +16,25 @@ const BOUNDED: [&str; 7] = [
     "assignment.interval.ms",
 ];
 
+/// Why a group cannot have a configuration, in Kafka's words for INVALID_CONFIG.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GroupConfigError {
+    #[error("Unknown group config name: {0}")]
+    UnknownKey(String),
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    #[error("{key} must be greater than or equal to {bound}")]
+    BelowMin { key: String, bound: String },
+    #[error("{key} must be less than or equal to {bound}")]
+    AboveMax { key: String, bound: String },
+    #[error("{session} must be greater than {heartbeat}")]
+    SessionTooShort { session: String, heartbeat: String },
+}
+
 /// Checks all that is set for one group against the types, the broker's least and most, and what must fit together.
-/// The error names the key.
-pub fn validate(set: &BTreeMap<String, String>, broker: &Settings) -> Result<(), String> {
+pub fn validate(set: &BTreeMap<String, String>, broker: &Settings) -> Result<(), GroupConfigError> {
     for (key, text) in set {
-        let definition = Table::group().get(key).ok_or_else(|| format!("Unknown group config name: {key}"))?;
+        let definition = Table::group().get(key).ok_or_else(|| GroupConfigError::UnknownKey(key.clone()))?;
         definition.parse(text)?;
     }
     for kind in KINDS {
@@ -31,7 +45,7 @@ pub fn validate(set: &BTreeMap<String, String>, broker: &Settings) -> Result<(),
     for kind in KINDS {
         let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
         if number(&session, set, broker) <= number(&heartbeat, set, broker) {
-            return Err(format!("{session} must be greater than {heartbeat}"));
+            return Err(GroupConfigError::SessionTooShort { session, heartbeat });
         }
     }
     Ok(())
@@ -49,7 +63,12 @@ fn number(key: &str, set: &BTreeMap<String, String>, broker: &Settings) -> Optio
     }
 }
 
-fn check_bounds(kind: &str, name: &str, set: &BTreeMap<String, String>, broker: &Settings) -> Result<(), String> {
+fn check_bounds(
+    kind: &str,
+    name: &str,
+    set: &BTreeMap<String, String>,
+    broker: &Settings,
+) -> Result<(), GroupConfigError> {
     let key = format!("{kind}.{name}");
     // The one whose bound is named otherwise.
     let rest = name.strip_prefix("num.").unwrap_or(name);
@@ -63,8 +82,8 @@ fn check_bounds(kind: &str, name: &str, set: &BTreeMap<String, String>, broker: 
         Some((broker.int(&name)?, name))
     };
     match (bound("min"), bound("max")) {
-        (Some((min, name)), _) if value < min => Err(format!("{key} must be greater than or equal to {name}")),
-        (_, Some((max, name))) if value > max => Err(format!("{key} must be less than or equal to {name}")),
+        (Some((min, bound)), _) if value < min => Err(GroupConfigError::BelowMin { key, bound }),
+        (_, Some((max, bound))) if value > max => Err(GroupConfigError::AboveMax { key, bound }),
         _ => Ok(()),
     }
 }
@@ -76,7 +95,7 @@ mod tests {
     fn check(pairs: &[(&str, &str)]) -> Result<(), String> {
         let set = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let broker = Settings::new(&BTreeMap::new()).unwrap();
-        validate(&set, &broker)
+        validate(&set, &broker).map_err(|error| error.to_string())
     }
 
     #[test]

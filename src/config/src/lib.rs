@@ -66,5 +66,6 @@ pub use settings::{ConfigSource, Setting, Settings};
 pub use share::{ShareConfig, ShareGroupSettings, ShareOffsetReset};
 pub use streams_groups::StreamsGroupConfig;
 pub use synonyms::Synonym;
+pub use table::ValueError;
 pub use topic::{TopicConfig, TopicDefaults};
 pub use value::{ConfigType, Value};

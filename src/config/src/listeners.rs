@@ -104,7 +104,7 @@ pub struct Listeners {
 
 impl Listeners {
     /// Reads and checks the listener keys. Errors are sentences that name the key.
-    pub fn read(settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn read(settings: &Settings) -> Result<Self, String> {
         let map = protocol_map(settings)?;
         let controller_names: Vec<String> =
             settings.list("controller.listener.names").iter().map(|name| name.to_ascii_uppercase()).collect();

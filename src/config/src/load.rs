@@ -35,7 +35,7 @@ pub struct Given {
     pub overrides: Vec<(String, String)>,
 }
 
-/// Why there is no [`Config`]: one sentence for each thing that is wrong.
+/// Why a broker configuration cannot be used: one sentence for each thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     /// The sentences.
@@ -50,14 +50,9 @@ impl std::fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-impl From<Vec<String>> for ConfigError {
-    fn from(sentences: Vec<String>) -> Self {
-        Self { sentences }
-    }
-}
-
-impl From<String> for ConfigError {
-    fn from(sentence: String) -> Self {
+impl ConfigError {
+    /// An error with one sentence, which names the key or file that is wrong.
+    pub fn new(sentence: String) -> Self {
         Self { sentences: vec![sentence] }
     }
 }
@@ -111,13 +106,14 @@ impl Given {
         let mut properties_file = None;
         let mut given = BTreeMap::new();
         if let Some((path, bytes)) = self.file {
-            let entries = properties::entries(&bytes).map_err(|reason| format!("{}: {reason}", path.display()))?;
+            let entries = properties::entries(&bytes)
+                .map_err(|reason| ConfigError::new(format!("{}: {reason}", path.display())))?;
             given = typing::settled(entries, warnings);
             properties_file = Some(path);
         }
-        given.extend(variables::read(outside)?);
+        given.extend(variables::read(outside).map_err(ConfigError::new)?);
         given.extend(self.overrides);
-        providers::expand(&mut given, outside)?;
+        providers::expand(&mut given, outside).map_err(ConfigError::new)?;
         Ok((given, properties_file))
     }
 }
@@ -135,7 +131,7 @@ fn checked(
         Ok(settings) => settings,
         Err(wrong) => {
             errors.extend(wrong);
-            return Err(errors.into());
+            return Err(ConfigError { sentences: errors });
         }
     };
     let absent: &[_] = if properties_file.is_none() { WITHOUT_FILE } else { &[] };
@@ -143,7 +139,7 @@ fn checked(
     for (name, text) in STANDALONE.iter().chain(absent).chain(single) {
         let log_dir_given = *name == "log.dirs" && settings.is_given("log.dir");
         if !settings.is_given(name) && !log_dir_given {
-            settings.put(name, text)?;
+            settings.put(name, text).map_err(ConfigError::new)?;
         }
     }
     errors.extend(rules::identity(&settings));
@@ -163,10 +159,10 @@ fn checked(
             config.warnings = warnings;
             Ok(config)
         }
-        Ok(_) => Err(errors.into()),
+        Ok(_) => Err(ConfigError { sentences: errors }),
         Err(wrong) => {
             errors.extend(wrong);
-            Err(errors.into())
+            Err(ConfigError { sentences: errors })
         }
     }
 }

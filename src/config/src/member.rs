@@ -91,8 +91,8 @@ impl MemberConfig {
 
 impl super::Config {
     /// The bootstrap servers, then the static voters. Errors name the key.
-    pub fn controller_addresses(&self) -> Result<Vec<ControllerAddress>, String> {
-        controllers(&self.settings)
+    pub fn controller_addresses(&self) -> Result<Vec<ControllerAddress>, super::ConfigError> {
+        controllers(&self.settings).map_err(super::ConfigError::new)
     }
 }
 

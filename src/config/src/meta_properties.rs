@@ -1,7 +1,7 @@
 //! `meta.properties`, which marks a log directory as formatted and says whose it is
 //! (`org.apache.kafka.metadata.properties.MetaProperties`, version 1).
 
-use super::properties;
+use super::properties::{self, PropertiesError};
 use corelog_base::Uuid;
 
 /// The file's name in each log directory.
@@ -38,17 +38,36 @@ pub enum AnyMeta {
     ZooKeeper(ZooKeeperMeta),
 }
 
+/// What is wrong with the file, as a clause to follow the file's path.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MetaPropertiesError {
+    #[error(transparent)]
+    Syntax(#[from] PropertiesError),
+    #[error(
+        "version 0 belongs to a ZooKeeper-era node: convert it to KRaft with corelog takeover; preview the changes with \
+         corelog takeover --check"
+    )]
+    ZooKeeperVersion,
+    #[error("unknown version {0}")]
+    UnknownVersion(String),
+    #[error("{0} is missing")]
+    Missing(&'static str),
+    #[error("{key} {value} is not a number")]
+    NotANumber { key: &'static str, value: String },
+    #[error("directory.id {0} is not a valid UUID")]
+    InvalidDirectoryId(String),
+}
+
 impl AnyMeta {
-    /// Reads the file's bytes. The error is a clause saying what is wrong.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+    /// Reads the file's bytes.
+    pub fn parse(bytes: &[u8]) -> Result<Self, MetaPropertiesError> {
         let keys = properties::parse(bytes)?;
         let get = |key: &str| keys.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
         if get("version") != Some("0") {
             return MetaProperties::parse(bytes).map(Self::KRaft);
         }
-        let broker_id = get("broker.id").map(|id| id.parse().map_err(|_| format!("broker.id {id} is not a number")));
-        let directory =
-            get("directory.id").map(|id| Uuid::parse(id).ok_or(format!("directory.id {id} is not a valid UUID")));
+        let broker_id = get("broker.id").map(|id| number("broker.id", id));
+        let directory = get("directory.id").map(directory_id);
         Ok(Self::ZooKeeper(ZooKeeperMeta {
             cluster_id: get("cluster.id").map(str::to_owned),
             broker_id: broker_id.transpose()?,
@@ -58,30 +77,21 @@ impl AnyMeta {
 }
 
 impl MetaProperties {
-    /// Reads the file's bytes. The error is a clause saying what is wrong.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+    /// Reads the file's bytes.
+    pub fn parse(bytes: &[u8]) -> Result<Self, MetaPropertiesError> {
         let keys = properties::parse(bytes)?;
         let get = |key: &str| keys.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
         match get("version") {
             Some("1") => {}
-            Some("0") => {
-                return Err(
-                    "version 0 belongs to a ZooKeeper-era node: convert it to KRaft with corelog takeover; preview \
-                     the changes with corelog takeover --check"
-                        .into(),
-                );
-            }
-            Some(other) => return Err(format!("unknown version {other}")),
-            None => return Err("version is missing".into()),
+            Some("0") => return Err(MetaPropertiesError::ZooKeeperVersion),
+            Some(other) => return Err(MetaPropertiesError::UnknownVersion(other.into())),
+            None => return Err(MetaPropertiesError::Missing("version")),
         }
-        let node_id = get("node.id").ok_or("node.id is missing")?;
-        let directory_id = match get("directory.id") {
-            Some(text) => Some(Uuid::parse(text).ok_or_else(|| format!("directory.id {text} is not a valid UUID"))?),
-            None => None,
-        };
+        let node_id = get("node.id").ok_or(MetaPropertiesError::Missing("node.id"))?;
+        let directory_id = get("directory.id").map(directory_id).transpose()?;
         Ok(Self {
-            cluster_id: get("cluster.id").ok_or("cluster.id is missing")?.to_owned(),
-            node_id: node_id.parse().map_err(|_| format!("node.id {node_id} is not a number"))?,
+            cluster_id: get("cluster.id").ok_or(MetaPropertiesError::Missing("cluster.id"))?.to_owned(),
+            node_id: number("node.id", node_id)?,
             directory_id,
         })
     }
@@ -95,6 +105,14 @@ impl MetaProperties {
         text.push_str(&format!("version=1\ncluster.id={}\n", self.cluster_id));
         text
     }
+}
+
+fn number(key: &'static str, text: &str) -> Result<i32, MetaPropertiesError> {
+    text.parse().map_err(|_| MetaPropertiesError::NotANumber { key, value: text.into() })
+}
+
+fn directory_id(text: &str) -> Result<Uuid, MetaPropertiesError> {
+    Uuid::parse(text).ok_or_else(|| MetaPropertiesError::InvalidDirectoryId(text.into()))
 }
 
 /// As Kafka's tools print it: `{cluster.id=..., directory.id=..., node.id=1, version=1}`.
@@ -136,7 +154,7 @@ mod tests {
         let meta = ZooKeeperMeta { cluster_id: Some("abc".into()), broker_id: Some(7), directory_id: None };
         assert_eq!(AnyMeta::parse(text), Ok(AnyMeta::ZooKeeper(meta)));
         assert!(matches!(AnyMeta::parse(b"version=1\ncluster.id=x\nnode.id=7\n"), Ok(AnyMeta::KRaft(_))));
-        assert!(AnyMeta::parse(b"version=0\nbroker.id=x\n").unwrap_err().contains("broker.id x"));
+        assert!(AnyMeta::parse(b"version=0\nbroker.id=x\n").unwrap_err().to_string().contains("broker.id x"));
     }
 
     #[test]
@@ -150,7 +168,7 @@ mod tests {
             ("version=1\ncluster.id=x\nnode.id=one", "node.id one"),
             ("version=1\ncluster.id=x\nnode.id=1\ndirectory.id=short", "directory.id short"),
         ] {
-            let told = MetaProperties::parse(text.as_bytes()).unwrap_err();
+            let told = MetaProperties::parse(text.as_bytes()).unwrap_err().to_string();
             assert!(told.contains(why), "{text:?}: {told}");
         }
     }

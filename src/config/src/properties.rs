@@ -1,11 +1,19 @@
 //! Java's `.properties` format (`java.util.Properties.load`).
 
-use corelog_base::file_text;
+use corelog_base::file_text::{self, EncodingError};
 use std::collections::BTreeMap;
 
+/// Why bytes are not a properties file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PropertiesError {
+    #[error(transparent)]
+    Encoding(#[from] EncodingError),
+    #[error("line {line}: malformed \\uxxxx escape")]
+    MalformedEscape { line: usize },
+}
+
 /// Reads a properties file. Later lines of a key win. UTF-8 where the bytes are that, else ISO-8859-1.
-/// The error names another encoding, or the line of a bad `\u` escape.
-pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+pub fn parse(bytes: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> {
     Ok(entries(bytes)?.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
@@ -20,12 +28,12 @@ pub(super) struct Entry {
     pub value: String,
 }
 
-/// All entries of a properties file in their order; errors as of [`parse`].
-pub(super) fn entries(bytes: &[u8]) -> Result<Vec<Entry>, String> {
+/// All entries of a properties file in their order.
+pub(super) fn entries(bytes: &[u8]) -> Result<Vec<Entry>, PropertiesError> {
     let text = file_text::decode(bytes)?;
     let entry = |(line, text): (usize, String)| {
         let (key, value) = split(&text);
-        let read = |part: &str| unescape(part).ok_or_else(|| format!("line {line}: malformed \\uxxxx escape"));
+        let read = |part: &str| unescape(part).ok_or(PropertiesError::MalformedEscape { line });
         Ok(Entry { line, key: read(key)?, value: read(value)? })
     };
     logical_lines(&text).into_iter().map(entry).collect()
@@ -166,7 +174,7 @@ mod tests {
         for bad in ["x=1\ny=\\u12", "x=1\ny=\\u12g4", "x=\\\n1\n", "# c\ny=\\u+123"] {
             let told = parse(bad.as_bytes());
             if bad.contains("\\u") {
-                assert_eq!(told.unwrap_err(), "line 2: malformed \\uxxxx escape", "{bad:?}");
+                assert_eq!(told.unwrap_err().to_string(), "line 2: malformed \\uxxxx escape", "{bad:?}");
             } else {
                 assert!(told.is_ok());
             }

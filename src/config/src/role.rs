@@ -5,7 +5,7 @@ use super::dynamic::Dynamic;
 use super::listeners::{self, Listeners, SecurityProtocol};
 use super::member::{self, BOOTSTRAP_SERVERS, LISTENER_NAMES, VOTERS};
 use super::settings::Settings;
-use super::{Config, load, rules};
+use super::{Config, ConfigError, load, rules};
 use std::collections::BTreeSet;
 
 const STANDALONE: &str = "corelog.standalone";
@@ -110,22 +110,24 @@ impl Config {
     }
 
     /// The same properties, for a node whose metadata log shows that it is part of a cluster.
-    pub fn into_combined(self) -> Result<Self, String> {
-        let rebuild = |settings| Self::from_settings(settings, self.properties_file.clone()).map_err(|e| e.join("\n"));
+    pub fn into_combined(self) -> Result<Self, ConfigError> {
+        let rebuild = |settings| {
+            Self::from_settings(settings, self.properties_file.clone()).map_err(|sentences| ConfigError { sentences })
+        };
         let mut settings = self.settings.clone();
         let of_standalone = rebuild(settings.clone())?.warnings;
-        settings.put(STANDALONE, "false")?;
-        load::restore_replicated_defaults(&mut settings)?;
+        settings.put(STANDALONE, "false").map_err(ConfigError::new)?;
+        load::restore_replicated_defaults(&mut settings).map_err(ConfigError::new)?;
         let combined = rebuild(settings)?;
         if let Some(why) = rules::loopback(&combined.settings, &combined.listeners).pop() {
-            return Err(why);
+            return Err(ConfigError::new(why));
         }
         let warnings = self.warnings.into_iter().filter(|warning| !of_standalone.contains(warning)).collect();
         Ok(Self { warnings, listeners: self.listeners, ..combined })
     }
 
     /// The configuration of a combined node's controller, as if that ran alone; `None` for other roles.
-    pub fn of_combined_controller(&self) -> Result<Option<Self>, String> {
+    pub fn of_combined_controller(&self) -> Result<Option<Self>, ConfigError> {
         if self.role != Role::Combined {
             return Ok(None);
         }
@@ -135,7 +137,8 @@ impl Config {
             role: Role::Controller,
             member: None,
             admin_listener: None,
-            connection_limits: ConnectionLimitSettings::read(&self.settings, Dynamic::NONE, &listeners)?,
+            connection_limits: ConnectionLimitSettings::read(&self.settings, Dynamic::NONE, &listeners)
+                .map_err(ConfigError::new)?,
             listeners,
             ..self.clone()
         }))

@@ -1,5 +1,6 @@
 //! The `ssl.*` and `sasl.*` keys as one listener, one SASL mechanism of a listener, or a client sees them.
 
+use super::ValueError;
 use super::dynamic::LiveSettings;
 use super::settings::Settings;
 use super::table::Table;
@@ -89,16 +90,20 @@ impl SecuritySettings {
     }
 
     /// A number; 0 where the key has no value.
-    pub fn number<T: std::str::FromStr + Default>(&self, key: &str) -> Result<T, String> {
-        let parse = |text: &str| text.parse().map_err(|_| self.invalid(key, "not a number in the allowed range"));
+    pub fn number<T: std::str::FromStr + Default>(&self, key: &str) -> Result<T, ValueError> {
+        let parse = |text: &str| text.parse().map_err(|_| self.value_error(key, "not a number in the allowed range"));
         self.text(key).map_or(Ok(T::default()), parse)
     }
 
     /// Kafka's sentence for a wrong value. Passwords and values of unknown keys are not shown.
     pub fn invalid(&self, key: &str, reason: impl std::fmt::Display) -> String {
+        self.value_error(key, reason).to_string()
+    }
+
+    fn value_error(&self, key: &str, reason: impl std::fmt::Display) -> ValueError {
         let is_secret = Table::broker().get(key).is_none_or(|known| known.sensitive());
         let value = if is_secret { "[hidden]" } else { self.text(key).unwrap_or_default() };
-        format!("Invalid value {value} for configuration {}: {reason}", self.name(key))
+        ValueError::Invalid { key: self.name(key).to_string(), value: value.into(), reason: reason.to_string() }
     }
 }
 

@@ -70,11 +70,11 @@ pub struct Settings {
 
 impl Settings {
     /// Types and checks `given`; the error holds one sentence for each wrong value.
-    pub fn new(given: &BTreeMap<String, String>) -> Result<Self, Vec<String>> {
+    pub(crate) fn new(given: &BTreeMap<String, String>) -> Result<Self, Vec<String>> {
         let mut errors = Vec::new();
         let known = Table::broker().keys().iter().map(|key| match given.get(key.name) {
             Some(text) => {
-                let value = key.parse(text).unwrap_or_else(|error| {
+                let value = key.parse(text).map_err(|error| error.to_string()).unwrap_or_else(|error| {
                     errors.push(error);
                     Value::Null
                 });
@@ -112,7 +112,7 @@ impl Settings {
     pub(super) fn put(&mut self, name: &str, text: &str) -> Result<(), String> {
         let at = Table::broker().index(name).ok_or_else(|| format!("Unknown configuration {name}"))?;
         let setting = &mut self.known[at];
-        setting.value = setting.key.parse(text)?;
+        setting.value = setting.key.parse(text).map_err(|error| error.to_string())?;
         setting.text = Some(text.to_owned());
         Ok(())
     }

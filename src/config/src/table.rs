@@ -33,16 +33,26 @@ pub struct KeyDef {
     pub treatment: Treatment,
 }
 
+/// Why a key cannot have a value, in Kafka's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    #[error("Configuration '{key}' values must not be empty.")]
+    EmptyElement { key: &'static str },
+    /// The `value` of a password is `[hidden]`.
+    #[error("Invalid value {value} for configuration {key}: {reason}")]
+    Invalid { key: String, value: String, reason: String },
+}
+
 impl KeyDef {
     /// Reads `text` as a value of this key. The error names the key, the value and what is allowed;
     /// a password's value is not shown.
-    pub fn parse(&self, text: &str) -> Result<Value, String> {
+    pub fn parse(&self, text: &str) -> Result<Value, ValueError> {
         if self.has_empty_element(text) {
-            return Err(format!("Configuration '{}' values must not be empty.", self.name));
+            return Err(ValueError::EmptyElement { key: self.name });
         }
         parse(self.kind, &self.valid, text).map_err(|reason| {
             let shown = if self.sensitive() { "[hidden]" } else { self.first_wrong(text) };
-            format!("Invalid value {shown} for configuration {}: {reason}", self.name)
+            ValueError::Invalid { key: self.name.into(), value: shown.into(), reason }
         })
     }
 
@@ -207,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_wrong_value_is_told_with_key_value_and_range_but_no_password() {
-        let told = Table::broker().get("num.partitions").unwrap().parse("0").unwrap_err();
+        let told = Table::broker().get("num.partitions").unwrap().parse("0").unwrap_err().to_string();
         assert_eq!(told, "Invalid value 0 for configuration num.partitions: Value must be at least 1");
         let key = KeyDef {
             name: "secret",
@@ -217,6 +227,6 @@ mod tests {
             rule: "",
             treatment: Treatment::Guard,
         };
-        assert!(!key.parse("").unwrap_err().contains("\"\""));
+        assert!(!key.parse("").unwrap_err().to_string().contains("\"\""));
     }
 }

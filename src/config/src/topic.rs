@@ -2,6 +2,7 @@
 
 mod tiered;
 
+use super::ValueError;
 use super::dynamic::Dynamic;
 use super::settings::Settings;
 use super::synonyms::{SYNONYMS, Synonym, of_broker_key};
@@ -114,7 +115,7 @@ struct DefaultRow {
 
 impl TopicDefaults {
     /// Takes the defaults out of the broker's settings at its start; the error is a sentence naming the broker key.
-    pub fn from_settings(settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn from_settings(settings: &Settings) -> Result<Self, String> {
         Self::in_force(settings, settings, Dynamic::NONE)
     }
 
@@ -160,7 +161,7 @@ fn default_row(key: &'static KeyDef, settings: &Settings, synonyms: Vec<Synonym>
     };
     let text = value.text();
     if let Some(text) = &text {
-        key.parse(text).map_err(|error| error.replace(key.name, name))?;
+        key.parse(text).map_err(|error| error.to_string().replace(key.name, name))?;
     }
     Ok(DefaultRow { text, value, synonyms })
 }
@@ -174,9 +175,26 @@ fn in_unit(topic_key: &str, value: &Value, unit: i64) -> Value {
     }
 }
 
-/// Checks all overrides of a topic, each by itself and together (`LogConfig.validate`). The error is Kafka's sentence
-/// for INVALID_CONFIG.
-pub fn validate(overrides: &[(&str, &str)], defaults: &TopicDefaults) -> Result<(), String> {
+/// Why a topic cannot have a configuration, in Kafka's words for INVALID_CONFIG.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TopicConfigError {
+    #[error("Unknown topic config name: {0}")]
+    UnknownKey(String),
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    #[error("conflict topic config setting min.compaction.lag.ms ({min_ms}) > max.compaction.lag.ms ({max_ms})")]
+    CompactionLag { min_ms: i64, max_ms: i64 },
+    #[error(
+        "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
+    )]
+    TieredStorageDisabled,
+    /// The topic has tiered storage already, and the change breaks one of Kafka's rules for it.
+    #[error("{reason}")]
+    TieredTopic { reason: String },
+}
+
+/// Checks all overrides of a topic, each by itself and together (`LogConfig.validate`).
+pub fn validate(overrides: &[(&str, &str)], defaults: &TopicDefaults) -> Result<(), TopicConfigError> {
     validate_change(&[], overrides, defaults)
 }
 
@@ -186,25 +204,28 @@ pub fn validate_change(
     old: &[(&str, &str)],
     overrides: &[(&str, &str)],
     defaults: &TopicDefaults,
-) -> Result<(), String> {
+) -> Result<(), TopicConfigError> {
     let is_tiered = tiered::is_enabled(&Resolved(&values(old.iter().copied(), defaults)));
     for (name, value) in overrides {
-        let key = Table::topic().get(name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
+        let key = Table::topic().get(name).ok_or_else(|| TopicConfigError::UnknownKey((*name).into()))?;
         let value = key.parse(value)?;
         if *name == "remote.storage.enable" && value == Value::Bool(true) && !is_tiered {
-            return Err("Tiered Storage functionality is disabled in the broker. \
-                        Topic cannot be configured with remote log storage."
-                .into());
+            return Err(TopicConfigError::TieredStorageDisabled);
         }
     }
     let config = resolve(overrides.iter().copied(), defaults);
     if config.min_compaction_lag_ms > config.max_compaction_lag_ms {
-        return Err(format!(
-            "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms ({})",
-            config.min_compaction_lag_ms, config.max_compaction_lag_ms
-        ));
+        return Err(TopicConfigError::CompactionLag {
+            min_ms: config.min_compaction_lag_ms,
+            max_ms: config.max_compaction_lag_ms,
+        });
     }
-    if is_tiered { tiered::check_change(&Resolved(&values(overrides.iter().copied(), defaults))) } else { Ok(()) }
+    if is_tiered {
+        tiered::check_change(&Resolved(&values(overrides.iter().copied(), defaults)))
+            .map_err(|reason| TopicConfigError::TieredTopic { reason })
+    } else {
+        Ok(())
+    }
 }
 
 /// The configuration of a topic with `overrides` over the broker's `defaults`. An override that is

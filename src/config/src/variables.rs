@@ -22,7 +22,7 @@ pub(super) fn read(outside: &Outside) -> Result<BTreeMap<String, String>, String
         let Some(value) = (outside.env)(variable).filter(|value| !value.is_empty()) else { continue };
         let invalid = |reason: String| format!("environment variable {variable}: {reason}");
         if variable == LEVEL {
-            parse_levels(&value).map_err(invalid)?;
+            parse_levels(&value).map_err(|error| invalid(error.to_string()))?;
         }
         given.insert(key.to_owned(), value);
         Settings::new(&given).map_err(|reasons| invalid(reasons.join("; ")))?;

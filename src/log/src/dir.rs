@@ -8,7 +8,7 @@ use super::health::DirHealth;
 use super::names::{self, DirKind};
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
-use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
+use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
 use corelog_ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,9 @@ pub enum LogDirError {
     /// There is no `meta.properties`.
     NotFormatted(PathBuf),
     /// `meta.properties` cannot be understood.
-    BadMetaProperties(PathBuf, String),
+    BadMetaProperties(PathBuf, MetaPropertiesError),
+    /// There is a `meta.properties`, which formatting never replaces.
+    AlreadyFormatted(PathBuf),
     /// The directory holds topics but no `meta.properties`: it is never formatted.
     HoldsTopics(PathBuf),
     /// The disk.
@@ -45,6 +47,9 @@ impl std::fmt::Display for LogDirError {
                 write!(f, "the log directory {} is not formatted: it has no {META_PROPERTIES}", path.display())
             }
             Self::BadMetaProperties(path, why) => write!(f, "{}: {why}", path.join(META_PROPERTIES).display()),
+            Self::AlreadyFormatted(path) => {
+                write!(f, "{}: the directory is already formatted", path.join(META_PROPERTIES).display())
+            }
             Self::HoldsTopics(path) => write!(
                 f,
                 "the log directory {} holds topic directories but no {META_PROPERTIES}; refusing to format it",
@@ -142,9 +147,7 @@ pub fn format(path: &Path, meta: &MetaProperties) -> Result<(), LogDirError> {
     fs::create_dir_all(path).map_err(io)?;
     match state_of(path).map_err(io)? {
         DirState::HoldsTopics => return Err(LogDirError::HoldsTopics(path.to_owned())),
-        DirState::Formatted => {
-            return Err(LogDirError::BadMetaProperties(path.to_owned(), "the directory is already formatted".into()));
-        }
+        DirState::Formatted => return Err(LogDirError::AlreadyFormatted(path.to_owned())),
         DirState::Empty | DirState::Unformatted => {}
     }
     fs::write_atomic(&path.join(META_PROPERTIES), meta.text().as_bytes()).map_err(io)

@@ -1,6 +1,6 @@
 //! What is known of features without asking anybody: the levels of each release, and what levels need.
 
-use super::features::Release;
+use super::features::{FeatureError, Release};
 use corelog_metadata::features::REGISTERED;
 use corelog_metadata::image::METADATA_VERSION;
 
@@ -37,22 +37,21 @@ pub fn requirements(feature: &str, level: i16) -> impl Iterator<Item = (&'static
 /// `feature=level`.
 ///
 /// # Errors
-/// A sentence: it is not written so.
-pub fn name_and_level(text: &str) -> Result<(&str, i16), String> {
-    let wrong = |why: &str| format!("Can't parse feature=level string {text}: {why}");
-    let (name, level) = text.split_once('=').ok_or_else(|| wrong("equals sign not found."))?;
+/// It is not written so.
+pub fn name_and_level(text: &str) -> Result<(&str, i16), FeatureError> {
+    let (name, level) = text.split_once('=').ok_or_else(|| FeatureError::NoEqualsSign(text.into()))?;
     let level = level.trim();
     match level.parse() {
         Ok(number) => Ok((name.trim(), number)),
-        Err(_) => Err(wrong(&format!("unable to parse {level} as a short."))),
+        Err(_) => Err(FeatureError::LevelNotANumber { text: text.into(), level: level.into() }),
     }
 }
 
 /// The levels of a release, the newest when none is named: a line for each feature (`version-mapping`).
 ///
 /// # Errors
-/// A sentence: there is no such release.
-pub fn mapping(release: Option<&str>) -> Result<String, String> {
+/// There is no such release.
+pub fn mapping(release: Option<&str>) -> Result<String, FeatureError> {
     let text = release.unwrap_or(Release::LATEST.name);
     let release = Release::by_name(text)?;
     let mut lines = format!("{METADATA_VERSION}={} ({text})\n", release.level);
@@ -63,18 +62,17 @@ pub fn mapping(release: Option<&str>) -> Result<String, String> {
 /// What a level needs, given as `feature=level` (`feature-dependencies`).
 ///
 /// # Errors
-/// A sentence: a feature or level that is not known.
-pub fn dependencies(asked: &str) -> Result<String, String> {
+/// A feature or level that is not known.
+pub fn dependencies(asked: &str) -> Result<String, FeatureError> {
     let (feature, level) = name_and_level(asked)?;
     if feature == METADATA_VERSION {
-        let unknown = || format!("Unknown metadata.version {level}");
-        let release = Release::by_level(level).ok_or_else(unknown)?;
+        let release = Release::by_level(level).ok_or(FeatureError::UnknownMetadataVersion(level))?;
         return Ok(format!("{feature}={level} ({}) has no dependencies.\n", release.name));
     }
     let known = REGISTERED.iter().find(|it| it.name == feature);
-    let known = known.ok_or_else(|| format!("Unknown feature: {feature}"))?;
+    let known = known.ok_or_else(|| FeatureError::Unknown(feature.into()))?;
     if !(known.min..=known.max).contains(&level) {
-        return Err(format!("No feature:{feature} with feature level {level}"));
+        return Err(FeatureError::UnknownLevel { name: known.name, level });
     }
     let needs = requirements(feature, level);
     let need = |(other, needed): (&str, i16)| {

@@ -10,6 +10,33 @@ use corelog_metadata::store::bootstrap_records;
 
 const METADATA_VERSION: &str = "metadata.version";
 
+/// What is wrong with a release, feature or level on a command line, in the words of Kafka's tools.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FeatureError {
+    #[error("Can't parse feature=level string {0}: equals sign not found.")]
+    NoEqualsSign(String),
+    #[error("Can't parse feature=level string {text}: unable to parse {level} as a short.")]
+    LevelNotANumber { text: String, level: String },
+    #[error("Unknown metadata.version '{0}'. Supported metadata.version are: {names}", names = NAMES.join(", "))]
+    UnknownRelease(String),
+    #[error("Unknown metadata.version {0}")]
+    UnknownMetadataVersion(i16),
+    /// Of `feature-dependencies`.
+    #[error("Unknown feature: {0}")]
+    Unknown(String),
+    /// Of `feature-dependencies`.
+    #[error("No feature:{name} with feature level {level}")]
+    UnknownLevel { name: &'static str, level: i16 },
+    /// Of `format`.
+    #[error("Unsupported feature: {0}. Supported features are: {names}", names = supported_names())]
+    Unsupported(String),
+    /// Of `format`.
+    #[error("Unsupported level {level} of feature {name}: it must be from {min} to {max}")]
+    UnsupportedLevel { name: &'static str, level: String, min: i16, max: i16 },
+    #[error("Feature {0} was given twice")]
+    GivenTwice(String),
+}
+
 /// A `metadata.version` and its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release {
@@ -47,14 +74,12 @@ impl Release {
     }
 
     /// By name: one of Kafka's, or a release such as `4.0` or `4.0.1`, which means the last of that release.
-    pub fn by_name(text: &str) -> Result<Self, String> {
+    pub fn by_name(text: &str) -> Result<Self, FeatureError> {
         let all = || (FIRST_LEVEL..).zip(NAMES).map(|(level, name)| Self { level, name });
         let short: Vec<&str> = text.split('.').take(2).collect();
         let prefix = format!("{}-", short.join("."));
         let found = all().find(|r| r.name == text).or_else(|| all().filter(|r| r.name.starts_with(&prefix)).last());
-        found.ok_or_else(|| {
-            format!("Unknown metadata.version '{text}'. Supported metadata.version are: {}", NAMES.join(", "))
-        })
+        found.ok_or_else(|| FeatureError::UnknownRelease(text.into()))
     }
 
     /// What a cluster of this release begins with; `features` in place of its own levels.
@@ -81,7 +106,7 @@ pub struct Features {
 
 impl Features {
     /// Reads and checks both flags.
-    pub fn read(release: Option<&str>, given: &[(String, String)]) -> Result<Self, String> {
+    pub fn read(release: Option<&str>, given: &[(String, String)]) -> Result<Self, FeatureError> {
         let mut read = Self {
             release: release.map_or(Ok(Release::LATEST), Release::by_name)?,
             kraft_version: None,
@@ -90,17 +115,17 @@ impl Features {
         for (name, text) in given {
             let feature = known(name)?;
             let level = text.trim().parse::<i16>().ok().filter(|n| (feature.min..=feature.max).contains(n));
-            let level = level.ok_or_else(|| {
-                format!(
-                    "Unsupported level {text} of feature {name}: it must be from {} to {}",
-                    feature.min, feature.max
-                )
+            let level = level.ok_or_else(|| FeatureError::UnsupportedLevel {
+                name: feature.name,
+                level: text.clone(),
+                min: feature.min,
+                max: feature.max,
             })?;
             match feature.name {
                 METADATA_VERSION => read.release = Release::by_level(level).unwrap_or(read.release),
                 "kraft.version" => read.kraft_version = Some(level),
                 _ if read.others.iter().any(|(other, _)| other == name) => {
-                    return Err(format!("Feature {name} was given twice"));
+                    return Err(FeatureError::GivenTwice(name.clone()));
                 }
                 _ => read.others.push((name.clone(), level)),
             }
@@ -117,11 +142,13 @@ impl Features {
     }
 }
 
-fn known(name: &str) -> Result<&'static SupportedFeature, String> {
-    REGISTERED.iter().find(|feature| feature.name == name).ok_or_else(|| {
-        let names: Vec<_> = REGISTERED.iter().map(|feature| feature.name).filter(|n| *n != METADATA_VERSION).collect();
-        format!("Unsupported feature: {name}. Supported features are: {}", names.join(", "))
-    })
+fn known(name: &str) -> Result<&'static SupportedFeature, FeatureError> {
+    REGISTERED.iter().find(|feature| feature.name == name).ok_or_else(|| FeatureError::Unsupported(name.into()))
+}
+
+fn supported_names() -> String {
+    let names: Vec<_> = REGISTERED.iter().map(|feature| feature.name).filter(|n| *n != METADATA_VERSION).collect();
+    names.join(", ")
 }
 
 #[cfg(test)]
@@ -144,7 +171,10 @@ mod tests {
             assert_eq!(Release::by_name(text).map(|r| r.level), Ok(level), "{text}");
         }
         for text in ["2.0", "4", "4.9", "", "x", "4.0-IV9"] {
-            assert!(Release::by_name(text).unwrap_err().contains("Supported metadata.version are: 3.3-IV3"), "{text}");
+            assert!(
+                Release::by_name(text).unwrap_err().to_string().contains("Supported metadata.version are: 3.3-IV3"),
+                "{text}"
+            );
         }
     }
 
@@ -178,9 +208,11 @@ mod tests {
         let features = read(&[("metadata.version", "25"), ("kraft.version", "1"), ("group.version", "1")]).unwrap();
         assert_eq!((features.release.name, features.kraft_version), ("4.0-IV3", Some(1)));
         assert_eq!(features.others, [("group.version".to_owned(), 1)]);
-        assert!(read(&[("foo.version", "1")]).unwrap_err().starts_with("Unsupported feature: foo.version."));
+        assert!(
+            read(&[("foo.version", "1")]).unwrap_err().to_string().starts_with("Unsupported feature: foo.version.")
+        );
         for level in ["9", "-1", "x", "99999"] {
-            assert!(read(&[("group.version", level)]).unwrap_err().contains("from 0 to 1"), "{level}");
+            assert!(read(&[("group.version", level)]).unwrap_err().to_string().contains("from 0 to 1"), "{level}");
         }
         assert!(read(&[("group.version", "0"), ("group.version", "1")]).is_err());
     }

@@ -21,9 +21,9 @@ pub use absent::MissingPartitions;
 pub use format::{FormatError, FormatRequest, Quorum, format, read_meta};
 pub use info::{Inspection, inspect};
 pub use known_dirs::{KNOWN_DIRS, KnownDirs};
-pub use metadata_info::MetadataInfo;
-pub use open::{Opened, open};
-pub use role::resolve_role;
+pub use metadata_info::{MetadataInfo, MetadataInfoError};
+pub use open::{OpenError, Opened, open};
+pub use role::{RoleError, resolve_role};
 
 use corelog_base::Uuid;
 use corelog_config::Config;

@@ -1,7 +1,7 @@
 //! A member's log directories against its cluster's metadata. Other brokers have copies, so what is missing starts empty.
 
 use super::absent::replicas_of;
-use super::takeover;
+use super::takeover::{self, StartRefusal};
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_config::Config;
 use corelog_log::dir::LogDir;
@@ -44,13 +44,22 @@ pub enum Checkpoints {
     MustBeWritten,
 }
 
-/// Prepares the directories for opening the replicas of `image`, which is up to date. Blocking.
-///
-/// # Errors
 /// Why this broker must not serve.
-pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Result<Checkpoints, String> {
+#[derive(Debug, thiserror::Error)]
+pub enum ReconcileError {
+    #[error(transparent)]
+    Refused(#[from] StartRefusal),
+    /// The cluster's `metadata.version` allows only one log directory.
+    #[error("{reason}")]
+    SeveralDirs { reason: String },
+    #[error("the stray log of {0} in log.dirs cannot be renamed: {1}")]
+    StrayLog(TopicPartition, #[source] io::Error),
+}
+
+/// Prepares the directories for opening the replicas of `image`, which is up to date. Blocking.
+pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Result<Checkpoints, ReconcileError> {
     takeover::check_acls(config, image)?.iter().for_each(|warning| tracing::warn!("{warning}"));
-    check_several_dirs(config.log_dirs.len(), image)?;
+    check_several_dirs(config.log_dirs.len(), image).map_err(|reason| ReconcileError::SeveralDirs { reason })?;
     let node = BrokerId(config.node.node_id);
     let assigned: BTreeMap<_, _> = replicas_of(image, node).map(|(id, name, _)| (name, id.topic_id)).collect();
     dirs.mark_damaged_logs();
@@ -63,7 +72,7 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     note_lost_logs(image, node, dirs, &suspects);
     for name in suspects {
         set_aside_if_stray(dirs, name, assigned.get(name).copied())
-            .map_err(|error| format!("the stray log of {name} in log.dirs cannot be renamed: {error}"))?;
+            .map_err(|error| ReconcileError::StrayLog(name.clone(), error))?;
     }
     let online = dirs.online_ids();
     let (mut offline, mut empty) = (HashSet::new(), 0);

@@ -1,13 +1,14 @@
 //! `corelog storage metadata-info`: how far a node's metadata log goes. It changes nothing, so the node may run.
 
-use super::format::{check_owner, read_meta};
+use super::format::{FormatError, check_owner, read_meta};
 use corelog_base::LeaderEpoch;
 use corelog_config::Config;
 use corelog_config::meta_properties::MetaProperties;
 use corelog_metadata::store::disk_marker::{self, Verdict};
-use corelog_metadata::store::{self, METADATA_PARTITION_DIR, Peeked, QuorumState};
+use corelog_metadata::store::{self, METADATA_PARTITION_DIR, Peeked, QuorumState, StoreError};
 use corelog_ring::fs;
 use std::fmt;
+use std::io;
 use std::path::PathBuf;
 
 /// A node's metadata log as it is on disk.
@@ -27,20 +28,36 @@ pub struct MetadataInfo {
     pub is_superseded: bool,
 }
 
+/// Why a node's metadata log cannot be described.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataInfoError {
+    /// `meta.properties` cannot be read, or is another node's.
+    #[error(transparent)]
+    Meta(#[from] FormatError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("There is no metadata log in {0}")]
+    NoLog(PathBuf),
+    /// It is unknown whether a process has locked this directory.
+    #[error("{0}: {1}")]
+    Lock(PathBuf, #[source] io::Error),
+}
+
 impl MetadataInfo {
-    /// The error is a sentence. Blocking.
-    pub fn read(config: &Config) -> Result<Self, String> {
+    /// Blocking.
+    pub fn read(config: &Config) -> Result<Self, MetadataInfoError> {
         let root = &config.metadata_log_dir;
         let dir = root.join(METADATA_PARTITION_DIR);
-        let meta = read_meta(root).map_err(|error| error.to_string())?;
-        check_owner(root, &meta, &meta.cluster_id, config.node.node_id)?;
-        let log = store::peek(root).map_err(|error| error.to_string())?;
-        let log = log.ok_or_else(|| format!("There is no metadata log in {}", root.display()))?;
+        let meta = read_meta(root)?;
+        check_owner(root, &meta, &meta.cluster_id, config.node.node_id).map_err(FormatError::Foreign)?;
+        let log = store::peek(root)?;
+        let log = log.ok_or_else(|| MetadataInfoError::NoLog(root.clone()))?;
         // A damaged file must not keep a survivor's log from being looked at.
         let stored = QuorumState::read(&dir).ok().flatten().map(|state| state.epoch);
         Ok(Self {
             quorum_epoch: log.log_end().epoch.max(stored.unwrap_or_default()),
-            is_running: fs::is_locked(&root.join(".lock")).map_err(|error| format!("{}: {error}", root.display()))?,
+            is_running: fs::is_locked(&root.join(".lock"))
+                .map_err(|error| MetadataInfoError::Lock(root.clone(), error))?,
             is_superseded: matches!(disk_marker::check(&dir, log.log_end().offset), Ok(Verdict::Superseded)),
             dir,
             meta,

@@ -1,8 +1,12 @@
 //! Opens a node's log directories at startup.
 
+mod error;
+
+pub use error::OpenError;
+
 use super::absent::{AbsentDirs, FoundDirs, format_command, is_in_use};
 use super::features::Release;
-use super::format::{FormatRequest, Quorum, check_owner, format, read_meta};
+use super::format::{FormatError, FormatRequest, Quorum, check_owner, format, read_meta};
 use super::known_dirs::{KNOWN_DIRS, KnownDirs, Standing};
 use super::pasted::{program, quoted};
 use super::role::has_other_voters;
@@ -42,9 +46,8 @@ pub struct Opened {
 
 /// Checks that the directories are formatted and this node's, and locks them. Without a properties file a node whose
 /// directories are all absent or empty is formatted first; with one, as in Kafka, the metadata log's must be formatted.
-/// Empty directories join it unless the metadata knows one that is not here: that one may only be unmounted. The error is a
-/// sentence. Blocking.
-pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, String> {
+/// Empty directories join it unless the metadata knows one that is not here: that one may only be unmounted. Blocking.
+pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, OpenError> {
     refuse_zookeeper(config)?;
     let mut look = Look::at(config)?;
     let mut formatted = Vec::new();
@@ -67,7 +70,7 @@ pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, String> {
     for (path, state) in away {
         offline.push(goes_offline(&path, &why_not_formatted(config, &path, state, &absent, &cluster_id)));
     }
-    let open = |path: &PathBuf| LogDir::open(path).map_err(|e| capital(&e.to_string()));
+    let open = |path: &PathBuf| LogDir::open(path).map_err(OpenError::LogDir);
     let metadata_dir = (!config.log_dirs.contains(&config.metadata_log_dir)).then(|| open(&config.metadata_log_dir));
     let mut opened = Vec::new();
     for path in config.log_dirs.iter().filter(|path| dirs.contains(path)) {
@@ -76,11 +79,11 @@ pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, String> {
             Err(LogDirError::Io(_, e)) if *path != config.metadata_log_dir => {
                 offline.push(goes_offline(path, &e.to_string()));
             }
-            Err(e) => return Err(capital(&e.to_string())),
+            Err(e) => return Err(OpenError::LogDir(e)),
         }
     }
     if opened.is_empty() {
-        return Err("None of the log directories can be used".into());
+        return Err(OpenError::NoUsableDir);
     }
     let metadata_dir = metadata_dir.transpose()?;
     // Now that the directories are locked. A node with one needs no note: without that one it does not start.
@@ -102,7 +105,7 @@ struct Look {
 }
 
 impl Look {
-    fn at(config: &Config) -> Result<Self, String> {
+    fn at(config: &Config) -> Result<Self, OpenError> {
         let mut look = Self::default();
         for path in all_dirs(config) {
             match readable_state(&path) {
@@ -110,7 +113,7 @@ impl Look {
                 Ok(state) => look.unformatted.push((path, state)),
                 // As in Kafka the others serve without it, but for the one with the metadata log.
                 Err(e) if path != config.metadata_log_dir => look.offline.push(goes_offline(&path, &e.to_string())),
-                Err(e) => return Err(format!("Log directory {}: {e}", path.display())),
+                Err(e) => return Err(OpenError::Io(path, e)),
             }
         }
         Ok(look)
@@ -169,40 +172,32 @@ fn zookeeper(config: &Config) -> Option<&str> {
 }
 
 /// A ZooKeeper-era file is good for directories that were taken over, and for nothing else.
-fn refuse_zookeeper(config: &Config) -> Result<(), String> {
+fn refuse_zookeeper(config: &Config) -> Result<(), OpenError> {
     let first = &config.metadata_log_dir;
     match zookeeper(config) {
         // An empty directory may become a new node's, by the command that the user is then told.
         Some(_) if config.properties_file.is_some() && matches!(dir::state_of(first), Ok(DirState::Empty)) => Ok(()),
-        Some(servers) if !fs::exists(&first.join(META_PROPERTIES)) => Err(format!(
-            "{ZOOKEEPER} is set to {servers}: corelog needs no ZooKeeper, and {} is not a KRaft node's directory. \
-             To take over a ZooKeeper-era node, first run: corelog takeover --check --config server.properties",
-            first.display()
-        )),
+        Some(servers) if !fs::exists(&first.join(META_PROPERTIES)) => {
+            Err(OpenError::ZooKeeper { servers: servers.into(), dir: first.clone() })
+        }
         _ => Ok(()),
     }
 }
 
 /// Formats a node without a metadata log, if that is allowed: nothing may say that there was one.
-fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<String>, String> {
+fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<String>, OpenError> {
     let first = &config.metadata_log_dir;
     if let Some((path, _)) = look.unformatted.iter().find(|(_, state)| *state == DirState::HoldsTopics) {
-        return Err(holds_topics(path));
+        return Err(OpenError::HoldsTopics { advice: holds_topics(path) });
     }
     if let Some(other) = look.formatted.first().or(look.offline.first()).filter(|_| !config.is_member()) {
-        return Err(format!(
-            "Log directory {}, which should hold the metadata log, is not formatted, but {} is in use: a disk is \
-             not mounted, or the order of log.dirs has changed (the first entry holds the metadata log, unless \
-             metadata.log.dir is set). Mount the disk, or restore the order. Nothing was changed",
-            first.display(),
-            other.display()
-        ));
+        return Err(OpenError::MetadataDirNotFormatted { dir: first.clone(), other: other.clone() });
     }
     for (path, state) in &look.unformatted {
         refuse_content(config, path, *state)?;
     }
     if config.properties_file.is_some() || config.role != Role::Standalone {
-        return Err(not_formatted(config, first, "exists, but"));
+        return Err(OpenError::NotFormatted { advice: not_formatted(config, first, "exists, but") });
     }
     let _locks = lock_all(&look.unformatted)?;
     let release = Release::LATEST;
@@ -218,21 +213,21 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
         bootstrap: release.bootstrap_records(&[]),
         ignore_formatted: false,
     };
-    format(&request, now).map_err(|e| e.to_string())
+    Ok(format(&request, now)?)
 }
 
 /// Lets empty directories join those that are formatted.
-fn join(config: &Config, unformatted: &[(PathBuf, DirState)], known: &mut KnownDirs) -> Result<Vec<String>, String> {
+fn join(config: &Config, unformatted: &[(PathBuf, DirState)], known: &mut KnownDirs) -> Result<Vec<String>, OpenError> {
     for (path, state) in unformatted {
         refuse_content(config, path, *state)?;
     }
     let _locks = lock_all(unformatted)?;
-    let of_cluster = read_meta(&config.metadata_log_dir).map_err(|e| e.to_string())?;
+    let of_cluster = read_meta(&config.metadata_log_dir)?;
     let mut lines = Vec::new();
     for (path, _) in unformatted {
         let id = random_uuid();
         let meta = MetaProperties { node_id: config.node.node_id, directory_id: Some(id), ..of_cluster.clone() };
-        dir::format(path, &meta).map_err(|e| capital(&e.to_string()))?;
+        dir::format(path, &meta).map_err(OpenError::LogDir)?;
         known.set(id, Standing::Used, Some(path));
         lines.push(format!("Formatting data directory {} for cluster {}.", path.display(), meta.cluster_id));
     }
@@ -240,24 +235,24 @@ fn join(config: &Config, unformatted: &[(PathBuf, DirState)], known: &mut KnownD
 }
 
 /// Held while formatting, so that two processes started at once do not format the same directory.
-fn lock_all(dirs: &[(PathBuf, DirState)]) -> Result<Vec<fs::Lock>, String> {
+fn lock_all(dirs: &[(PathBuf, DirState)]) -> Result<Vec<fs::Lock>, OpenError> {
     let lock = |(path, _): &(PathBuf, DirState)| {
         fs::create_dir_all(path).and_then(|()| fs::lock(&path.join(".lock"))).map_err(|e| match e.kind() {
-            std::io::ErrorKind::WouldBlock => format!("Log directory {} is in use by another process", path.display()),
-            _ => format!("Log directory {}: {e}", path.display()),
+            std::io::ErrorKind::WouldBlock => OpenError::InUse(path.clone()),
+            _ => OpenError::Io(path.clone(), e),
         })
     };
     dirs.iter().map(lock).collect()
 }
 
 /// That all are one cluster's and this node's, each with an id of its own. Gives the cluster's id, and theirs.
-fn check_owners(config: &Config, dirs: &[PathBuf]) -> Result<(String, Vec<Uuid>), String> {
+fn check_owners(config: &Config, dirs: &[PathBuf]) -> Result<(String, Vec<Uuid>), OpenError> {
     let mut cluster_id = None;
     let mut ids = Vec::new();
     for path in dirs {
-        let mut meta = read_meta(path).map_err(|e| e.to_string())?;
+        let mut meta = read_meta(path)?;
         let expected = cluster_id.get_or_insert_with(|| meta.cluster_id.clone());
-        check_owner(path, &meta, expected, config.node.node_id)?;
+        check_owner(path, &meta, expected, config.node.node_id).map_err(FormatError::Foreign)?;
         let id = match meta.directory_id {
             Some(id) => id,
             None => {
@@ -266,15 +261,12 @@ fn check_owners(config: &Config, dirs: &[PathBuf]) -> Result<(String, Vec<Uuid>)
                 meta.directory_id = Some(id);
                 let file = path.join(META_PROPERTIES);
                 let written = fs::write_atomic(&file, meta.text().as_bytes());
-                written.map_err(|e| format!("{}: {e}", file.display()))?;
+                written.map_err(|e| FormatError::Disk(file, e.into()))?;
                 id
             }
         };
         if ids.contains(&id) {
-            return Err(format!(
-                "Log directory {} has the same directory.id as another log directory: {id}",
-                path.display()
-            ));
+            return Err(OpenError::DuplicateDirectoryId(path.clone(), id));
         }
         ids.push(id);
     }
@@ -293,7 +285,7 @@ fn partitions_in(dirs: &[PathBuf]) -> HashSet<TopicPartition> {
 
 /// A node that has partitions has a metadata log. Where that one is gone, an empty one would know no topic: the next
 /// topics of their names would begin anew.
-fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&Peeked>) -> Result<(), String> {
+fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&Peeked>) -> Result<(), OpenError> {
     let first = &config.metadata_log_dir;
     let knows_something =
         |peeked: &Peeked| peeked.image().topic_count() > 0 || peeked.image().brokers().next().is_some();
@@ -307,13 +299,7 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
     }
     let elsewhere = dirs.iter().find(|path| *path != first && fs::exists(&path.join(METADATA_PARTITION_DIR)));
     if let Some(other) = elsewhere {
-        return Err(format!(
-            "There is no metadata log in {}, but there is one in {}: the order of log.dirs has changed. Restore \
-             the order, or set metadata.log.dir; by default the first entry holds the metadata log. Nothing was \
-             changed",
-            first.display(),
-            other.display()
-        ));
+        return Err(OpenError::MetadataElsewhere { dir: first.clone(), other: other.clone() });
     }
     match partitions_in(dirs).len() {
         0 => Ok(()),
@@ -321,21 +307,18 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
         _ if config.role == Role::Broker || (config.role.has_controller() && has_other_voters(config, metadata)) => {
             Ok(())
         }
-        count => Err(format!(
-            "The metadata log in {} is missing or empty, but the log directories hold {count} partitions, which \
-             cannot be served without it. Restore {METADATA_PARTITION_DIR}, or move the partition directories away \
-             to start with an empty node. Nothing was changed",
-            first.display()
-        )),
+        count => Err(OpenError::MetadataMissing { dir: first.clone(), partitions: count }),
     }
 }
 
 /// Only an empty directory is formatted by a start.
-fn refuse_content(config: &Config, path: &Path, state: DirState) -> Result<(), String> {
+fn refuse_content(config: &Config, path: &Path, state: DirState) -> Result<(), OpenError> {
     match state {
         DirState::Empty | DirState::Formatted => Ok(()),
-        DirState::HoldsTopics => Err(holds_topics(path)),
-        DirState::Unformatted => Err(not_formatted(config, path, "is not empty, but")),
+        DirState::HoldsTopics => Err(OpenError::HoldsTopics { advice: holds_topics(path) }),
+        DirState::Unformatted => {
+            Err(OpenError::NotFormatted { advice: not_formatted(config, path, "is not empty, but") })
+        }
     }
 }
 
@@ -408,12 +391,6 @@ fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
         "{told}{older} it with: {program} storage format{quorum} --cluster-id $({program} storage random-uuid) --config {}",
         quoted(&file.to_string_lossy())
     )
-}
-
-/// With a capital, as the other sentences begin.
-fn capital(text: &str) -> String {
-    let mut chars = text.chars();
-    chars.next().map_or(String::new(), |first| first.to_uppercase().chain(chars).collect())
 }
 
 #[cfg(test)]

@@ -1,13 +1,33 @@
 //! A node's role, checked against what its metadata log says about the cluster.
 
-use corelog_config::Config;
+use corelog_config::{Config, ConfigError};
 use corelog_metadata::store::{self, Peeked, StoreConfig};
+use std::path::PathBuf;
+
+/// Why the properties do not fit the cluster that the metadata log shows.
+#[derive(Debug, thiserror::Error)]
+pub enum RoleError {
+    /// They suit a standalone node only.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(
+        "controller.quorum.voters names the nodes {static_voters:?}, but node {own} has been the only voter: the new \
+         voters could overwrite its metadata. Name only this node, upgrade to kraft.version=1 and add the others with \
+         kafka-metadata-quorum.sh add-controller (docs/cluster/CONTROLLERS.md)"
+    )]
+    VotersAdded { static_voters: Vec<i32>, own: i32 },
+    #[error(
+        "the metadata log in {0} names no voters. Set controller.quorum.voters, and keep it until kraft.version is 1. \
+         A new controller that joins a quorum needs controller.quorum.bootstrap.servers instead"
+    )]
+    NoVoters(PathBuf),
+}
 
 /// The configuration to run with: a node whose properties name no other is not standalone if its metadata does. Blocking.
 ///
 /// # Errors
 /// Voters in the properties with which the quorum would lose its log, or never elect a leader.
-pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config, String> {
+pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config, RoleError> {
     let (own, given) = (config.node.node_id, StoreConfig::of(&config));
     let static_voters: Vec<i32> = given.static_voters.iter().map(|id| id.0).collect();
     let logged = metadata.map(Peeked::voters).unwrap_or_default();
@@ -22,18 +42,10 @@ pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config,
     let previous = if logged.is_empty() { store::stored_voters(&config.metadata_log_dir) } else { Vec::new() };
     // Empty new voters would be a majority, and could elect a leader without this node's log.
     if previous == [own] && static_voters.len() > 2 {
-        return Err(format!(
-            "controller.quorum.voters names the nodes {static_voters:?}, but node {own} has been the only voter: the new \
-             voters could overwrite its metadata. Name only this node, upgrade to kraft.version=1 and add the others with \
-             kafka-metadata-quorum.sh add-controller (docs/cluster/CONTROLLERS.md)"
-        ));
+        return Err(RoleError::VotersAdded { static_voters, own });
     }
     if has_no_voters && (previous == [own] || !given.joins_quorum) {
-        return Err(format!(
-            "the metadata log in {} names no voters. Set controller.quorum.voters, and keep it until kraft.version is 1. \
-             A new controller that joins a quorum needs controller.quorum.bootstrap.servers instead",
-            config.metadata_log_dir.display()
-        ));
+        return Err(RoleError::NoVoters(config.metadata_log_dir));
     }
     Ok(config)
 }

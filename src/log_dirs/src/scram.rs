@@ -9,21 +9,41 @@ use corelog_protocol::messages::UserScramCredentialRecord;
 /// The first metadata.version whose log may hold such records: 3.5-IV2.
 pub const METADATA_VERSION_MIN: i16 = 11;
 
+/// What is wrong with an `--add-scram` argument. It shows no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialError {
+    #[error("The add-scram mechanism {0} is not supported: SCRAM-SHA-256 and SCRAM-SHA-512 are")]
+    UnknownMechanism(String),
+    #[error("The add-scram settings must be written [name=alice,password=...]")]
+    Syntax,
+    #[error("The add-scram setting {0} is unknown or empty")]
+    UnknownSetting(String),
+    /// Holds the setting's name.
+    #[error("The add-scram {0} is not valid base64")]
+    NotBase64(String),
+    #[error("The add-scram iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {0}")]
+    Iterations(String),
+    #[error("You must supply 'name' to add-scram")]
+    NoName,
+    #[error("You must supply 'salt' with 'saltedpassword' to add-scram")]
+    NoSalt,
+    #[error("You must supply one of 'password' or 'saltedpassword' to add-scram")]
+    NotOnePassword,
+}
+
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`, or with `iterations`, `salt` and `saltedpassword` (both
-/// base64). `salt` is used where none is given. The error is a sentence that shows no secret.
-pub fn credential(mechanism: &str, settings: &str, salt: Vec<u8>) -> Result<MetadataRecord, String> {
-    let mechanism = Mechanism::named(mechanism).ok_or_else(|| {
-        format!("The add-scram mechanism {mechanism} is not supported: SCRAM-SHA-256 and SCRAM-SHA-512 are")
-    })?;
+/// base64). `salt` is used where none is given.
+pub fn credential(mechanism: &str, settings: &str, salt: Vec<u8>) -> Result<MetadataRecord, CredentialError> {
+    let mechanism = Mechanism::named(mechanism).ok_or_else(|| CredentialError::UnknownMechanism(mechanism.into()))?;
     let given = Given::read(settings)?;
-    let name = given.name.ok_or("You must supply 'name' to add-scram")?;
+    let name = given.name.ok_or(CredentialError::NoName)?;
     let salt = given.salt.unwrap_or(salt);
     let iterations = given.iterations.unwrap_or(ITERATIONS_MIN);
     let salted = match (given.password, given.salted_password) {
         (Some(password), None) => mechanism.salted(password.as_bytes(), &salt, iterations),
         (None, Some(salted)) if given.had_salt => salted,
-        (None, Some(_)) => return Err("You must supply 'salt' with 'saltedpassword' to add-scram".into()),
-        _ => return Err("You must supply one of 'password' or 'saltedpassword' to add-scram".into()),
+        (None, Some(_)) => return Err(CredentialError::NoSalt),
+        _ => return Err(CredentialError::NotOnePassword),
     };
     let record = UserScramCredentialRecord {
         name: name.into(),
@@ -47,16 +67,15 @@ struct Given {
 }
 
 impl Given {
-    fn read(settings: &str) -> Result<Self, String> {
-        const FORM: &str = "The add-scram settings must be written [name=alice,password=...]";
-        let inner = settings.trim().strip_prefix('[').and_then(|s| s.strip_suffix(']')).ok_or(FORM)?;
+    fn read(settings: &str) -> Result<Self, CredentialError> {
+        let inner =
+            settings.trim().strip_prefix('[').and_then(|s| s.strip_suffix(']')).ok_or(CredentialError::Syntax)?;
         let mut given = Self::default();
         for pair in inner.split(',') {
-            let (key, value) = pair.split_once('=').ok_or(FORM)?;
+            let (key, value) = pair.split_once('=').ok_or(CredentialError::Syntax)?;
             let value = value.trim();
             let value = value.strip_prefix('"').and_then(|v| v.strip_suffix('"')).unwrap_or(value);
-            let bytes =
-                || STANDARD.decode(value).map_err(|_| format!("The add-scram {} is not valid base64", key.trim()));
+            let bytes = || STANDARD.decode(value).map_err(|_| CredentialError::NotBase64(key.trim().into()));
             match key.trim() {
                 "name" if !value.is_empty() => given.name = Some(value.to_owned()),
                 "password" if !value.is_empty() => given.password = Some(value.to_owned()),
@@ -67,13 +86,9 @@ impl Given {
                 "saltedpassword" => given.salted_password = Some(bytes()?),
                 "iterations" => {
                     let n = value.parse().ok().filter(|n| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(n));
-                    given.iterations = Some(n.ok_or_else(|| {
-                        format!(
-                            "The add-scram iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}, not {value}"
-                        )
-                    })?);
+                    given.iterations = Some(n.ok_or_else(|| CredentialError::Iterations(value.into()))?);
                 }
-                other => return Err(format!("The add-scram setting {other} is unknown or empty")),
+                other => return Err(CredentialError::UnknownSetting(other.into())),
             }
         }
         Ok(given)
@@ -123,7 +138,7 @@ mod tests {
             ("SCRAM-SHA-256", "[name=a,password=secret,salt=%]", "base64"),
             ("SCRAM-SHA-256", "[name=a,password=secret,colour=red]", "colour"),
         ] {
-            let told = credential(mechanism, settings, vec![1]).unwrap_err();
+            let told = credential(mechanism, settings, vec![1]).unwrap_err().to_string();
             assert!(told.contains(why) && !told.contains("secret"), "{settings}: {told}");
         }
     }

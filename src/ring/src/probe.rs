@@ -35,25 +35,32 @@ pub struct Choice {
     pub fallback_reason: Option<String>,
 }
 
+/// Why corelog cannot run on this machine, and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProbeError {
+    #[error(
+        "the limit on open files is {0}, corelog needs at least {OPEN_FILES_MIN}: raise it (`ulimit -Hn`, LimitNOFILE= in \
+         systemd, --ulimit nofile=100000 with Docker, /etc/security/limits.d)"
+    )]
+    TooFewOpenFiles(u64),
+    #[error("corelog.io.backend is io_uring, but {reason}; or set it to auto to run on epoll")]
+    NoIoUring { reason: String },
+}
+
 /// Raises and checks the limit on open files, and chooses the backend: `wanted`, or else the best that works. The process's
 /// first choice is the one that its cores use.
-///
-/// # Errors
-/// One sentence that names the cause and the remedy.
-pub fn check(wanted: Option<Backend>) -> Result<(), String> {
+pub fn check(wanted: Option<Backend>) -> Result<(), ProbeError> {
     if sim::is_active() {
         return Ok(());
     }
     // Failing to raise it shows as a limit too low below.
     let open_files = limits::raise_open_files().or_else(|_| limits::open_files()).unwrap_or(0);
     if open_files < OPEN_FILES_MIN {
-        return Err(format!(
-            "the limit on open files is {open_files}, corelog needs at least {OPEN_FILES_MIN}: raise it (`ulimit -Hn`, LimitNOFILE= in systemd, --ulimit nofile=100000 with Docker, /etc/security/limits.d)"
-        ));
+        return Err(ProbeError::TooFewOpenFiles(open_files));
     }
     let choice = choose(wanted);
     if let (Some(Backend::IoUring), Some(reason)) = (wanted, &choice.fallback_reason) {
-        return Err(format!("corelog.io.backend is io_uring, but {reason}; or set it to auto to run on epoll"));
+        return Err(ProbeError::NoIoUring { reason: reason.clone() });
     }
     CHOSEN.get_or_init(|| choice);
     Ok(())
@@ -212,7 +219,7 @@ mod tests {
             assert_eq!(choose(None).backend, Backend::Epoll);
             check(Some(Backend::IoUring))
         });
-        let sentence = result.join().unwrap().unwrap_err();
+        let sentence = result.join().unwrap().unwrap_err().to_string();
         assert!(sentence.contains("seccomp"), "{sentence}");
     }
 

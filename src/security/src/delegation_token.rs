@@ -2,7 +2,7 @@
 
 use aws_lc_rs::hmac;
 use corelog_base::TimestampMs;
-use corelog_config::SecuritySettings;
+use corelog_config::{SecuritySettings, ValueError};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Str;
 use corelog_protocol::messages::DelegationTokenRecord;
@@ -26,7 +26,7 @@ pub struct TokenConfig {
 
 impl TokenConfig {
     /// `None` where tokens are disabled.
-    pub fn load(settings: &SecuritySettings) -> Result<Option<Self>, String> {
+    pub fn load(settings: &SecuritySettings) -> Result<Option<Self>, ValueError> {
         let Some(secret) = settings.text("delegation.token.secret.key") else { return Ok(None) };
         Ok(Some(Self {
             key: hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()),

@@ -1,6 +1,6 @@
 //! A blocking HTTP client for OAuth providers. Its TLS is configured by Kafka's `ssl.*` keys.
 
-use super::tls::TlsError;
+use super::tls::{ClientTlsError, TlsError};
 use corelog_config::SecuritySettings;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
 use ureq::{Agent, Error};
 
 /// A client for `url`; `timeout` bounds a whole request. It follows no redirect to another scheme and uses no proxy.
-pub fn agent(url: &str, tls: &SecuritySettings, timeout: Duration) -> Result<Agent, String> {
+pub fn agent(url: &str, tls: &SecuritySettings, timeout: Duration) -> Result<Agent, ClientTlsError> {
     let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
     let tls = is_https.then(|| super::tls::client_config(tls)).transpose()?;
     let config = Agent::config_builder()

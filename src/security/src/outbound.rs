@@ -1,8 +1,8 @@
 //! What a member presents and trusts when it connects to controllers and other brokers. As in Kafka, the keys are those
 //! of the listener that it connects to. Shared by all cores, which look here once per connection.
 
-use super::sasl_client::Login;
-use super::tls;
+use super::sasl_client::{Login, LoginConfigError};
+use super::tls::{self, ClientTlsError};
 use corelog_config::{Config, LiveSettings, SecurityProtocol, SecuritySettings};
 use rustls::ClientConfig;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
+
+/// Why this node could not connect to a listener of the other nodes.
+#[derive(Debug, thiserror::Error)]
+pub enum OutboundError {
+    #[error("connections to listener {listener}: {source}")]
+    Tls { listener: String, source: ClientTlsError },
+    #[error("connections to listener {listener} with {mechanism_key}={mechanism}: {source}")]
+    Login { listener: String, mechanism_key: &'static str, mechanism: String, source: LoginConfigError },
+    #[error("{BROKER_MECHANISM}={mechanism} must be in sasl.enabled.mechanisms of listener {listener}")]
+    MechanismNotEnabled { listener: String, mechanism: String },
+}
 
 /// The credentials for one listener of the other nodes; by default PLAINTEXT.
 #[derive(Default)]
@@ -28,15 +39,19 @@ impl Credentials {
         live: &LiveSettings,
         listener: &str,
         protocol: SecurityProtocol,
-        mechanism_key: &str,
-    ) -> Result<Arc<Self>, String> {
+        mechanism_key: &'static str,
+    ) -> Result<Arc<Self>, OutboundError> {
         let settings = SecuritySettings::of_live_listener(live, listener);
         let tls = protocol.uses_tls().then(|| tls::client_config(&settings)).transpose();
-        let tls = tls.map_err(|why| format!("connections to listener {listener}: {why}"))?;
+        let tls = tls.map_err(|source| OutboundError::Tls { listener: listener.into(), source })?;
         let mechanism = live.settings.text(mechanism_key).unwrap_or_default();
         let login = protocol.uses_sasl().then(|| Login::of_listener(mechanism, listener, &settings)).transpose();
-        let login = login
-            .map_err(|why| format!("connections to listener {listener} with {mechanism_key}={mechanism}: {why}"))?;
+        let login = login.map_err(|source| OutboundError::Login {
+            listener: listener.into(),
+            mechanism_key,
+            mechanism: mechanism.into(),
+            source,
+        })?;
         Ok(Arc::new(Self { tls: Mutex::new(tls), login: login.map(Arc::new), is_login_running: false.into() }))
     }
 
@@ -81,7 +96,7 @@ pub struct Outbound {
 
 impl Outbound {
     /// Reads stores and JAAS entries; nothing on a standalone node. The error names the key. Blocking.
-    pub fn load(config: &Config, live: &LiveSettings) -> Result<Self, String> {
+    pub fn load(config: &Config, live: &LiveSettings) -> Result<Self, OutboundError> {
         let Some((controller_listener, controller_protocol)) = config.controller_listener() else {
             return Ok(Self::default());
         };
@@ -94,9 +109,7 @@ impl Outbound {
         let mechanism = live.settings.text(BROKER_MECHANISM).unwrap_or_default();
         let enabled = SecuritySettings::of_live_listener(live, listener).list("sasl.enabled.mechanisms");
         if protocol.uses_sasl() && !enabled.iter().any(|name| name == mechanism) {
-            return Err(format!(
-                "{BROKER_MECHANISM}={mechanism} must be in sasl.enabled.mechanisms of listener {listener}"
-            ));
+            return Err(OutboundError::MechanismNotEnabled { listener: listener.clone(), mechanism: mechanism.into() });
         }
         let wanted = Self::controller_tls_settings(config, live);
         Ok(Self {
@@ -119,7 +132,7 @@ impl Outbound {
     }
 
     /// `None` where neither settings nor files have changed. After an error the old stores stay in use. Blocking.
-    pub fn reload_controller_tls(&self) -> Option<Result<(), String>> {
+    pub fn reload_controller_tls(&self) -> Option<Result<(), ClientTlsError>> {
         let mut tried = lock(&self.tried);
         let wanted = lock(&self.wanted).clone()?;
         let source = with_fingerprint(wanted);

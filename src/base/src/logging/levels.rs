@@ -50,6 +50,17 @@ const NAME_BYTES_MAX: usize = 100;
 /// One of [`LEVELS`] by logger.
 pub type LevelMap = BTreeMap<String, &'static str>;
 
+/// Why a logger cannot get a level.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LevelError {
+    #[error("{0:?} is not a logger; use root, corelog or a name such as corelog.network")]
+    UnknownLogger(String),
+    #[error("{0:?} is not a log level; use one of {levels}", levels = LEVELS.join(", "))]
+    UnknownLevel(String),
+    #[error("at most {OWN_LEVELS_MAX} loggers can have a level of their own")]
+    TooManyLoggers,
+}
+
 /// True for `root`, `corelog` and any module path below it.
 pub fn exists(logger: &str) -> bool {
     let is_module = |name: &str| !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
@@ -65,24 +76,24 @@ fn canonical(logger: &str) -> &str {
 ///
 /// # Errors
 /// What is wrong with the first bad entry.
-pub fn parse_levels(text: &str) -> Result<LevelMap, String> {
+pub fn parse_levels(text: &str) -> Result<LevelMap, LevelError> {
     let mut levels = LevelMap::new();
     for entry in text.split([',', '\n']).map(str::trim).filter(|entry| !entry.is_empty()) {
         let (logger, level) =
             entry.split_once('=').map_or((ROOT, entry), |(logger, level)| (logger.trim(), level.trim()));
         if !exists(logger) {
-            return Err(format!("{logger:?} is not a logger; use root, corelog or a name such as corelog.network"));
+            return Err(LevelError::UnknownLogger(logger.into()));
         }
         insert(&mut levels, canonical(logger), level)?;
     }
     Ok(levels)
 }
 
-fn insert(levels: &mut LevelMap, logger: &str, level: &str) -> Result<(), String> {
+fn insert(levels: &mut LevelMap, logger: &str, level: &str) -> Result<(), LevelError> {
     let known = LEVELS.into_iter().find(|known| known.eq_ignore_ascii_case(level));
-    let known = known.ok_or_else(|| format!("{level:?} is not a log level; use one of {}", LEVELS.join(", ")))?;
+    let known = known.ok_or_else(|| LevelError::UnknownLevel(level.into()))?;
     if levels.len() >= OWN_LEVELS_MAX && !levels.contains_key(logger) {
-        return Err(format!("at most {OWN_LEVELS_MAX} loggers can have a level of their own"));
+        return Err(LevelError::TooManyLoggers);
     }
     levels.insert(logger.to_owned(), known);
     Ok(())
@@ -98,7 +109,7 @@ pub(super) struct Levels {
 
 impl Levels {
     /// Returns the level that the logger has afterwards.
-    pub(super) fn change(&mut self, logger: &str, level: Option<&str>) -> Result<&'static str, String> {
+    pub(super) fn change(&mut self, logger: &str, level: Option<&str>) -> Result<&'static str, LevelError> {
         let logger = canonical(logger);
         self.live.remove(logger);
         // Kafka's API cannot delete the root's level, so setting the configured one ends the override.

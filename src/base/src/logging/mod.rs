@@ -8,7 +8,7 @@ mod line;
 mod names;
 mod repeats;
 
-pub use levels::{LEVELS, LevelMap, REQUEST, ROOT, exists, parse_levels};
+pub use levels::{LEVELS, LevelError, LevelMap, REQUEST, ROOT, exists, parse_levels};
 pub use line::Format;
 pub use names::stable_path;
 

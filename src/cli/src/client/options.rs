@@ -97,8 +97,11 @@ impl Options {
             request_timeout: ms("request.timeout.ms", 30_000)?,
             api_timeout: ms("default.api.timeout.ms", 60_000)?,
             retry_backoff: ms("retry.backoff.ms", 100)?,
-            tls: has_tls.then(|| tls::client_config(&settings)).transpose().map_err(ClientError::Config)?,
-            sasl: has_sasl.then(login).transpose().map_err(ClientError::Config)?,
+            tls: has_tls
+                .then(|| tls::client_config(&settings))
+                .transpose()
+                .map_err(|error| ClientError::Config(error.to_string()))?,
+            sasl: has_sasl.then(login).transpose().map_err(|error| ClientError::Config(error.to_string()))?,
         })
     }
 }

@@ -18,7 +18,8 @@ pub(super) fn authenticate(
     let now = clock::now();
     // A tool that has been running outlasts an outage of the KDC or the token endpoint.
     let unavailable = if login.has_had_credentials() { ClientError::Network } else { ClientError::Sasl };
-    let (mut exchange, mut message) = login.start(&connection.endpoint().host, now.wall).map_err(unavailable)?;
+    let (mut exchange, mut message) =
+        login.start(&connection.endpoint().host, now.wall).map_err(|error| unavailable(error.to_string()))?;
     // Waiting for them does not count against the broker.
     let until = until.plus(clock::mono().since(now.mono));
     loop {
@@ -26,7 +27,7 @@ pub(super) fn authenticate(
         let answer = connection.ask(&SaslAuthenticateRequest { auth_bytes: Bytes::from_owner(message) }, until)?;
         ClientError::check(answer.error_code, answer.error_message.as_deref())
             .map_err(|error| if error.is_retriable() { error } else { ClientError::Sasl(error.to_string()) })?;
-        match exchange.step(&answer.auth_bytes).map_err(ClientError::Sasl)? {
+        match exchange.step(&answer.auth_bytes).map_err(|error| ClientError::Sasl(error.to_string()))? {
             Some(next) => message = next,
             None => return Ok(reauthentication_time(sent_at, answer.session_lifetime_ms)),
         }

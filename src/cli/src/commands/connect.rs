@@ -135,7 +135,7 @@ impl Connect {
 pub fn load(path: &Path) -> Result<Properties, ToolError> {
     let told = |why: String| ToolError::Failed(format!("{}: {why}", path.display()));
     let bytes = fs::read(path).map_err(|e| told(e.to_string()))?;
-    properties::parse(&bytes).map_err(told)
+    properties::parse(&bytes).map_err(|error| told(error.to_string()))
 }
 
 /// Reads `User:alice` arguments.

@@ -51,7 +51,10 @@ pub fn examine_member(report: &mut Report, config: &Config) {
 fn stored_cluster_id(report: &mut Report, config: &Config) -> Option<String> {
     let file = config.metadata_log_dir.join("meta.properties");
     let (what, node_id) = (file.display().to_string(), config.node.node_id);
-    match fs::read(&file).map_err(|error| error.to_string()).and_then(|bytes| MetaProperties::parse(&bytes)) {
+    match fs::read(&file)
+        .map_err(|error| error.to_string())
+        .and_then(|bytes| MetaProperties::parse(&bytes).map_err(|error| error.to_string()))
+    {
         Ok(stored) if stored.node_id == node_id => return Some(stored.cluster_id),
         Ok(stored) => report.broken(AREA, &what, &format!("node.id={}", stored.node_id), &format!("node.id={node_id}")),
         Err(why) => report.broken(AREA, &what, &why, "corelog storage format, with the cluster's id"),
@@ -65,10 +68,14 @@ pub(super) fn connect(config: &Config, to: &ListenerConfig, mechanism_key: &str)
     let mechanism = settings.text(mechanism_key).unwrap_or("GSSAPI");
     let mut options = Options::of(&endpoint.to_string(), "corelog-doctor", &BTreeMap::new())?;
     if to.protocol.uses_tls() {
-        options.tls = Some(tls::client_config(&settings).map_err(ClientError::Config)?);
+        options.tls = Some(tls::client_config(&settings).map_err(|error| ClientError::Config(error.to_string()))?);
     }
     if to.protocol.uses_sasl() {
-        options.sasl = Some(Login::of_listener(mechanism, &to.name, &settings).map_err(ClientError::Config)?.into());
+        options.sasl = Some(
+            Login::of_listener(mechanism, &to.name, &settings)
+                .map_err(|error| ClientError::Config(error.to_string()))?
+                .into(),
+        );
     }
     Connection::open(&endpoint, &options, clock::mono().plus_ms(TIMEOUT_MS), false)
 }

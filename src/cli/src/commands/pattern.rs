@@ -35,7 +35,7 @@ impl Pattern {
     /// # Errors
     /// It backtracks too much.
     pub fn matches(&self, name: &str) -> Result<bool, String> {
-        self.0.matches(name)
+        self.0.matches(name).map_err(|error| error.to_string())
     }
 }
 

@@ -44,9 +44,12 @@ pub fn load(overrides: Vec<(String, String)>, outside: &Outside) -> Result<Confi
     };
     let mut keys = BTreeMap::new();
     if fs::exists(Path::new(MOUNTED_FILE)) {
-        keys = properties::parse(&read(Path::new(MOUNTED_FILE))?).map_err(|why| format!("{MOUNTED_FILE}: {why}"))?;
+        let bytes = read(Path::new(MOUNTED_FILE)).map_err(ConfigError::new)?;
+        keys = properties::parse(&bytes).map_err(|why| ConfigError::new(format!("{MOUNTED_FILE}: {why}")))?;
     }
-    let warnings = variables::translate(&environment()?, &variables::Host { read: &read, run: &run }, &mut keys)?;
+    let environment = environment().map_err(ConfigError::new)?;
+    let warnings = variables::translate(&environment, &variables::Host { read: &read, run: &run }, &mut keys)
+        .map_err(ConfigError::new)?;
     keys.extend(overrides);
     variables::add_defaults(&mut keys);
     let load = |defaults: &[&str]| {

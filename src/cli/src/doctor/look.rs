@@ -30,7 +30,7 @@ fn chosen(text: &str) -> &str {
 /// The kernel, io_uring, the clock, the cores.
 pub fn kernel(report: &mut Report, config: &Config, read: ReadFile) {
     let release = text(read, "/proc/sys/kernel/osrelease").unwrap_or_else(|| "unknown".into());
-    let checked = probe::check(config.io_backend);
+    let checked = probe::check(config.io_backend).map_err(|error| error.to_string());
     match &checked {
         Ok(()) => report.compare("kernel", "corelog runs here", "yes", "yes", true, ""),
         Err(why) => report.broken("kernel", "corelog runs here", "no", why),

@@ -26,23 +26,29 @@ pub struct Outcome {
 /// Runs a storage command; `load` reads a properties file. Blocking.
 pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, ConfigError>, now: TimestampMs) -> Outcome {
     let done = match command {
-        StorageCommand::VersionMapping(asked) => {
-            feature_levels::mapping(asked.release_version.as_deref()).map(|text| (text, true))
-        }
+        StorageCommand::VersionMapping(asked) => feature_levels::mapping(asked.release_version.as_deref())
+            .map_err(|error| error.to_string())
+            .map(|text| (text, true)),
         StorageCommand::FeatureDependencies(asked) => {
-            let found: Result<String, _> =
-                asked.feature.iter().map(|text| feature_levels::dependencies(text)).collect();
+            let found: Result<String, _> = asked
+                .feature
+                .iter()
+                .map(|text| feature_levels::dependencies(text).map_err(|error| error.to_string()))
+                .collect();
             found.map(|text| (text, true))
         }
         StorageCommand::RandomUuid => Ok((random_uuid().to_string(), true)),
         StorageCommand::Info(file) => load(&file.config).map(|config| info::info(&config)).map_err(|e| e.to_string()),
         StorageCommand::MetadataInfo(file) => load(&file.config)
             .map_err(|e| e.to_string())
-            .and_then(|config| MetadataInfo::read(&config))
+            .and_then(|config| MetadataInfo::read(&config).map_err(|error| error.to_string()))
             .map(|info| (info.to_string(), true)),
         StorageCommand::RecoverQuorum(arguments) => load(&arguments.config)
             .map_err(|e| e.to_string())
-            .and_then(|config| recover_quorum(&config, arguments.execute, Now { wall: now, mono: clock::mono() }))
+            .and_then(|config| {
+                recover_quorum(&config, arguments.execute, Now { wall: now, mono: clock::mono() })
+                    .map_err(|error| error.to_string())
+            })
             .map(|text| (text, true)),
         StorageCommand::Format(arguments) => load(&arguments.config)
             .map_err(|e| e.to_string())
@@ -56,7 +62,8 @@ pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, Conf
 }
 
 fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) -> Result<Vec<String>, String> {
-    let mut features = Features::read(arguments.release_version.as_deref(), &arguments.feature)?;
+    let mut features =
+        Features::read(arguments.release_version.as_deref(), &arguments.feature).map_err(|error| error.to_string())?;
     let quorum = quorum(arguments, config)?;
     check_kraft_version(&features, arguments, &quorum)?;
     let cluster_id = arguments.cluster_id.trim();
@@ -76,7 +83,10 @@ fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) ->
             ));
         }
         let (mechanism, settings) = argument.split_once('=').ok_or("add-scram must be written mechanism=[...]")?;
-        bootstrap.push(scram::credential(mechanism.trim(), settings, random_uuid().0.to_vec())?);
+        bootstrap.push(
+            scram::credential(mechanism.trim(), settings, random_uuid().0.to_vec())
+                .map_err(|error| error.to_string())?,
+        );
     }
     let request = FormatRequest {
         config,

@@ -82,7 +82,7 @@ pub fn run(
     let look = look::look(&subject.dirs, &mut Report::default());
     if look.dirs.iter().any(look::DirLook::is_zookeeper_era) {
         let configs = match (&arguments.topic_configs, arguments.no_topic_configs) {
-            (Some(path), _) => TopicConfigs::read(path)?,
+            (Some(path), _) => TopicConfigs::read(path).map_err(|error| error.to_string())?,
             (None, true) => TopicConfigs::default(),
             (None, false) => {
                 return Err("--topic-configs FILE is required, or --no-topic-configs if no topic has configuration \
@@ -91,7 +91,7 @@ pub fn run(
                     .into());
             }
         };
-        zookeeper::convert(config, &look, &configs, now, &mut report)?;
+        zookeeper::convert(config, &look, &configs, now, &mut report).map_err(|error| error.to_string())?;
     }
     report.done(format!("start the node with: corelog {}", file.display()));
     Ok(ended(report, "the directories are ready", ""))

@@ -76,7 +76,7 @@ fn acls_stop_a_start_before_anything_is_touched() {
     let dir = formatted(vec![acl()]);
     let clean = dir.path().join("data/.kafka_cleanshutdown");
     std::fs::write(&clean, "{\"version\":0,\"brokerEpoch\":7}").unwrap();
-    let told = open(&load(dir.path(), &[]).unwrap(), NOW).unwrap_err();
+    let told = open(&load(dir.path(), &[]).unwrap(), NOW).unwrap_err().to_string();
     assert!(told.contains("1 ACLs") && told.contains("corelog.takeover.unguarded.loopback"), "{told}");
     assert!(told.contains("authorizer.class.name"), "{told}");
     assert!(clean.exists(), "the next start must find the clean stop");
@@ -108,7 +108,7 @@ fn a_tiered_topic_stops_a_start_a_restart_and_the_check_in_every_spelling() {
         assert_eq!(check_restart(&config).is_err(), is_tiered, "{value:?}");
         let refusal = open(&config, NOW).err();
         assert_eq!(
-            refusal.is_some_and(|why| why.contains("topic t has remote.storage.enable")),
+            refusal.is_some_and(|why| why.to_string().contains("topic t has remote.storage.enable")),
             is_tiered,
             "{value:?}"
         );
@@ -176,7 +176,7 @@ fn a_check_tells_the_node_and_changes_nothing() {
     assert!(!other.clear && other.lines.iter().any(|line| line.contains("name different nodes: {1, 7}")));
     let guarded = takeover(dir.path(), &[("authorizer.class.name", "org.example.A")], &["--check"]).unwrap();
     assert!(!guarded.clear && guarded.lines[0].starts_with("AGAINST: authorizer.class.name is set"));
-    assert!(run(&arguments(&[]), &|_| load(dir.path(), &[]), NOW).unwrap_err().contains("--config"));
+    assert!(run(&arguments(&[]), &|_| load(dir.path(), &[]), NOW).unwrap_err().to_string().contains("--config"));
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn of_zookeepers_time(partitions: &[&str]) -> tempfile::TempDir {
 fn a_zookeeper_era_node_is_refused_until_it_is_taken_over() {
     let dir = of_zookeepers_time(&["a-0", "a-1", "b-0", "__consumer_offsets-0"]);
     let zookeeper = [("zookeeper.connect", "zk:2181")];
-    let told = open(&load(dir.path(), &zookeeper).unwrap(), NOW).unwrap_err();
+    let told = open(&load(dir.path(), &zookeeper).unwrap(), NOW).unwrap_err().to_string();
     assert!(told.contains("corelog takeover"), "{told}");
     let check = takeover(dir.path(), &zookeeper, &["--check"]).unwrap();
     assert!(check.clear, "{:?}", check.lines);

@@ -75,8 +75,8 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: Some(message.into()) }
+    fn new(code: ErrorCode, message: impl ToString) -> Self {
+        Self { code, message: Some(message.to_string()) }
     }
 
     fn too_many_records() -> Self {

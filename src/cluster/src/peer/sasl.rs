@@ -8,7 +8,7 @@ use corelog_protocol::ApiKey;
 use corelog_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use corelog_ring::{clock, runtime};
 use corelog_security::outbound::Credentials;
-use corelog_security::sasl_client::reauthentication_time;
+use corelog_security::sasl_client::{LoginError, reauthentication_time};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ async fn handshake(link: &mut Link, mechanism: &str) -> Result<(), Cause> {
 /// SCRAM hashes for milliseconds, Kerberos and OAuth wait for servers.
 async fn off_core<T: Send + 'static>(
     credentials: &Arc<Credentials>,
-    step: impl FnOnce() -> Result<T, String> + Send + 'static,
+    step: impl FnOnce() -> Result<T, LoginError> + Send + 'static,
 ) -> Result<T, Cause> {
     loop {
         let Some(turn) = credentials.try_login_turn() else {
@@ -71,6 +71,6 @@ async fn off_core<T: Send + 'static>(
             let _turn = turn;
             step()
         });
-        return outcome.await.map_err(Cause::Authentication);
+        return outcome.await.map_err(|error| Cause::Authentication(error.to_string()));
     }
 }

@@ -12,6 +12,7 @@ use corelog_metadata::store::{ObservedLog, SnapshotFile, SnapshotId, StoreError,
 use corelog_protocol::ApiKey;
 use corelog_ring::{clock, fs, runtime};
 use futures_lite::future::{or, poll_once};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,6 +42,27 @@ pub trait QuorumHost {
     fn random(&self) -> u64;
 }
 
+/// Why a broker cannot go on following the quorum.
+#[derive(Debug, thiserror::Error)]
+pub enum ObserverError {
+    /// The configured controller has another `cluster.id`.
+    #[error("{reason}")]
+    WrongCluster { reason: String },
+    #[error(
+        "{conflict}. The quorum was recovered from a shorter metadata log than this broker's. To give up the changes \
+         that only this broker has, remove {dir}; read \"A majority of voters is lost\" in docs/cluster/CONTROLLERS.md \
+         first"
+    )]
+    QuorumRecovered { conflict: String, dir: PathBuf },
+    #[error("{0}. The cluster's metadata.version may be newer than this corelog")]
+    UnknownContent(#[source] StoreError),
+    #[error(transparent)]
+    Store(StoreError),
+    /// For an error of the log that names no file.
+    #[error("{0}: {1}")]
+    StoreIn(PathBuf, #[source] StoreError),
+}
+
 /// See the module.
 pub struct Driver<H> {
     host: Rc<H>,
@@ -58,8 +80,8 @@ pub struct Driver<H> {
 }
 
 impl<H: QuorumHost> Driver<H> {
-    /// Follows the quorum until the host closes, then closes the log. The error says why the node cannot go on.
-    pub async fn run(host: Rc<H>, config: ObserverConfig, mut log: ObservedLog) -> Result<(), String> {
+    /// Follows the quorum until the host closes, then closes the log.
+    pub async fn run(host: Rc<H>, config: ObserverConfig, mut log: ObservedLog) -> Result<(), ObserverError> {
         let backoff_min = config.member.quorum_retry_backoff.max(Duration::from_millis(1));
         let observer = Observer::new(config, log.end().epoch);
         let mut driver = Self {
@@ -87,7 +109,7 @@ impl<H: QuorumHost> Driver<H> {
             task.await;
         }
         let epoch = driver.observer.epoch();
-        runtime::blocking(move || log.close(epoch)).await.map_err(|error| error.to_string())
+        runtime::blocking(move || log.close(epoch)).await.map_err(ObserverError::Store)
     }
 
     async fn exchange(&mut self, log: &ObservedLog) -> Result<Action, PeerError> {
@@ -112,7 +134,7 @@ impl<H: QuorumHost> Driver<H> {
     }
 
     /// While the disk holds up the observer, the host has no leader. So it sends no heartbeats, and its leaderships move.
-    async fn perform_watched(&mut self, action: Action, log: ObservedLog) -> Result<ObservedLog, String> {
+    async fn perform_watched(&mut self, action: Action, log: ObservedLog) -> Result<ObservedLog, ObserverError> {
         let (host, dir) = (self.host.clone(), log.dir().to_owned());
         let deadline = clock::mono().plus(self.observer.config().member.quorum_request_timeout);
         // A broker that is catching up leads nothing, and has to register meanwhile.
@@ -136,7 +158,7 @@ impl<H: QuorumHost> Driver<H> {
         outcome
     }
 
-    async fn perform(&mut self, action: Action, mut log: ObservedLog) -> Result<ObservedLog, String> {
+    async fn perform(&mut self, action: Action, mut log: ObservedLog) -> Result<ObservedLog, ObserverError> {
         let (now, dir) = (clock::now(), log.dir().to_owned());
         // Until then the leader may turn out to have another log.
         let is_following = matches!(action, Action::Append { .. }) || log.end().offset == Offset::ZERO;
@@ -186,15 +208,15 @@ impl<H: QuorumHost> Driver<H> {
                 self.retry(&log, &self.wrong_cluster(&log));
                 Ok(log)
             }
-            Action::WrongCluster => return Err(self.wrong_cluster(&log)),
+            Action::WrongCluster => return Err(ObserverError::WrongCluster { reason: self.wrong_cluster(&log) }),
         };
         if is_following {
             self.announce_leader();
         }
         done.map_err(|error| match error {
-            StoreError::Content(_) => format!("{error}. The cluster's metadata.version may be newer than this corelog"),
-            StoreError::Io(..) | StoreError::Damaged(..) => error.to_string(),
-            _ => format!("{}: {error}", dir.display()),
+            StoreError::Content(_) => ObserverError::UnknownContent(error),
+            StoreError::Io(..) | StoreError::Damaged(..) => ObserverError::Store(error),
+            _ => ObserverError::StoreIn(dir, error),
         })
     }
 
@@ -213,14 +235,10 @@ impl<H: QuorumHost> Driver<H> {
 
     /// The leader's log contradicts committed records of this one. The rest of the quorum may still have them, unless it
     /// was recovered: then only the operator can decide, and the error ends the broker.
-    fn refuse_leader(&mut self, log: &ObservedLog, conflict: &str) -> Result<(), String> {
+    fn refuse_leader(&mut self, log: &ObservedLog, conflict: &str) -> Result<(), ObserverError> {
         let dir = log.dir().display();
         if is_recovered_since(log.end().epoch, self.observer.epoch()) {
-            return Err(format!(
-                "{conflict}. The quorum was recovered from a shorter metadata log than this broker's. To give up the \
-                 changes that only this broker has, remove {dir}; read \"A majority of voters is lost\" in \
-                 docs/cluster/CONTROLLERS.md first"
-            ));
+            return Err(ObserverError::QuorumRecovered { conflict: conflict.into(), dir: log.dir().to_owned() });
         }
         let why = format!(
             "{conflict}: {} has lost metadata or was formatted again. Restore the controllers, or remove {dir} to accept \

@@ -8,7 +8,7 @@ mod observer;
 mod quorum;
 mod replica;
 
-pub use driver::{Driver, QuorumHost};
+pub use driver::{Driver, ObserverError, QuorumHost};
 pub use observer::ObserverConfig;
 pub use quorum::{Quorum, QuorumConfig, QuorumStatus};
-pub use replica::{Endpoint, RECOVERY_EPOCH_STEP, ReplicaKey, Voter};
+pub use replica::{Endpoint, RECOVERY_EPOCH_STEP, ReplicaKey, UpgradeError, Voter};

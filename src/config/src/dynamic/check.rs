@@ -1,6 +1,7 @@
 //! Validates dynamic changes of the broker configuration (`DynamicBrokerConfig.validate`).
 
 use super::{Dynamic, LiveSettings, Map, keys, overlaid};
+use crate::ConfigError;
 use crate::broker::Config;
 use crate::connection_limits::ConnectionLimitSettings;
 use crate::consistency::{Contradictions, local_retention};
@@ -9,8 +10,15 @@ use crate::settings::Settings;
 use crate::table::{Table, Treatment};
 
 /// Checks `changed`, all that would be set for this broker (`for_all` false) or for all brokers; `live` is what holds
-/// now. The error is a sentence for INVALID_REQUEST.
-pub fn check_change(config: &Config, live: &LiveSettings, changed: &Map, for_all: bool) -> Result<(), String> {
+/// now. The error is for INVALID_REQUEST.
+pub fn check_change(config: &Config, live: &LiveSettings, changed: &Map, for_all: bool) -> Result<(), ConfigError> {
+    check_keys(config, changed, for_all)
+        .and_then(|()| check_outcome(config, live, changed, for_all))
+        .map_err(ConfigError::new)
+}
+
+/// Checks each key by itself.
+fn check_keys(config: &Config, changed: &Map, for_all: bool) -> Result<(), String> {
     none_of(changed, keys::not_dynamic, "Cannot update these configs dynamically")?;
     let prefix = "These security configs can be dynamically updated only per-listener using the listener prefix";
     none_of(changed, keys::needs_listener, prefix)?;
@@ -24,6 +32,11 @@ pub fn check_change(config: &Config, live: &LiveSettings, changed: &Map, for_all
     for (name, text) in changed {
         may_act_on(config, name, text)?;
     }
+    Ok(())
+}
+
+/// Checks the settings that would be in force after the change.
+fn check_outcome(config: &Config, live: &LiveSettings, changed: &Map, for_all: bool) -> Result<(), String> {
     let dynamic =
         if for_all { Dynamic { own: &live.own, all: changed } } else { Dynamic { own: changed, all: &live.all } };
     let new = overlaid(&config.settings, dynamic);

@@ -166,7 +166,8 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Value, String> {
         return parse_value(ConfigType::Long, &Valid::Range { min: 0, max: None, or: None }, text)
             .map_err(|reason| format!("Invalid value {text} for configuration {name}: {reason}"));
     }
-    definition(name).map_or_else(|| Ok(Value::Text(text.to_owned())), |key| key.parse(text))
+    definition(name)
+        .map_or_else(|| Ok(Value::Text(text.to_owned())), |key| key.parse(text).map_err(|error| error.to_string()))
 }
 
 #[cfg(test)]

@@ -181,7 +181,9 @@ fn rows_of_a_topic_are_kafkas() {
 #[test]
 fn a_change_is_checked_as_kafka_checks_it() {
     let (config, live) = live(&[("log.dirs", "/a,/b")], &[], &[]);
-    let check = |pairs: &[(&str, &str)], for_all| check_change(&config, &live, &map(pairs), for_all);
+    let check = |pairs: &[(&str, &str)], for_all| {
+        check_change(&config, &live, &map(pairs), for_all).map_err(|error| error.to_string())
+    };
     let level = "Cannot update these configs at default cluster level, broker id must be specified";
     let prefix = "These security configs can be dynamically updated only per-listener using the listener prefix";
     let threads = "Dynamic thread count update validation failed for";

@@ -98,7 +98,7 @@ fn overrides_are_validated_in_kafkas_words() {
         ("foo.bar", "1", "Unknown topic config name: foo.bar"),
     ];
     let defaults = defaults(&[]);
-    let check = |pairs: &[(&str, &str)]| validate(pairs, &defaults);
+    let check = |pairs: &[(&str, &str)]| validate(pairs, &defaults).map_err(|error| error.to_string());
     for (name, value, told) in table {
         assert_eq!(check(&[(name, value)]), Err(told.into()));
     }

@@ -85,7 +85,7 @@ impl Filter<'_> {
     ///
     /// # Errors
     /// What is wrong with the batch's records, as a sentence.
-    pub fn batch(
+    pub(crate) fn batch(
         &self,
         batch: &BatchView<'_>,
         transactions: &mut Transactions,

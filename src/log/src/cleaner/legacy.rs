@@ -11,7 +11,7 @@ impl Filter<'_> {
     ///
     /// # Errors
     /// What is wrong with the entry's records, as a sentence.
-    pub fn legacy(
+    pub(crate) fn legacy(
         &self,
         view: &LegacyView<'_>,
         keep_tombstones: bool,
@@ -45,7 +45,7 @@ impl Filter<'_> {
 }
 
 /// Puts the keys of an entry's records at `from` and after into the map; false when it is full.
-pub fn map_legacy(
+pub(crate) fn map_legacy(
     view: &LegacyView<'_>,
     from: Offset,
     map: &mut OffsetMap,

@@ -11,7 +11,7 @@ fn a_directory_is_formatted_once_locked_and_read_back() {
     let path = dir.path().join("data");
     assert!(matches!(LogDir::open(&path), Err(LogDirError::NotFormatted(_))));
     format(&path, &meta()).unwrap();
-    assert!(matches!(format(&path, &meta()), Err(LogDirError::BadMetaProperties(..))));
+    assert!(matches!(format(&path, &meta()), Err(LogDirError::AlreadyFormatted(_))));
     let open = LogDir::open(&path).unwrap();
     assert_eq!(open.meta(), &meta());
     assert!(!open.was_clean());

@@ -37,13 +37,15 @@ fn without_a_file_absent_and_empty_directories_are_formatted_alike() {
 #[test]
 fn with_a_file_unformatted_directories_are_refused_and_the_command_is_named() {
     let dir = scratch();
-    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err().to_string();
     for word in [" storage format --standalone", "/a", "does not exist", "server.properties", "random-uuid"] {
         assert!(told.contains(word), "{told}");
     }
     assert!(!dir.path().join("a").exists());
     std::fs::create_dir(dir.path().join("a")).unwrap();
-    assert!(open(&node(dir.path(), &["a"], true), NOW).unwrap_err().contains("exists, but is not formatted"));
+    assert!(
+        open(&node(dir.path(), &["a"], true), NOW).unwrap_err().to_string().contains("exists, but is not formatted")
+    );
 }
 
 #[test]
@@ -63,10 +65,10 @@ fn a_lost_metadata_log_is_not_begun_anew_beside_old_data() {
     let dir = scratch();
     drop(open(&node(dir.path(), &["a", "b"], false), NOW).unwrap());
     std::fs::remove_dir_all(dir.path().join("a")).unwrap();
-    let told = open(&node(dir.path(), &["a", "b"], false), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["a", "b"], false), NOW).unwrap_err().to_string();
     assert!(told.contains("metadata log") && told.contains("not mounted"), "{told}");
     assert!(!dir.path().join("a").exists());
-    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err().to_string();
     assert!(told.contains("not mounted") && !told.contains("random-uuid"), "{told}");
 }
 
@@ -126,10 +128,10 @@ fn a_directory_that_the_metadata_misses_may_be_unmounted_and_is_not_formatted() 
 fn partitions_without_their_metadata_log_stop_the_start() {
     let dir = used();
     std::fs::rename(dir.path().join("a/__cluster_metadata-0"), dir.path().join("kept")).unwrap();
-    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["a", "b"], true), NOW).unwrap_err().to_string();
     assert!(told.contains("2 partitions") && told.contains("__cluster_metadata-0"), "{told}");
     std::fs::rename(dir.path().join("kept"), dir.path().join("a/__cluster_metadata-0")).unwrap();
-    let told = open(&node(dir.path(), &["b", "a"], true), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["b", "a"], true), NOW).unwrap_err().to_string();
     assert!(told.contains("the order of log.dirs has changed"), "{told}");
     assert!(open(&node(dir.path(), &["a", "b"], true), NOW).is_ok());
 }
@@ -140,7 +142,7 @@ fn directories_with_something_in_them_are_never_formatted() {
         for with_file in [false, true] {
             let dir = scratch();
             std::fs::create_dir_all(dir.path().join("a").join(inside)).unwrap();
-            let told = open(&node(dir.path(), &["a"], with_file), NOW).unwrap_err();
+            let told = open(&node(dir.path(), &["a"], with_file), NOW).unwrap_err().to_string();
             assert!(told.contains(why) && told.contains("meta.properties"), "{told}");
             assert!(!dir.path().join("a/meta.properties").exists());
         }
@@ -152,11 +154,11 @@ fn foreign_directories_are_refused() {
     let dir = scratch();
     drop(open(&node(dir.path(), &["a"], false), NOW).unwrap());
     drop(open(&node(dir.path(), &["b"], false), NOW).unwrap());
-    let told = open(&node(dir.path(), &["a", "b"], false), NOW).unwrap_err();
+    let told = open(&node(dir.path(), &["a", "b"], false), NOW).unwrap_err().to_string();
     assert!(told.starts_with("Invalid cluster.id in: "), "{told}");
     let path = dir.path().join("a");
     let config = Config::from_overrides(&[("log.dirs", path.to_str().unwrap()), ("node.id", "2")]).unwrap();
-    assert!(open(&config, NOW).unwrap_err().starts_with("Stored node id 1 doesn't match"));
+    assert!(open(&config, NOW).unwrap_err().to_string().starts_with("Stored node id 1 doesn't match"));
 }
 
 #[test]
@@ -164,7 +166,7 @@ fn a_directory_in_use_is_refused() {
     let dir = scratch();
     let config = node(dir.path(), &["a"], false);
     let held = open(&config, NOW).unwrap();
-    let told = open(&config, NOW).unwrap_err();
+    let told = open(&config, NOW).unwrap_err().to_string();
     assert!(told.contains("in use by another process"), "{told}");
     drop(held);
     assert!(open(&config, NOW).is_ok());

@@ -5,10 +5,27 @@ use super::report::Report;
 use crate::{member, resolve_role, tiered};
 use corelog_config::{Config, Role, STANDARD_AUTHORIZER};
 use corelog_metadata::image::MetadataImage;
-use corelog_metadata::store::{self, Peeked};
+use corelog_metadata::store::{self, Peeked, StoreError};
 
 /// Lets a node be looked into by this machine alone; the listeners are checked with the configuration.
 const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
+
+/// Why a node must not start with its configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum StartRefusal {
+    #[error(transparent)]
+    Metadata(StoreError),
+    /// A member's metadata log cannot be read, and may only be a copy.
+    #[error("{advice}")]
+    MemberMetadata { advice: String },
+    #[error("{reason}")]
+    TieredTopic { reason: String },
+    #[error("{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be inspected from this machine only")]
+    UnenforcedAcls { reason: String },
+    /// Key stores or login settings cannot be used.
+    #[error("{}", objections.join("\n"))]
+    Security { objections: Vec<String> },
+}
 
 /// What is wrong with serving `image` without an authorizer, if anything.
 pub fn unenforced_acls(image: &MetadataImage) -> Option<String> {
@@ -27,26 +44,30 @@ pub fn unenforced_acls(image: &MetadataImage) -> Option<String> {
 ///
 /// # Errors
 /// Why it must not start.
-pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), String> {
+pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), StartRefusal> {
     let peeked = store::peek(&config.metadata_log_dir);
     if config.is_member() {
         // Its copy may be old: ACLs are checked when it has caught up.
-        return Ok((Vec::new(), peeked.map_err(|error| member::unusable_metadata(config, &error))?));
+        return Ok((
+            Vec::new(),
+            peeked
+                .map_err(|error| StartRefusal::MemberMetadata { advice: member::unusable_metadata(config, &error) })?,
+        ));
     }
-    let peeked = peeked.map_err(|error| error.to_string())?;
+    let peeked = peeked.map_err(StartRefusal::Metadata)?;
     // The metadata may show that the node belongs to a cluster, where only its own replicas count.
     let is_standalone = || resolve_role(config.clone(), peeked.as_ref()).is_ok_and(|it| it.role == Role::Standalone);
-    if let Some(Err(why)) = peeked.as_ref().map(|peeked| tiered::check_standalone(peeked.image()))
+    if let Some(Err(reason)) = peeked.as_ref().map(|peeked| tiered::check_standalone(peeked.image()))
         && is_standalone()
     {
-        return Err(why);
+        return Err(StartRefusal::TieredTopic { reason });
     }
     let warnings = peeked.as_ref().map(|peeked| check_acls(config, peeked.image())).transpose()?;
     Ok((warnings.unwrap_or_default(), peeked))
 }
 
 /// Gives warnings, or why `image` must not be served with this configuration.
-pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>, String> {
+pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>, StartRefusal> {
     match unenforced_acls(image).filter(|_| config.authorizer.is_none()) {
         None => Ok(Vec::new()),
         Some(_) if config.settings.flag(UNGUARDED) => {
@@ -54,18 +75,20 @@ pub fn check_acls(config: &Config, image: &MetadataImage) -> Result<Vec<String>,
                 format!("the ACLs in the metadata are not enforced. {UNGUARDED} allows it on loopback listeners");
             Ok(vec![warning])
         }
-        Some(reason) => Err(format!(
-            "{reason}\nWith {UNGUARDED}=true and loopback listeners the node can be inspected from this machine only"
-        )),
+        Some(reason) => Err(StartRefusal::UnenforcedAcls { reason }),
     }
 }
 
 /// Whether the metadata, key stores and login settings of a running node would let it start with `config`. Blocking.
-pub fn check_restart(config: &Config) -> Result<(), String> {
+pub fn check_restart(config: &Config) -> Result<(), StartRefusal> {
     if let (_, Some(peeked)) = check_start(config)? {
         check_acls(config, peeked.image())?;
     }
     let mut report = Report::default();
     super::security::check(config, &mut report);
-    if report.is_clear() { Ok(()) } else { Err(report.objections().collect::<Vec<_>>().join("\n")) }
+    if report.is_clear() {
+        Ok(())
+    } else {
+        Err(StartRefusal::Security { objections: report.objections().map(Into::into).collect() })
+    }
 }

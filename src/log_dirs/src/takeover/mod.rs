@@ -10,5 +10,5 @@ pub mod security;
 pub mod topic_configs;
 pub mod zookeeper;
 
-pub use guards::{check_acls, check_restart, check_start};
+pub use guards::{StartRefusal, check_acls, check_restart, check_start};
 pub use security::settings_at_start;

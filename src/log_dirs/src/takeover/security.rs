@@ -23,7 +23,7 @@ pub fn check(config: &Config, report: &mut Report) {
     check_listeners(config, &live, report);
     match config.of_combined_controller() {
         Ok(controller) => controller.iter().for_each(|controller| check_listeners(controller, &live, report)),
-        Err(why) => report.against(why),
+        Err(why) => report.against(why.to_string()),
     }
 }
 
@@ -32,14 +32,14 @@ fn check_listeners(config: &Config, live: &LiveSettings, report: &mut Report) {
     for (listener, settings) in TlsListeners::settings(&config.listeners, live) {
         match listeners.load(&listener, &settings) {
             Ok(tls) => tls.warnings.iter().for_each(|warning| report.fact(format!("listener {listener}: {warning}"))),
-            Err(why) => report.against(why),
+            Err(why) => report.against(why.to_string()),
         }
     }
     if let Err(why) = Outbound::load(config, live) {
-        report.against(why);
+        report.against(why.to_string());
     }
     match SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()) {
         Ok(sasl) => sasl.warnings.into_iter().for_each(|warning| report.fact(warning)),
-        Err(why) => report.against(why),
+        Err(why) => report.against(why.to_string()),
     }
 }

@@ -2,7 +2,8 @@
 
 use corelog_ring::fs;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 /// By topic and key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,15 +11,25 @@ pub struct TopicConfigs {
     topics: BTreeMap<String, BTreeMap<String, String>>,
 }
 
+/// Why a file of topic configurations cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum TopicConfigsError {
+    #[error("{0}: {1}")]
+    Io(PathBuf, #[source] io::Error),
+    #[error("{path}: {reason}")]
+    Syntax { path: PathBuf, reason: String },
+}
+
 impl TopicConfigs {
-    /// Reads a file. The error is a sentence. Blocking.
-    pub fn read(path: &Path) -> Result<Self, String> {
-        let bytes = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Self::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| format!("{}: {why}", path.display()))
+    /// Reads a file. Blocking.
+    pub fn read(path: &Path) -> Result<Self, TopicConfigsError> {
+        let bytes = fs::read(path).map_err(|error| TopicConfigsError::Io(path.into(), error))?;
+        Self::parse(&String::from_utf8_lossy(&bytes))
+            .map_err(|reason| TopicConfigsError::Syntax { path: path.into(), reason })
     }
 
     /// Reads the text; lines about partitions, empty ones and comments are passed over.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut read = Self::default();
         for (number, line) in text.lines().enumerate() {
             let told =

@@ -4,7 +4,7 @@
 use super::look::{DirLook, Look, PartitionLook};
 use super::report::Report;
 use super::topic_configs::TopicConfigs;
-use crate::features::Release;
+use crate::features::{FeatureError, Release};
 use crate::random_uuid;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{LeaderEpoch, Offset, TimestampMs, Uuid};
@@ -16,11 +16,11 @@ use corelog_log::files::{FileKind, LEADER_EPOCH_CHECKPOINT, write_partition_meta
 use corelog_log::names::DirKind;
 use corelog_log::snapshot;
 use corelog_metadata::MetadataRecord;
-use corelog_metadata::store;
+use corelog_metadata::store::{self, StoreError};
 use corelog_protocol::messages::{ConfigRecord, PartitionRecord, ProducerIdsRecord, TopicRecord};
 use corelog_ring::fs;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The release whose records are written: Apache Kafka 3.9 and all newer ones take the directory over from here.
 const RELEASE: &str = "3.9-IV0";
@@ -106,22 +106,37 @@ fn topics<'a>(look: &'a Look, report: &mut Report) -> BTreeMap<String, Topic<'a>
     topics
 }
 
+/// Why a conversion stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum ConvertError {
+    #[error("{0}: {1}")]
+    Io(PathBuf, #[source] std::io::Error),
+    #[error(
+        "the topic configurations list {0}, which has no partition directory: check that the file is from this cluster"
+    )]
+    UnknownTopic(String),
+    #[error(transparent)]
+    Release(#[from] FeatureError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
 /// Writes what makes KRaft directories of them: `bootstrap.checkpoint` with topics, partitions and configurations,
 /// `partition.metadata` where there is none, and last of all `meta.properties`. Interrupted, it can be run again.
 ///
 /// # Errors
-/// A sentence; what was written till then does no harm.
+/// What was written till then does no harm.
 pub fn convert(
     config: &Config,
     look: &Look,
     configs: &TopicConfigs,
     now: TimestampMs,
     report: &mut Report,
-) -> Result<(), String> {
+) -> Result<(), ConvertError> {
     let _locks = look
         .dirs
         .iter()
-        .map(|dir| fs::lock(&dir.path.join(".lock")).map_err(|error| format!("{}: {error}", dir.path.display())))
+        .map(|dir| fs::lock(&dir.path.join(".lock")).map_err(|error| ConvertError::Io(dir.path.clone(), error)))
         .collect::<Result<Vec<_>, _>>()?;
     let metas = metas(config, look, report);
     let topics = topics(look, &mut Report::default());
@@ -136,20 +151,17 @@ pub fn convert(
             let directory = metas.get(&dir.path).and_then(|meta| meta.directory_id).unwrap_or(Uuid::ONE);
             records.push(partition(config.node.node_id, id, *index, directory, &found.path).into());
             if found.topic_id.is_none() {
-                write_partition_metadata(&found.path, id).map_err(|e| format!("{}: {e}", found.path.display()))?;
-                fs::sync_dir(&found.path).map_err(|e| format!("{}: {e}", found.path.display()))?;
+                write_partition_metadata(&found.path, id).map_err(|e| ConvertError::Io(found.path.clone(), e))?;
+                fs::sync_dir(&found.path).map_err(|e| ConvertError::Io(found.path.clone(), e))?;
             }
         }
         records.extend(topic_config(name, topic, configs, report));
     }
     if let Some(other) = configs.topics().find(|name| !topics.contains_key(*name)) {
-        return Err(format!(
-            "the topic configurations list {other}, which has no partition directory: check that the file is from \
-             this cluster"
-        ));
+        return Err(ConvertError::UnknownTopic(other.into()));
     }
     records.push(producer_ids(config.node.node_id, look, report)?);
-    store::write_bootstrap_checkpoint(&config.metadata_log_dir, records, now).map_err(|error| error.to_string())?;
+    store::write_bootstrap_checkpoint(&config.metadata_log_dir, records, now)?;
     report.done(format!(
         "{} topics were written to {}, with metadata.version {RELEASE}",
         topics.len(),
@@ -169,7 +181,7 @@ pub fn convert(
 }
 
 /// What each directory's `meta.properties` will say.
-fn metas<'a>(config: &Config, look: &'a Look, report: &mut Report) -> BTreeMap<&'a std::path::PathBuf, MetaProperties> {
+fn metas<'a>(config: &Config, look: &'a Look, report: &mut Report) -> BTreeMap<&'a PathBuf, MetaProperties> {
     let known = look.dirs.iter().find_map(|dir| match dir.meta.as_ref()? {
         AnyMeta::KRaft(meta) => Some(meta.cluster_id.clone()),
         AnyMeta::ZooKeeper(meta) => meta.cluster_id.clone(),
@@ -191,9 +203,9 @@ fn metas<'a>(config: &Config, look: &'a Look, report: &mut Report) -> BTreeMap<&
     look.dirs.iter().map(of).collect()
 }
 
-fn write_meta(dir: &Path, meta: &MetaProperties) -> Result<(), String> {
+fn write_meta(dir: &Path, meta: &MetaProperties) -> Result<(), ConvertError> {
     let file = dir.join(META_PROPERTIES);
-    let failed = |error: std::io::Error| format!("{}: {error}", file.display());
+    let failed = |error: std::io::Error| ConvertError::Io(file.clone(), error);
     let old = fs::read(&file).map_err(failed)?;
     if matches!(AnyMeta::parse(&old), Ok(AnyMeta::ZooKeeper(_))) {
         fs::write_atomic(&dir.join(OLD_META), &old).map_err(failed)?;
@@ -256,10 +268,10 @@ fn topic_config(name: &str, topic: &Topic<'_>, configs: &TopicConfigs, report: &
 }
 
 /// The first producer id nobody has: ZooKeeper knew it; the producers' snapshots show what was used.
-fn producer_ids(node: i32, look: &Look, report: &mut Report) -> Result<MetadataRecord, String> {
+fn producer_ids(node: i32, look: &Look, report: &mut Report) -> Result<MetadataRecord, ConvertError> {
     let mut largest = -1;
     for found in look.partitions() {
-        let failed = |error: std::io::Error| format!("{}: {error}", found.path.display());
+        let failed = |error: std::io::Error| ConvertError::Io(found.path.clone(), error);
         for entry in fs::read_dir(&found.path).map_err(failed)? {
             let Some((kind @ FileKind::Snapshot, offset)) = FileKind::parse(&entry.name) else { continue };
             let bytes = fs::read(&kind.path(&found.path, Offset(offset.0))).map_err(failed)?;

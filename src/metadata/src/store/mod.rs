@@ -24,7 +24,7 @@ mod voter_log;
 mod voters;
 mod writer;
 
-pub use batch::{ControlRecord, decode as decode_batches};
+pub use batch::{BatchContentError, ControlRecord, decode as decode_batches};
 pub use bootstrap::{
     BOOTSTRAP_CHECKPOINT, Voter, bootstrap_records, read_bootstrap_checkpoint, write_bootstrap_checkpoint,
     write_voters_checkpoint,
@@ -34,7 +34,7 @@ pub use error::StoreError;
 pub use forced_epoch::force_epoch;
 pub use observed::{LogEnd, ObservedLog};
 pub use peek::{Peeked, check_quorum_state, check_snapshot, peek, stored_voters};
-pub use quorum_state::{QUORUM_STATE, QuorumState};
+pub use quorum_state::{QUORUM_STATE, QuorumState, QuorumStateError};
 pub use replay::ReplayedLog;
 pub use retention::Shortening;
 pub use snapshots::{SnapshotFile, SnapshotJob};

@@ -1,8 +1,8 @@
 //! Looking at a stopped node's metadata without changing it: for the checks before a start and for tools.
 
-use super::batch;
+use super::batch::{self, BatchContentError};
 use super::checkpoint::{self, SnapshotId};
-use super::quorum_state::{QUORUM_STATE, QuorumState};
+use super::quorum_state::{QUORUM_STATE, QuorumState, QuorumStateError};
 use super::replay::{newest_snapshot, segments_from};
 use super::snapshots;
 use super::voters::KRaftState;
@@ -114,13 +114,13 @@ fn read(dir: &Path, peeked: &mut Peeked) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Whether the bytes of a snapshot are whole. The error is a clause saying what is wrong.
-pub fn check_snapshot(bytes: &[u8]) -> Result<(), String> {
-    checkpoint::decode(bytes).map(drop).map_err(|error| error.to_string())
+/// Whether the bytes of a snapshot are whole.
+pub fn check_snapshot(bytes: &[u8]) -> Result<(), BatchContentError> {
+    checkpoint::decode(bytes).map(drop)
 }
 
-/// Whether the bytes of `quorum-state` can be read. The error is a clause saying what is wrong.
-pub fn check_quorum_state(bytes: &[u8]) -> Result<(), String> {
+/// Whether the bytes of `quorum-state` can be read.
+pub fn check_quorum_state(bytes: &[u8]) -> Result<(), QuorumStateError> {
     QuorumState::parse(bytes).map(drop)
 }
 

@@ -25,12 +25,25 @@ pub struct QuorumState {
     pub voters: Option<Vec<BrokerId>>,
 }
 
+/// What is wrong with the file, as a clause to follow the file's path.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumStateError {
+    #[error("invalid JSON: {0}")]
+    Json(#[source] serde_json::Error),
+    #[error("{0} is missing")]
+    Missing(&'static str),
+    #[error("{0} is too large")]
+    TooLarge(&'static str),
+    #[error("unknown data_version {0}")]
+    UnknownVersion(i64),
+}
+
 impl QuorumState {
     /// Reads the file in the metadata partition's directory; `None` where there is none. Blocking.
     pub fn read(dir: &Path) -> Result<Option<Self>, StoreError> {
         let path = dir.join(QUORUM_STATE);
         match fs::read(&path) {
-            Ok(bytes) => Self::parse(&bytes).map(Some).map_err(|why| StoreError::Damaged(path, why)),
+            Ok(bytes) => Self::parse(&bytes).map(Some).map_err(|why| StoreError::Damaged(path, why.to_string())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io(&path, error)),
         }
@@ -42,11 +55,11 @@ impl QuorumState {
         fs::write_atomic(&path, self.text().as_bytes()).map_err(|error| StoreError::io(&path, error))
     }
 
-    /// Reads the file. The error is a clause saying what is wrong.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let json: Value = serde_json::from_slice(bytes).map_err(|error| format!("invalid JSON: {error}"))?;
-        let number = |key: &str| json.get(key).and_then(Value::as_i64).ok_or_else(|| format!("{key} is missing"));
-        let id = |key: &str| i32::try_from(number(key)?).map_err(|_| format!("{key} is too large"));
+    /// Reads the file.
+    pub fn parse(bytes: &[u8]) -> Result<Self, QuorumStateError> {
+        let json: Value = serde_json::from_slice(bytes).map_err(QuorumStateError::Json)?;
+        let number = |key: &'static str| json.get(key).and_then(Value::as_i64).ok_or(QuorumStateError::Missing(key));
+        let id = |key: &'static str| i32::try_from(number(key)?).map_err(|_| QuorumStateError::TooLarge(key));
         let version = number("data_version")?;
         let voters = match version {
             0 => {
@@ -55,7 +68,7 @@ impl QuorumState {
                 Some(ids.filter_map(|id| i32::try_from(id).ok()).map(BrokerId).collect())
             }
             1 => None,
-            other => return Err(format!("unknown data_version {other}")),
+            other => return Err(QuorumStateError::UnknownVersion(other)),
         };
         let directory = json.get("votedDirectoryId").and_then(Value::as_str).and_then(Uuid::parse);
         Ok(Self {

@@ -1,9 +1,10 @@
 //! The C interface of MIT Kerberos (RFC 2744 and MIT's credential stores), loaded on first use.
 
+use super::GssError;
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::OnceLock;
 
-const FILE: &str = "libgssapi_krb5.so.2";
+pub(super) const FILE: &str = "libgssapi_krb5.so.2";
 
 /// An opaque name, credential or context.
 pub(super) type Handle = *mut c_void;
@@ -81,14 +82,11 @@ unsafe impl Send for Library {}
 unsafe impl Sync for Library {}
 
 /// The library, which stays loaded until the process ends.
-pub(super) fn library() -> Result<&'static Library, String> {
-    static LIBRARY: OnceLock<Result<Library, String>> = OnceLock::new();
+pub(super) fn library() -> Result<&'static Library, GssError> {
+    static LIBRARY: OnceLock<Result<Library, GssError>> = OnceLock::new();
     let missing = |error: libloading::Error| {
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
-        format!(
-            "GSSAPI needs {FILE} of MIT Kerberos 1.18 or newer: install libgssapi-krb5-2 (Debian, Ubuntu) or \
-             krb5-libs (Red Hat, Alpine) ({cause})"
-        )
+        GssError::NoLibrary { cause }
     };
     LIBRARY.get_or_init(|| load(FILE).map_err(missing)).as_ref().map_err(Clone::clone)
 }

@@ -23,6 +23,30 @@ const FLAG_SEQUENCE: u32 = 8;
 const FLAG_INTEGRITY: u32 = 32;
 const FLAG_ANONYMOUS: u32 = 64;
 
+/// Why the library could not be loaded, or refused a call.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GssError {
+    #[error(
+        "GSSAPI needs {file} of MIT Kerberos 1.18 or newer: install libgssapi-krb5-2 (Debian, Ubuntu) or krb5-libs (Red \
+         Hat, Alpine) ({cause})",
+        file = library::FILE
+    )]
+    NoLibrary { cause: String },
+    #[error("{file} or a file it includes is unreadable or not a valid Kerberos configuration")]
+    InvalidConfig { file: String },
+    #[error("cannot create the replay cache: {0}")]
+    ReplayCache(#[source] nix::Error),
+    /// The library's text for the status of a call (`gss_display_status`).
+    #[error("{0}")]
+    Status(String),
+    #[error("a file name contains a NUL character")]
+    NulInFileName,
+    #[error("the token is not a Kerberos ticket of a named client")]
+    NoNamedClient,
+    #[error("the client's principal is not UTF-8")]
+    PrincipalNotUtf8,
+}
+
 /// Makes the library read this `krb5.conf`. It takes the path from the environment only, so this has no effect once the
 /// process has a second thread.
 pub fn set_config_file(path: &str) {
@@ -38,14 +62,13 @@ pub fn config_file() -> String {
 }
 
 /// Loads the library and `krb5.conf`, and returns its `default_realm`.
-pub fn default_realm() -> Result<Option<String>, String> {
+pub fn default_realm() -> Result<Option<String>, GssError> {
     let library = library()?;
     let (mut context, mut realm) = (null_mut(), null_mut());
     // SAFETY: the context and the string are used only after the call that made them succeeded, and freed once.
     unsafe {
         if (library.krb5_init_context)(&mut context) != 0 {
-            let file = config_file();
-            return Err(format!("{file} or a file it includes is unreadable or not a valid Kerberos configuration"));
+            return Err(GssError::InvalidConfig { file: config_file() });
         }
         let found = ((library.krb5_get_default_realm)(context, &mut realm) == 0).then(|| {
             let text = CStr::from_ptr(realm).to_string_lossy().into_owned();
@@ -59,11 +82,11 @@ pub fn default_realm() -> Result<Option<String>, String> {
 
 /// The process's replay cache. The library's default is a file in /var/tmp, which may be read-only; this is a file in
 /// memory. The library reuses the entries that are older than the allowed clock skew.
-fn replay_cache() -> Result<String, String> {
+fn replay_cache() -> Result<String, GssError> {
     static FILE: Mutex<Option<OwnedFd>> = Mutex::new(None);
     let mut slot = FILE.lock().unwrap_or_else(PoisonError::into_inner);
     let file = slot.take().map_or_else(|| memfd_create(c"kerberos-replay-cache", MFdFlags::MFD_CLOEXEC), Ok);
-    let file = file.map_err(|error| format!("cannot create the replay cache: {error}"))?;
+    let file = file.map_err(GssError::ReplayCache)?;
     Ok(format!("file2:/proc/self/fd/{}", slot.insert(file).as_raw_fd()))
 }
 
@@ -93,7 +116,7 @@ impl Library {
         (major, minor, output)
     }
 
-    fn call(&self, function: impl FnOnce(*mut u32, *mut Buffer) -> u32) -> Result<Outcome, String> {
+    fn call(&self, function: impl FnOnce(*mut u32, *mut Buffer) -> u32) -> Result<Outcome, GssError> {
         let (major, minor, output) = self.raw_call(function);
         let (status, kind) = match major {
             COMPLETE | CONTINUE_NEEDED => return Ok(Outcome { output, is_complete: major == COMPLETE }),
@@ -103,14 +126,14 @@ impl Library {
         // SAFETY: all pointers are to live locals; the mechanism may be null.
         let display = |minor, text| unsafe { (self.gss_display_status)(minor, status, kind, null(), &mut 0, text) };
         // The text may quote names that the peer chose.
-        Err(String::from_utf8_lossy(&self.raw_call(display).2).replace(char::is_control, "?"))
+        Err(GssError::Status(String::from_utf8_lossy(&self.raw_call(display).2).replace(char::is_control, "?")))
     }
 
     fn no_name(&self) -> Owned {
         Owned { handle: null_mut(), release: self.gss_release_name }
     }
 
-    fn import_name(&self, text: &str, name_type: Oid) -> Result<Owned, String> {
+    fn import_name(&self, text: &str, name_type: Oid) -> Result<Owned, GssError> {
         let (mut name, text) = (self.no_name(), input(text.as_bytes()));
         // SAFETY: the text outlives the call, which copies it.
         self.call(|minor, _| unsafe { (self.gss_import_name)(minor, &text, name_type, &mut name.handle) })?;
@@ -145,21 +168,21 @@ unsafe impl Send for Context {}
 
 impl Context {
     /// For a service whose keys are in `keytab`, or in the default keytab.
-    pub fn acceptor(principal: &str, keytab: Option<&str>) -> Result<Self, String> {
+    pub fn acceptor(principal: &str, keytab: Option<&str>) -> Result<Self, GssError> {
         Self::new(Some(principal), USAGE_ACCEPT, &[(c"keytab", keytab), (c"rcache", Some(&replay_cache()?))])
     }
 
     /// For a client whose tickets are in `cache`, or in the default cache. With a keytab the library fills and
     /// refreshes the cache.
-    pub fn initiator(principal: Option<&str>, cache: Option<&str>, keytab: Option<&str>) -> Result<Self, String> {
+    pub fn initiator(principal: Option<&str>, cache: Option<&str>, keytab: Option<&str>) -> Result<Self, GssError> {
         Self::new(principal, USAGE_INITIATE, &[(c"ccache", cache), (c"client_keytab", keytab)])
     }
 
-    fn new(principal: Option<&str>, usage: c_int, store: &[(&CStr, Option<&str>)]) -> Result<Self, String> {
+    fn new(principal: Option<&str>, usage: c_int, store: &[(&CStr, Option<&str>)]) -> Result<Self, GssError> {
         let library = library()?;
         let name = principal.map_or(Ok(library.no_name()), |text| library.import_name(text, library.principal_name))?;
         let given = store.iter().filter_map(|&(key, value)| Some(CString::new(value?).map(|value| (key, value))));
-        let given = given.collect::<Result<Vec<_>, _>>().map_err(|_| "a file name contains a NUL character")?;
+        let given = given.collect::<Result<Vec<_>, _>>().map_err(|_| GssError::NulInFileName)?;
         let elements: Vec<_> = given.iter().map(|(key, value)| [key.as_ptr(), value.as_ptr()]).collect();
         let store = Store { count: elements.len() as u32, elements: elements.as_ptr() };
         let store = if elements.is_empty() { null() } else { &raw const store };
@@ -174,7 +197,7 @@ impl Context {
     }
 
     /// Verifies a client's first token. Returns its principal, and the reply if it wants mutual authentication.
-    pub fn accept(&mut self, token: &[u8]) -> Result<(String, Vec<u8>), String> {
+    pub fn accept(&mut self, token: &[u8]) -> Result<(String, Vec<u8>), GssError> {
         let library = self.library;
         let (mut client, mut flags) = (library.no_name(), 0);
         // SAFETY: the handles are live or null, the token outlives the call, and the null outputs are optional.
@@ -194,18 +217,18 @@ impl Context {
             )
         })?;
         if !accepted.is_complete || flags & FLAG_ANONYMOUS != 0 {
-            return Err("the token is not a Kerberos ticket of a named client".into());
+            return Err(GssError::NoNamedClient);
         }
         // SAFETY: a complete context has returned the client's name.
         let name = library
             .call(|minor, text| unsafe { (library.gss_display_name)(minor, client.handle, text, null_mut()) })?;
-        let name = String::from_utf8(name.output).map_err(|_| "the client's principal is not UTF-8")?;
+        let name = String::from_utf8(name.output).map_err(|_| GssError::PrincipalNotUtf8)?;
         Ok((name, accepted.output))
     }
 
     /// Authenticates mutually with `service@host`; the first `reply` is empty. Returns the next token and whether the
     /// context is established.
-    pub fn initiate(&mut self, service: &str, reply: &[u8]) -> Result<(Vec<u8>, bool), String> {
+    pub fn initiate(&mut self, service: &str, reply: &[u8]) -> Result<(Vec<u8>, bool), GssError> {
         let library = self.library;
         let target = library.import_name(service, library.service_name)?;
         // SAFETY: the handles are live or null, the reply outlives the call, and the null outputs are optional.
@@ -230,7 +253,7 @@ impl Context {
     }
 
     /// Signs a message with the session key (`gss_wrap`).
-    pub fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, GssError> {
         let (library, message) = (self.library, input(message));
         // SAFETY: the message outlives the call; the library refuses a null or incomplete context.
         let wrap = |minor, token| unsafe { (library.gss_wrap)(minor, self.handle, 0, 0, &message, null_mut(), token) };
@@ -238,7 +261,7 @@ impl Context {
     }
 
     /// The message that the peer signed (`gss_unwrap`).
-    pub fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, GssError> {
         // The library rearranges the token in place.
         let mut copy = token.to_vec();
         let (library, token) = (self.library, Buffer { length: copy.len(), value: copy.as_mut_ptr() });

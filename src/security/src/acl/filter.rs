@@ -27,6 +27,15 @@ pub struct AclFilter {
     pub permission: i8,
 }
 
+/// Which part of a filter has an unknown code, in Kafka's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FilterError {
+    #[error("Unknown patternFilter.")]
+    UnknownPattern,
+    #[error("Unknown entryFilter.")]
+    UnknownEntry,
+}
+
 impl AclFilter {
     /// Whether `acl` is among those meant.
     pub fn matches(&self, acl: &Acl) -> bool {
@@ -46,17 +55,17 @@ impl AclFilter {
             && text(&self.host, &acl.host)
     }
 
-    /// Kafka's message where a code is unknown.
-    pub fn validate(&self) -> Result<(), &'static str> {
+    /// Refuses a filter with an unknown code.
+    pub fn validate(&self) -> Result<(), FilterError> {
         if (self.resource_type != ANY && ResourceType::from_code(self.resource_type).is_none())
             || (![ANY, MATCH].contains(&self.pattern_type) && PatternType::from_code(self.pattern_type).is_none())
         {
-            return Err("Unknown patternFilter.");
+            return Err(FilterError::UnknownPattern);
         }
         if (self.operation != ANY && Operation::from_code(self.operation).is_none())
             || (self.permission != ANY && Permission::from_code(self.permission).is_none())
         {
-            return Err("Unknown entryFilter.");
+            return Err(FilterError::UnknownEntry);
         }
         Ok(())
     }

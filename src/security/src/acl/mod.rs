@@ -5,7 +5,7 @@ mod filter;
 mod tests;
 
 pub use corelog_metadata::image::acls::{Acl, AclsImage, Host, Operation, PatternType, Permission, ResourceType};
-pub use filter::{ANY, AclFilter, MATCH};
+pub use filter::{ANY, AclFilter, FilterError, MATCH};
 
 use super::Principal;
 use corelog_config::AuthorizerConfig;

@@ -4,7 +4,7 @@ use super::AuditLog;
 use corelog_config::{Config, SecurityProtocol};
 use corelog_ring::fs;
 use corelog_ring::rotating_file::RotatingFile;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,19 +12,29 @@ const FILE: &str = "corelog.audit.file";
 /// In the metadata log dir, which every running node can write. Brokers ignore files there, but not directories.
 const DEFAULT_NAME: &str = "corelog-audit.jsonl";
 
+/// Why there is no audit log at a path.
+#[derive(Debug, thiserror::Error)]
+pub enum AuditError {
+    #[error("{FILE}={0}: a directory inside a log dir would be read as a partition; choose another path")]
+    AmongPartitions(PathBuf),
+    #[error("{FILE}={0}: the audit log cannot be written: {1}")]
+    Unwritable(PathBuf, #[source] io::Error),
+    #[error("{FILE}={0}: cannot start the audit writer thread: {1}")]
+    NoThread(PathBuf, #[source] io::Error),
+}
+
 /// Starts the audit log if `config` asks for one. Blocks; the log dirs must be formatted.
 ///
 /// # Errors
 /// The file cannot be written. A full disk is no error: the broker has to start to free it.
-pub fn open(config: &Config) -> Result<Option<Arc<AuditLog>>, String> {
+pub fn open(config: &Config) -> Result<Option<Arc<AuditLog>>, AuditError> {
     if !is_enabled(config) {
         return Ok(None);
     }
     let given = config.settings.text(FILE);
     let path = given.map_or_else(|| config.metadata_log_dir.join(DEFAULT_NAME), PathBuf::from);
-    let refusal = |reason: String| format!("{FILE}={}: {reason}", path.display());
     if is_among_partitions(&path, config) {
-        return Err(refusal("a directory inside a log dir would be read as a partition; choose another path".into()));
+        return Err(AuditError::AmongPartitions(path));
     }
     let file = RotatingFile {
         path: path.clone(),
@@ -34,11 +44,11 @@ pub fn open(config: &Config) -> Result<Option<Arc<AuditLog>>, String> {
     match file.prepare() {
         Ok(()) => tracing::info!("audit log in {}", path.display()),
         Err(e) if matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-            tracing::warn!("{}", refusal(format!("audit lines are lost until there is space: {e}")));
+            tracing::warn!("{FILE}={}: audit lines are lost until there is space: {e}", path.display());
         }
-        Err(e) => return Err(refusal(format!("the audit log cannot be written: {e}"))),
+        Err(e) => return Err(AuditError::Unwritable(path, e)),
     }
-    AuditLog::start(file).map(Some).map_err(|e| refusal(format!("cannot start the audit writer thread: {e}")))
+    AuditLog::start(file).map(Some).map_err(|e| AuditError::NoThread(path, e))
 }
 
 fn is_enabled(config: &Config) -> bool {

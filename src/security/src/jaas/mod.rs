@@ -37,14 +37,25 @@ pub struct LoginModule {
     options: BTreeMap<String, Zeroizing<String>>,
 }
 
+/// What is wrong with a JAAS configuration. It quotes nothing of the text, which holds passwords.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JaasError {
+    #[error("{what} (line {line}, column {column})")]
+    Syntax { what: &'static str, line: usize, column: usize },
+    #[error("Login module not specified in JAAS config")]
+    NoModule,
+    #[error("JAAS config property contains {0} login modules, should be 1 module")]
+    SeveralModules(usize),
+}
+
 impl LoginModule {
-    /// Reads a value of `sasl.jaas.config`, which holds exactly one entry. Errors quote nothing of it.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    /// Reads a value of `sasl.jaas.config`, which holds exactly one entry.
+    pub fn parse(text: &str) -> Result<Self, JaasError> {
         let modules = entries(&mut Tokenizer::new(text, false), &Token::End, None)?;
         match <[Self; 1]>::try_from(modules) {
             Ok([module]) => Ok(module),
-            Err(all) if all.is_empty() => Err("Login module not specified in JAAS config".into()),
-            Err(all) => Err(format!("JAAS config property contains {} login modules, should be 1 module", all.len())),
+            Err(all) if all.is_empty() => Err(JaasError::NoModule),
+            Err(all) => Err(JaasError::SeveralModules(all.len())),
         }
     }
 
@@ -65,7 +76,7 @@ impl LoginModule {
 }
 
 /// A client's entries: its `sasl.jaas.config`, else the section `KafkaClient` of the JAAS file. Never empty; blocks.
-pub fn client_modules(settings: &SecuritySettings, java: &JavaOptions) -> Result<Vec<LoginModule>, String> {
+pub(crate) fn client_modules(settings: &SecuritySettings, java: &JavaOptions) -> Result<Vec<LoginModule>, String> {
     match settings.text(KEY) {
         Some(text) => of_property(settings, text),
         None => of_file(java, &["KafkaClient"], KEY),
@@ -74,7 +85,7 @@ pub fn client_modules(settings: &SecuritySettings, java: &JavaOptions) -> Result
 
 /// The entries of one mechanism of a listener, whose `settings` these are: its own `sasl.jaas.config`, else the section
 /// `<listener>.KafkaServer` or `KafkaServer` of the JAAS file. Never empty; blocks.
-pub fn server_modules(
+pub(crate) fn server_modules(
     settings: &SecuritySettings,
     listener: &str,
     mechanism: &str,
@@ -103,13 +114,14 @@ fn of_file(java: &JavaOptions, sections: &[&str], key: &str) -> Result<Vec<Login
     let unreadable = |reason: String| format!("The JAAS file {path} ({FILE_PROPERTY}) cannot be read: {reason}");
     let bytes =
         Zeroizing::new(fs::read_regular(Path::new(path), FILE_BYTES_MAX).map_err(|e| unreadable(e.to_string()))?);
-    let mut all = file_text::decode(&bytes).and_then(|text| parse_file(&text, java)).map_err(unreadable)?;
+    let text = file_text::decode(&bytes).map_err(|e| unreadable(e.to_string()))?;
+    let mut all = parse_file(&text, java).map_err(|e| unreadable(e.to_string()))?;
     let found = sections.iter().find_map(|name| all.remove(*name).filter(|modules| !modules.is_empty()));
     found.ok_or_else(|| format!("{missing} {path}, and {key} is not set"))
 }
 
 /// Reads `Name { entries };` any number of times.
-pub fn parse_file(text: &str, java: &JavaOptions) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
+pub fn parse_file(text: &str, java: &JavaOptions) -> Result<BTreeMap<String, Vec<LoginModule>>, JaasError> {
     let mut tokens = Tokenizer::new(text, true);
     let mut sections = BTreeMap::new();
     loop {
@@ -125,12 +137,12 @@ pub fn parse_file(text: &str, java: &JavaOptions) -> Result<BTreeMap<String, Vec
     }
 }
 
-fn expect(tokens: &mut Tokenizer<'_>, symbol: char, error: &str) -> Result<(), String> {
+fn expect(tokens: &mut Tokenizer<'_>, symbol: char, error: &'static str) -> Result<(), JaasError> {
     if tokens.next_token() == Token::Symbol(symbol) { Ok(()) } else { Err(tokens.error(error)) }
 }
 
 /// Reads entries up to `end`. With `java`, `${name}` in a value is a system property.
-fn entries(tokens: &mut Tokenizer<'_>, end: &Token, java: Option<&JavaOptions>) -> Result<Vec<LoginModule>, String> {
+fn entries(tokens: &mut Tokenizer<'_>, end: &Token, java: Option<&JavaOptions>) -> Result<Vec<LoginModule>, JaasError> {
     let is_flag = |word: &str| CONTROL_FLAGS.iter().any(|flag| flag.eq_ignore_ascii_case(word));
     let mut modules = Vec::new();
     loop {
@@ -149,7 +161,7 @@ fn entries(tokens: &mut Tokenizer<'_>, end: &Token, java: Option<&JavaOptions>) 
 fn options(
     tokens: &mut Tokenizer<'_>,
     java: Option<&JavaOptions>,
-) -> Result<BTreeMap<String, Zeroizing<String>>, String> {
+) -> Result<BTreeMap<String, Zeroizing<String>>, JaasError> {
     const NO_VALUE: &str = "Value not specified for key in JAAS config: write options as name=\"value\"";
     let mut options = BTreeMap::new();
     loop {

@@ -27,7 +27,7 @@ fn values_are_read_as_javas_tokenizer_reads_them() {
 
 #[test]
 fn errors_give_the_position_and_no_part_of_a_password() {
-    let error = LoginModule::parse("M required\n password=open sesame;").err().unwrap();
+    let error = LoginModule::parse("M required\n password=open sesame;").err().unwrap().to_string();
     assert!(error.ends_with("(line 2, column 22)") && !error.contains("sesame"), "{error}");
 }
 

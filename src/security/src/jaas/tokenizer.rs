@@ -1,5 +1,6 @@
 //! Splits JAAS text as `java.io.StreamTokenizer` does with the settings that Kafka and the JDK give it.
 
+use super::JaasError;
 use zeroize::Zeroizing;
 
 /// One token. It has no debug output: any word may be a password.
@@ -42,10 +43,10 @@ impl<'a> Tokenizer<'a> {
     }
 
     /// An error at the last token. It gives the position and quotes nothing, so that no secret reaches a log.
-    pub(super) fn error(&self, what: &str) -> String {
+    pub(super) fn error(&self, what: &'static str) -> JaasError {
         let before = &self.text[..self.token_start];
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-        format!("{what} (line {}, column {column})", before.matches('\n').count() + 1)
+        JaasError::Syntax { what, line: before.matches('\n').count() + 1, column }
     }
 
     fn is_letter(&self, c: char) -> bool {

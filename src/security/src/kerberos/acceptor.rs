@@ -17,7 +17,7 @@ struct Acceptor {
 }
 
 /// GSSAPI for one listener. Blocks; fails unless the library is there and the keytab has the principal's keys.
-pub fn load(
+pub(crate) fn load(
     settings: &SecuritySettings,
     module: &LoginModule,
     java: &JavaOptions,
@@ -76,7 +76,7 @@ struct AcceptedTicket {
 impl AcceptedTicket {
     fn offer_layer(&mut self) -> Result<Step, String> {
         self.has_offered_layer = true;
-        self.context.sign(&NO_SECURITY_LAYER).map(Step::Challenge)
+        self.context.sign(&NO_SECURITY_LAYER).map(Step::Challenge).map_err(|error| error.to_string())
     }
 }
 
@@ -85,12 +85,12 @@ impl AcceptorExchange {
         match &mut self.accepted {
             None => {
                 let mut context = self.acceptor.context()?;
-                let (client, reply) = context.accept(message)?;
+                let (client, reply) = context.accept(message).map_err(|error| error.to_string())?;
                 let accepted = self.accepted.insert(AcceptedTicket { context, client, has_offered_layer: false });
                 if reply.is_empty() { accepted.offer_layer() } else { Ok(Step::Challenge(reply)) }
             }
             Some(AcceptedTicket { context, client, has_offered_layer: true }) => {
-                let choice = context.verify(message)?;
+                let choice = context.verify(message).map_err(|error| error.to_string())?;
                 let user = self.acceptor.user(client, &String::from_utf8_lossy(after_security_layer(&choice)?))?;
                 // As in Kafka, the session does not end with the ticket.
                 Ok(Step::Complete { response: None, identity: Identity::user(&user) })

@@ -34,7 +34,7 @@ enum Awaiting {
 
 impl Initiator {
     /// Reads the options of a `Krb5LoginModule`. Blocks.
-    pub fn load(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
+    pub(crate) fn load(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
         default_realm(java)?;
         let service = service_name(settings, module)?.ok_or_else(|| format!("{SERVICE_NAME} is not set"))?;
         let principal = module.option("principal");
@@ -53,7 +53,7 @@ impl Initiator {
     }
 
     /// Gets a ticket for the broker on `host` and returns the first message. May wait for the KDC.
-    pub fn start(&self, host: &str) -> Result<(InitiatorExchange, Vec<u8>), String> {
+    pub(crate) fn start(&self, host: &str) -> Result<(InitiatorExchange, Vec<u8>), String> {
         let target = format!("{}@{host}", self.service);
         let mut reasons = Vec::new();
         for TicketSource { cache, keytab } in &self.sources {
@@ -71,19 +71,20 @@ impl Initiator {
 
 impl InitiatorExchange {
     /// The answer to the broker's message; `None` when the login is complete.
-    pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self.state {
             Awaiting::Reply => {
-                let (token, true) = self.context.initiate(&self.target, message)? else {
+                let (token, true) = self.context.initiate(&self.target, message).map_err(|error| error.to_string())?
+                else {
                     return Err("the broker did not prove its Kerberos identity".into());
                 };
                 self.state = Awaiting::Offer;
                 Ok(Some(token))
             }
             Awaiting::Offer => {
-                after_security_layer(&self.context.verify(message)?)?;
+                after_security_layer(&self.context.verify(message).map_err(|error| error.to_string())?)?;
                 self.state = Awaiting::Outcome;
-                self.context.sign(&NO_SECURITY_LAYER).map(Some)
+                self.context.sign(&NO_SECURITY_LAYER).map(Some).map_err(|error| error.to_string())
             }
             Awaiting::Outcome => Ok(None),
         }

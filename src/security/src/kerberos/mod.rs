@@ -4,8 +4,8 @@ mod acceptor;
 mod initiator;
 mod rules;
 
-pub use acceptor::load;
-pub use initiator::{Initiator, InitiatorExchange};
+pub(crate) use acceptor::load;
+pub(crate) use initiator::{Initiator, InitiatorExchange};
 
 use super::jaas::{JavaOptions, LoginModule};
 use corelog_config::SecuritySettings;
@@ -39,7 +39,7 @@ fn default_realm(java: &JavaOptions) -> Result<Option<String>, String> {
             return Err(format!("{path} ({CONFIG_PROPERTY}) must be saved as UTF-8 without a byte order mark"));
         }
     }
-    let configured = gssapi::default_realm()?;
+    let configured = gssapi::default_realm().map_err(|error| error.to_string())?;
     match java.get("java.security.krb5.realm") {
         Some(realm) if configured.as_deref() != Some(realm) => {
             Err(format!("-Djava.security.krb5.realm is not supported: set default_realm = {realm} in krb5.conf"))

@@ -30,7 +30,7 @@ struct Substitution {
 
 impl Rules {
     /// Without a default realm `DEFAULT` applies to nobody.
-    pub fn parse(rules: &[String], default_realm: Option<String>) -> Result<Self, String> {
+    pub(crate) fn parse(rules: &[String], default_realm: Option<String>) -> Result<Self, String> {
         let mut parsed = Vec::new();
         for rule in rules {
             match rule.as_str() {
@@ -48,7 +48,7 @@ impl Rules {
     }
 
     /// The user for `name@REALM` or `name/instance@REALM`.
-    pub fn short_name(&self, principal: &str) -> Result<String, String> {
+    pub(crate) fn short_name(&self, principal: &str) -> Result<String, String> {
         let (name, realm) = principal.split_once('@').ok_or("the principal has no realm")?;
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
         // An escaped separator must not be taken for a real one.
@@ -80,12 +80,12 @@ impl Mapping {
         let components = components.parse().map_err(|_| SYNTAX)?;
         let (mut filter, mut substitution) = (None, None);
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|text| text.split_once(')')) {
-            (filter, rest) = (Some(JavaRegex::of_rule(pattern, "")?), after);
+            (filter, rest) = (Some(JavaRegex::of_rule(pattern, "").map_err(|error| error.to_string())?), after);
         }
         if let Some((pattern, after)) = rest.strip_prefix("s/").and_then(|text| text.split_once('/')) {
             let (replacement, flags) = after.split_once('/').ok_or(SYNTAX)?;
             let matches_max = if flags.starts_with('g') { usize::MAX } else { 1 };
-            let pattern = JavaRegex::of_rule(pattern, replacement)?;
+            let pattern = JavaRegex::of_rule(pattern, replacement).map_err(|error| error.to_string())?;
             substitution = Some(Substitution { pattern, replacement: replacement.into(), matches_max });
             rest = flags.strip_prefix('g').unwrap_or(flags);
         }
@@ -114,12 +114,12 @@ impl Mapping {
             name.push_str(literal);
         }
         if let Some(filter) = &self.filter
-            && !filter.matches(&name)?
+            && !filter.matches(&name).map_err(|error| error.to_string())?
         {
             return Ok(None);
         }
         if let Some(Substitution { pattern, replacement, matches_max }) = &self.substitution {
-            name = pattern.replace(&name, replacement, *matches_max)?;
+            name = pattern.replace(&name, replacement, *matches_max).map_err(|error| error.to_string())?;
         }
         Ok(Some((self.change_case)(&name)))
     }

@@ -8,7 +8,7 @@ use crate::delegation_token::TokenConfig;
 use crate::jaas::{self, JavaOptions, LoginModule};
 use crate::kerberos;
 use corelog_base::scram;
-use corelog_config::{Listeners, LiveSettings, SecuritySettings};
+use corelog_config::{Listeners, LiveSettings, SecuritySettings, ValueError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,16 +80,26 @@ impl SaslListener {
     }
 }
 
+/// Why the broker's SASL settings cannot be used. The message names the key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SaslConfigError {
+    #[error(transparent)]
+    DelegationTokens(ValueError),
+    #[error("SASL on the listener {listener}: {reason}")]
+    Listener { listener: String, reason: String },
+}
+
 impl SaslConfig {
     /// Reads the keys and the files they name, but no JWKS; blocks. The error names the key.
-    pub fn load(listeners: &Listeners, live: &LiveSettings, java: &JavaOptions) -> Result<Self, String> {
-        let tokens = TokenConfig::load(&SecuritySettings::of_listener(&live.settings, ""))?;
+    pub fn load(listeners: &Listeners, live: &LiveSettings, java: &JavaOptions) -> Result<Self, SaslConfigError> {
+        let tokens = TokenConfig::load(&SecuritySettings::of_listener(&live.settings, ""))
+            .map_err(SaslConfigError::DelegationTokens)?;
         let mut config = Self { tokens: tokens.map(Arc::new), ..Self::default() };
         for listener in listeners.broker.iter().filter(|listener| listener.protocol.uses_sasl()) {
             let name = &listener.name;
             if !config.listeners.contains_key(name) {
                 let loaded = config.load_listener(name, &SecuritySettings::of_live_listener(live, name), java);
-                let loaded = loaded.map_err(|reason| format!("SASL on the listener {name}: {reason}"))?;
+                let loaded = loaded.map_err(|reason| SaslConfigError::Listener { listener: name.clone(), reason })?;
                 config.listeners.insert(name.clone(), Arc::new(loaded));
             }
         }
@@ -121,7 +131,10 @@ impl SaslConfig {
                 enabled.push(Enabled {
                     name: supported.name,
                     mechanism: self.load_mechanism(listener, supported, &settings, java)?,
-                    session_ms_max: Some(settings.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0),
+                    session_ms_max: Some(
+                        settings.number("connections.max.reauth.ms").map_err(|error| error.to_string())?,
+                    )
+                    .filter(|ms| *ms > 0),
                 });
             }
         }
@@ -130,8 +143,10 @@ impl SaslConfig {
         }
         Ok(SaslListener {
             enabled,
-            frame_bytes_max: settings.number("sasl.server.max.receive.size")?,
-            failure_delay: Duration::from_millis(settings.number("connection.failed.authentication.delay.ms")?),
+            frame_bytes_max: settings.number("sasl.server.max.receive.size").map_err(|error| error.to_string())?,
+            failure_delay: Duration::from_millis(
+                settings.number("connection.failed.authentication.delay.ms").map_err(|error| error.to_string())?,
+            ),
         })
     }
 

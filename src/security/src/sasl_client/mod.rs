@@ -59,24 +59,51 @@ enum State {
     Kerberos(InitiatorExchange),
 }
 
+/// Why the settings and JAAS entries give no credentials. The reason names the key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoginConfigError {
+    #[error("sasl.mechanism={mechanism}: {reason}")]
+    Client { mechanism: String, reason: String },
+    /// The caller knows which key chose the mechanism, and names it.
+    #[error("{reason}")]
+    Listener { reason: String },
+}
+
+/// Why a login could not begin or go on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoginError {
+    /// The token's file or endpoint failed.
+    #[error("{0}")]
+    NoToken(String),
+    #[error("the broker rejected the OAUTHBEARER token")]
+    TokenRejected,
+    /// The broker's message is malformed, or does not prove that it knows the credential.
+    #[error("{0}")]
+    Scram(&'static str),
+    /// There is no ticket, or the broker's message is not acceptable.
+    #[error("{0}")]
+    Kerberos(String),
+}
+
 impl Login {
     /// By a client's `sasl.*` keys, or the section `KafkaClient` of its JAAS file. Reads files.
-    pub fn load(mechanism: &str, settings: &SecuritySettings) -> Result<Self, String> {
+    pub fn load(mechanism: &str, settings: &SecuritySettings) -> Result<Self, LoginConfigError> {
         let java = JavaOptions::from_environment();
         Self::new(mechanism, settings, jaas::client_modules(settings, &java), &java)
-            .map_err(|why| format!("sasl.mechanism={mechanism}: {why}"))
+            .map_err(|reason| LoginConfigError::Client { mechanism: mechanism.into(), reason })
     }
 
     /// A broker's login to the `listener` of other nodes, by that listener's `settings` and JAAS entry. Reads files.
-    pub fn of_listener(mechanism: &str, listener: &str, settings: &SecuritySettings) -> Result<Self, String> {
+    pub fn of_listener(mechanism: &str, listener: &str, settings: &SecuritySettings) -> Result<Self, LoginConfigError> {
         let (settings, java) = (settings.of_mechanism(mechanism), JavaOptions::from_environment());
+        let invalid = |reason| LoginConfigError::Listener { reason };
         for key in ["sasl.login.class", "sasl.login.callback.handler.class", "sasl.client.callback.handler.class"] {
             if settings.text(key).is_some_and(|class| !class.starts_with("org.apache.kafka.")) {
-                return Err(settings.invalid(key, "corelog cannot load Java classes"));
+                return Err(invalid(settings.invalid(key, "corelog cannot load Java classes")));
             }
         }
-        let modules = jaas::server_modules(&settings, listener, mechanism, &java)?;
-        Self::new(mechanism, &settings, Ok(modules), &java)
+        let modules = jaas::server_modules(&settings, listener, mechanism, &java).map_err(invalid)?;
+        Self::new(mechanism, &settings, Ok(modules), &java).map_err(invalid)
     }
 
     fn new(mechanism: &str, settings: &SecuritySettings, modules: Modules, java: &JavaOptions) -> Result<Self, String> {
@@ -95,13 +122,15 @@ impl Login {
     }
 
     /// Begins a login to the broker on `host` and returns the first message. May wait for a KDC or a token endpoint.
-    pub fn start(&self, host: &str, now: TimestampMs) -> Result<(Exchange, Message), String> {
+    pub fn start(&self, host: &str, now: TimestampMs) -> Result<(Exchange, Message), LoginError> {
         let (state, message) = match &self.credentials {
             Credentials::Plain(user) => (State::Plain, ["", &user.name, &user.password].join("\0").into_bytes()),
             Credentials::Scram(mechanism, user) => start_scram(*mechanism, user),
-            Credentials::OAuthBearer(bearer) => (State::OAuthBearer { rejected: false }, bearer.first_message(now)?),
+            Credentials::OAuthBearer(bearer) => {
+                (State::OAuthBearer { rejected: false }, bearer.first_message(now).map_err(LoginError::NoToken)?)
+            }
             Credentials::Kerberos(initiator) => {
-                let (exchange, message) = initiator.start(host)?;
+                let (exchange, message) = initiator.start(host).map_err(LoginError::Kerberos)?;
                 (State::Kerberos(exchange), message)
             }
         };
@@ -169,12 +198,12 @@ impl Exchange {
     }
 
     /// The answer to the broker's message; `None` when the login is complete. No mechanism takes over three steps.
-    pub fn step(&mut self, message: &[u8]) -> Result<Option<Message>, String> {
+    pub fn step(&mut self, message: &[u8]) -> Result<Option<Message>, LoginError> {
         let answer = match &mut self.0 {
             State::Plain => None,
-            State::Scram(exchange) => exchange.step(message)?,
-            State::Kerberos(exchange) => exchange.step(message)?,
-            State::OAuthBearer { rejected: true } => return Err("the broker rejected the OAUTHBEARER token".into()),
+            State::Scram(exchange) => exchange.step(message).map_err(LoginError::Scram)?,
+            State::Kerberos(exchange) => exchange.step(message).map_err(LoginError::Kerberos)?,
+            State::OAuthBearer { rejected: true } => return Err(LoginError::TokenRejected),
             // A message is a rejection, which the client acknowledges before the broker fails the login (RFC 7628).
             State::OAuthBearer { rejected } => {
                 *rejected = !message.is_empty();

@@ -31,7 +31,7 @@ enum TokenSource {
 }
 
 impl OAuthBearer {
-    pub fn load(settings: &SecuritySettings, module: &LoginModule) -> Result<Self, String> {
+    pub(crate) fn load(settings: &SecuritySettings, module: &LoginModule) -> Result<Self, String> {
         let handlers = ["OAuthBearerLoginCallbackHandler", "OAuthBearerUnsecuredLoginCallbackHandler"];
         require_class(settings, "sasl.login.callback.handler.class", &handlers)?;
         let retrievers = ["DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever"];
@@ -57,7 +57,7 @@ impl OAuthBearer {
         Ok(Self { source, extensions })
     }
 
-    pub fn first_message(&self, now: TimestampMs) -> Result<Vec<u8>, String> {
+    pub(crate) fn first_message(&self, now: TimestampMs) -> Result<Vec<u8>, String> {
         let token = self.source.token(now)?;
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("{URL} did not return a bearer token"));
@@ -76,7 +76,7 @@ impl TokenSource {
                     fs::read_regular(Path::new(path), TOKEN_FILE_BYTES_MAX)
                         .map_err(|error| unreadable(error.to_string()))?,
                 );
-                Ok(file_text::decode(&bytes).map_err(unreadable)?.trim().to_owned().into())
+                Ok(file_text::decode(&bytes).map_err(|error| unreadable(error.to_string()))?.trim().to_owned().into())
             }
             Self::Unsecured { claims, lifetime_seconds } => {
                 let (mut claims, seconds) = (claims.clone(), now.0 / 1000);
@@ -129,7 +129,8 @@ mod tests {
     use super::*;
 
     fn message(options: &str) -> Result<String, String> {
-        let module = LoginModule::parse(&format!("M required unsecuredLoginStringClaim_sub=a {options};"))?;
+        let module = LoginModule::parse(&format!("M required unsecuredLoginStringClaim_sub=a {options};"))
+            .map_err(|error| error.to_string())?;
         let bearer = OAuthBearer::load(&SecuritySettings::of_properties([("", "")]), &module)?;
         Ok(String::from_utf8(bearer.first_message(TimestampMs(5000))?).unwrap())
     }

@@ -17,7 +17,7 @@ pub struct Password {
 impl Password {
     /// A `sasl.jaas.config` that Java would refuse, for its class or a missing semicolon, still works if it has the two
     /// options: existing client files of corelog's tools rely on that.
-    pub fn load(settings: &SecuritySettings, module: Result<LoginModule, String>) -> Result<Self, String> {
+    pub(crate) fn load(settings: &SecuritySettings, module: Result<LoginModule, String>) -> Result<Self, String> {
         let option = |name: &str| match &module {
             Ok(module) => {
                 module.option(name).map(str::to_owned).ok_or(format!("sasl.jaas.config has no {name} option"))

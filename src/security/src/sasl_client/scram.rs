@@ -44,7 +44,7 @@ impl ScramExchange {
         (Self { salted, mechanism, password, nonce, first_bare, server_final: None }, message)
     }
 
-    pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
+    pub(crate) fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
         match &self.server_final {
             None => self.answer_challenge(message).map(Some).ok_or("the server's SCRAM challenge cannot be used"),
             Some(expected) if verify_slices_are_equal(expected.as_bytes(), message).is_ok() => Ok(None),

@@ -35,7 +35,7 @@ enum RequestError {
 }
 
 impl TokenEndpoint {
-    pub fn load(url: &str, settings: &SecuritySettings, module: &LoginModule) -> Result<Self, String> {
+    pub(crate) fn load(url: &str, settings: &SecuritySettings, module: &LoginModule) -> Result<Self, String> {
         if !url.starts_with("https://") && !url.starts_with("http://") {
             return Err(settings.invalid(URL, "it must begin with https://, http:// or file:"));
         }
@@ -54,7 +54,7 @@ impl TokenEndpoint {
         let scope =
             value("sasl.oauthbearer.scope", "scope").map_or(String::new(), |scope| format!("&scope={}", *scope));
         let basic = Zeroizing::new(STANDARD.encode(Zeroizing::new([id.as_str(), ":", &secret].concat())));
-        let ms = |key| settings.number::<u32>(key).map(u64::from);
+        let ms = |key| settings.number::<u32>(key).map(u64::from).map_err(|error| error.to_string());
         let timeout_ms = match ms("sasl.login.connect.timeout.ms")? + ms("sasl.login.read.timeout.ms")? {
             0 => TIMEOUT_MS_DEFAULT,
             given => given,
@@ -65,7 +65,8 @@ impl TokenEndpoint {
                 url,
                 &SecuritySettings::of_properties(module.options()),
                 Duration::from_millis(timeout_ms),
-            )?,
+            )
+            .map_err(|error| error.to_string())?,
             url: url.into(),
             authorization: ["Basic ", &basic].concat().into(),
             form: format!("grant_type=client_credentials{scope}"),
@@ -76,7 +77,7 @@ impl TokenEndpoint {
     }
 
     /// A token with a fifth of its lifetime left, or more.
-    pub fn token(&self, now: TimestampMs) -> Result<Zeroizing<String>, String> {
+    pub(crate) fn token(&self, now: TimestampMs) -> Result<Zeroizing<String>, String> {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((token, _)) = cached.as_ref().filter(|(_, refresh_at)| now < *refresh_at) {
             return Ok(token.clone());

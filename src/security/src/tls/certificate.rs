@@ -36,12 +36,21 @@ pub struct CertificateInfo {
     pub not_after: i64,
 }
 
+/// Which part of a certificate cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MalformedCertificate {
+    #[error("a certificate is not valid X.509")]
+    Encoding,
+    #[error("a certificate has a malformed subject")]
+    Subject,
+}
+
 impl CertificateInfo {
-    pub fn of(encoded: &[u8]) -> Result<Self, String> {
+    pub fn of(encoded: &[u8]) -> Result<Self, MalformedCertificate> {
         let certificate = parse(encoded)?;
         let names = certificate.subject_alternative_name().ok().flatten();
         Ok(Self {
-            subject: rfc2253(certificate.subject().as_raw()).ok_or("a certificate has a malformed subject")?,
+            subject: rfc2253(certificate.subject().as_raw()).ok_or(MalformedCertificate::Subject)?,
             alternative_names: names.iter().flat_map(|n| &n.value.general_names).map(ToString::to_string).collect(),
             not_before: certificate.validity().not_before.timestamp(),
             not_after: certificate.validity().not_after.timestamp(),
@@ -62,10 +71,10 @@ impl CertificateInfo {
     }
 }
 
-pub(super) fn parse(encoded: &[u8]) -> Result<X509Certificate<'_>, String> {
+pub(super) fn parse(encoded: &[u8]) -> Result<X509Certificate<'_>, MalformedCertificate> {
     match X509Certificate::from_der(encoded) {
         Ok(([], certificate)) => Ok(certificate),
-        _ => Err("a certificate is not valid X.509".into()),
+        _ => Err(MalformedCertificate::Encoding),
     }
 }
 

@@ -13,20 +13,29 @@ use std::sync::Arc;
 
 const HOST_NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
+/// The `ssl.*` keys of a client, or the stores that they name, cannot be used. The message names the key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct ClientTlsError {
+    reason: String,
+}
+
 /// By the `ssl.*` keys of Kafka's clients. Without a trust store, the system's authorities are trusted.
-pub fn client_config(settings: &SecuritySettings) -> Result<Arc<ClientConfig>, String> {
+pub fn client_config(settings: &SecuritySettings) -> Result<Arc<ClientConfig>, ClientTlsError> {
     let checks_host_name = match settings.text(HOST_NAME_CHECK) {
         None => false,
         Some(text) if text.eq_ignore_ascii_case("https") => true,
-        Some(_) => return Err(settings.invalid(HOST_NAME_CHECK, "it must be https or empty")),
+        Some(_) => {
+            return Err(ClientTlsError { reason: settings.invalid(HOST_NAME_CHECK, "it must be https or empty") });
+        }
     };
-    build(settings, checks_host_name)
+    build(settings, checks_host_name).map_err(|reason| ClientTlsError { reason })
 }
 
 fn build(settings: &SecuritySettings, checks_host_name: bool) -> Result<Arc<ClientConfig>, String> {
     let Suites { provider, versions, .. } = Suites::of(settings)?;
     let keys = Keys::load(settings, &provider)?;
-    let mut trust = Trust::new(stores::trust_store(settings)?, &provider)?;
+    let mut trust = Trust::new(stores::trust_store(settings)?, &provider).map_err(|error| error.to_string())?;
     trust.checks_host_name = checks_host_name;
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
     let builder = builder.map_err(|e| e.to_string())?.dangerous().with_custom_certificate_verifier(Arc::new(trust));
@@ -41,7 +50,7 @@ pub(super) fn inter_broker_config(settings: &SecuritySettings, own: &ServerTls) 
             "brokers could not connect to each other with these ssl.keystore.* and ssl.truststore.* settings: {why}"
         )
     })?;
-    client_config(settings)
+    client_config(settings).map_err(|error| error.reason)
 }
 
 fn handshake_in_memory(client: Arc<ClientConfig>, server: &ServerTls) -> Result<(), Box<dyn std::error::Error>> {

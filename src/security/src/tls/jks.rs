@@ -15,7 +15,7 @@ const DAMAGED: &str = "the JKS file is damaged or incomplete";
 
 /// Reads a store. As in Java, its integrity is checked only where there is a `password`. Without a `key_password` it is
 /// read as a trust store, where an entry with a private key stands for its certificate.
-pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
+pub(crate) fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
     let mut reader = Reader(bytes);
     let entries = reader.entries().ok_or(DAMAGED)?;
     let content = bytes.get(..bytes.len() - reader.0.len()).ok_or(DAMAGED)?;

@@ -20,7 +20,7 @@ pub struct Keys(pub Vec<Arc<CertifiedKey>>);
 
 impl Keys {
     /// Reads the key store.
-    pub fn load(settings: &SecuritySettings, provider: &CryptoProvider) -> Result<Self, String> {
+    pub(crate) fn load(settings: &SecuritySettings, provider: &CryptoProvider) -> Result<Self, String> {
         let source = if settings.text(KEY_STORE).is_some() { KEY_STORE } else { INLINE_KEY };
         let keys = stores::key_store(settings)?.into_iter().map(|entry| certified(entry, provider));
         keys.collect::<Result<_, _>>().map(Self).map_err(|e| settings.invalid(source, e))
@@ -32,7 +32,8 @@ impl Keys {
 }
 
 fn certified(KeyEntry { key, chain }: KeyEntry, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
-    let own = certificate::parse(chain.first().ok_or("a private key has no certificate")?)?;
+    let own = certificate::parse(chain.first().ok_or("a private key has no certificate")?)
+        .map_err(|error| error.to_string())?;
     let is_pss = signature::is_pss(own.public_key());
     let key = match &key {
         // rustls loads the RSA key inside, but not its PKCS#8 wrapper of type RSASSA-PSS.

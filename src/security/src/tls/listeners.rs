@@ -22,6 +22,14 @@ pub struct TlsListeners {
     failed_reloads: AtomicU64,
 }
 
+/// The `ssl.*` keys of a listener, or the stores that they name, cannot be used. The message names the key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("listener {listener}: {reason}")]
+pub struct ListenerTlsError {
+    listener: String,
+    reason: String,
+}
+
 impl TlsListeners {
     /// Nothing is loaded before the first [`Self::reload`].
     pub fn new(config: &Config, live: &LiveSettings) -> Self {
@@ -61,7 +69,7 @@ impl TlsListeners {
     }
 
     /// Loads what `listener` would use with `settings`, and changes nothing. Blocking.
-    pub fn load(&self, listener: &str, settings: &SecuritySettings) -> Result<ServerTls, String> {
+    pub fn load(&self, listener: &str, settings: &SecuritySettings) -> Result<ServerTls, ListenerTlsError> {
         let loaded = ServerTls::load(settings).and_then(|mut new| {
             if let Some(old) = self.get(listener) {
                 new.check_replaces(&old, settings)?;
@@ -71,12 +79,12 @@ impl TlsListeners {
             }
             Ok(new)
         });
-        loaded.map_err(|why| format!("listener {listener}: {why}"))
+        loaded.map_err(|reason| ListenerTlsError { listener: listener.into(), reason })
     }
 
     /// Loads the listeners whose settings or files have changed, and names them. One that fails keeps what it has, and
     /// is tried again after the next change. Blocking.
-    pub fn reload(&self) -> Vec<Result<String, String>> {
+    pub fn reload(&self) -> Vec<Result<String, ListenerTlsError>> {
         let mut tried = lock(&self.tried);
         let wanted = lock(&self.wanted).clone();
         let mut outcomes = Vec::new();

@@ -24,11 +24,11 @@ mod suites;
 mod tests;
 mod trust;
 
-pub use certificate::CertificateInfo;
-pub use client::client_config;
+pub use certificate::{CertificateInfo, MalformedCertificate};
+pub use client::{ClientTlsError, client_config};
 pub use failure::{TlsError, advice};
-pub use listeners::TlsListeners;
+pub use listeners::{ListenerTlsError, TlsListeners};
 pub use server::ServerTls;
 pub(super) use stores::fingerprint;
-pub use stores::parse as parse_store;
-pub use trust::Trust;
+pub use stores::{StoreFormatError, parse as parse_store};
+pub use trust::{NoTrustedCertificate, Trust};

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 pub const BEGIN: &str = "-----BEGIN";
 
 /// All certificates, in their order; at least one.
-pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = sections(text)?.into_iter().filter(|(label, _)| label.ends_with("CERTIFICATE"));
     let found: Vec<CertificateDer> =
         found.map(|(_, body)| decode(body).map(without_trailer)).collect::<Result<_, _>>()?;
@@ -23,7 +23,7 @@ fn without_trailer(mut bytes: Vec<u8>) -> CertificateDer<'static> {
 }
 
 /// The one private key.
-pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let found: Vec<_> = sections(text)?.into_iter().filter(|(label, _)| label.ends_with("PRIVATE KEY")).collect();
     let [(label, body)] = found[..] else {
         return Err(format!("there must be one -----BEGIN PRIVATE KEY----- in it, and there are {}", found.len()));

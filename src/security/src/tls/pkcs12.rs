@@ -25,7 +25,7 @@ const CHAIN_CERTIFICATES_MAX: usize = 16;
 
 /// Reads a store. Without a `key_password` it is read as a trust store, where an entry with a private key stands for its
 /// certificate. As in Java, a trust store without a `password` yields what is not encrypted, and its MAC is not checked.
-pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
+pub(crate) fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
     let text = password.unwrap_or_default();
     let bags = match Bags::read(bytes, Some(text)) {
         Err(PbeError::WrongPassword) if password.is_none() && key_password.is_none() => Bags::read(bytes, None)

@@ -14,7 +14,7 @@ pub struct PrincipalRules(Vec<Rule>);
 
 impl PrincipalRules {
     /// Reads rules that are separated by commas. Patterns may hold commas too.
-    pub fn parse(mut text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(mut text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         loop {
             text = text.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
@@ -33,7 +33,7 @@ impl PrincipalRules {
             rules.push(match (parts, end.trim_end()) {
                 (None, "DEFAULT") => Rule::Default,
                 (Some((pattern, replacement)), flag @ ("" | "L" | "U")) => Rule::Replace {
-                    pattern: JavaRegex::of_rule(pattern, replacement)?,
+                    pattern: JavaRegex::of_rule(pattern, replacement).map_err(|error| error.to_string())?,
                     replacement: replacement.to_owned(),
                     case: match flag {
                         "L" => str::to_lowercase,
@@ -47,11 +47,13 @@ impl PrincipalRules {
     }
 
     /// The user name for `subject`.
-    pub fn name(&self, subject: &str) -> Result<String, String> {
+    pub(crate) fn name(&self, subject: &str) -> Result<String, String> {
         for rule in &self.0 {
             let Rule::Replace { pattern, replacement, case } = rule else { return Ok(subject.to_owned()) };
-            if pattern.matches(subject)? {
-                return Ok(case(&pattern.replace(subject, replacement, usize::MAX)?));
+            if pattern.matches(subject).map_err(|error| error.to_string())? {
+                return Ok(case(
+                    &pattern.replace(subject, replacement, usize::MAX).map_err(|error| error.to_string())?,
+                ));
             }
         }
         Err(format!("no rule of ssl.principal.mapping.rules applies to {subject:?}"))

@@ -33,7 +33,7 @@ pub struct ServerTls {
 
 impl ServerTls {
     /// Reads the stores. The error names the key that is wrong.
-    pub fn load(settings: &SecuritySettings) -> Result<Self, String> {
+    pub(crate) fn load(settings: &SecuritySettings) -> Result<Self, String> {
         let Suites { provider, versions, mut warnings } = Suites::of(settings)?;
         let rules = PrincipalRules::parse(settings.text(MAPPING_RULES).unwrap_or_default());
         let rules = rules.map_err(|e| settings.invalid(MAPPING_RULES, e))?;
@@ -61,7 +61,7 @@ impl ServerTls {
                     );
                 }
                 let trusted = infos(store.as_deref().unwrap_or_default())?;
-                let mut trust = Trust::new(store, &provider)?;
+                let mut trust = Trust::new(store, &provider).map_err(|error| error.to_string())?;
                 warnings.extend(trust.warnings());
                 trust.requires_client_certificate = is_required;
                 (builder.with_client_cert_verifier(Arc::new(trust)), trusted)
@@ -84,9 +84,11 @@ impl ServerTls {
     }
 
     /// Who the client of a finished handshake is.
-    pub fn principal(&self, session: &rustls::CommonState) -> Result<Principal, String> {
+    pub(crate) fn principal(&self, session: &rustls::CommonState) -> Result<Principal, String> {
         match session.peer_certificates().and_then(<[_]>::first) {
-            Some(own) => Ok(Principal::user(&self.rules.name(&CertificateInfo::of(own)?.subject)?)),
+            Some(own) => Ok(Principal::user(
+                &self.rules.name(&CertificateInfo::of(own).map_err(|error| error.to_string())?.subject)?,
+            )),
             None => Ok(Principal::anonymous()),
         }
     }
@@ -117,5 +119,5 @@ impl ServerTls {
 }
 
 fn infos(certificates: &[CertificateDer<'_>]) -> Result<Vec<CertificateInfo>, String> {
-    certificates.iter().map(|encoded| CertificateInfo::of(encoded)).collect()
+    certificates.iter().map(|encoded| CertificateInfo::of(encoded).map_err(|error| error.to_string())).collect()
 }

@@ -3,7 +3,7 @@
 
 use super::{certificate, der, jks, pem, pkcs12};
 use aws_lc_rs::digest::{SHA256, digest};
-use corelog_base::file_text;
+use corelog_base::file_text::{self, EncodingError};
 use corelog_config::SecuritySettings;
 use corelog_ring::fs;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -36,7 +36,7 @@ pub struct Store {
 }
 
 /// The keys of the key store; empty where none is configured.
-pub fn key_store(settings: &SecuritySettings) -> Result<Vec<KeyEntry>, String> {
+pub(crate) fn key_store(settings: &SecuritySettings) -> Result<Vec<KeyEntry>, String> {
     check_type(settings, "ssl.keystore.type")?;
     let (password, key_password) = (settings.text("ssl.keystore.password"), settings.text("ssl.key.password"));
     match [KEY_STORE, INLINE_KEY, INLINE_CHAIN].map(|key| settings.text(key)) {
@@ -50,7 +50,9 @@ pub fn key_store(settings: &SecuritySettings) -> Result<Vec<KeyEntry>, String> {
         }
         [Some(path), None, None] => {
             let key_password = key_password.or(password).unwrap_or_default();
-            match read(path).and_then(|bytes| parse(&bytes, password, Some(key_password))) {
+            match read(path)
+                .and_then(|bytes| parse(&bytes, password, Some(key_password)).map_err(|error| error.to_string()))
+            {
                 Ok(store) if store.keys.is_empty() => Err("it holds no private key with a certificate".into()),
                 store => store.map(|store| store.keys),
             }
@@ -61,13 +63,15 @@ pub fn key_store(settings: &SecuritySettings) -> Result<Vec<KeyEntry>, String> {
 }
 
 /// The certificates of the trust store; `None` where none is configured.
-pub fn trust_store(settings: &SecuritySettings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+pub(crate) fn trust_store(settings: &SecuritySettings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
     check_type(settings, "ssl.truststore.type")?;
     let (key, found) = match [TRUST_STORE, INLINE_TRUSTED].map(|key| settings.text(key)) {
         [None, None] => return Ok(None),
         [None, Some(text)] => (INLINE_TRUSTED, pem::certificates(text)),
         [Some(path), None] => {
-            let store = read(path).and_then(|bytes| parse(&bytes, settings.text("ssl.truststore.password"), None));
+            let store = read(path).and_then(|bytes| {
+                parse(&bytes, settings.text("ssl.truststore.password"), None).map_err(|error| error.to_string())
+            });
             (TRUST_STORE, store.map(|store| store.trusted))
         }
         [Some(_), Some(_)] => (TRUST_STORE, Err(format!("{} is set as well", settings.name(INLINE_TRUSTED)))),
@@ -102,20 +106,35 @@ fn read(path: &str) -> Result<Zeroizing<Vec<u8>>, String> {
     bytes.map(Zeroizing::new).map_err(|e| format!("the file cannot be read: {e}"))
 }
 
+/// Why a key store or trust store cannot be read, by the format that its first bytes show.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreFormatError {
+    #[error("{0}")]
+    Jks(String),
+    #[error("{0}")]
+    Pkcs12(String),
+    #[error("{0}")]
+    Pem(String),
+    #[error(transparent)]
+    Encoding(#[from] EncodingError),
+    #[error("the file is not in JKS, PKCS12 or PEM format")]
+    Unknown,
+}
+
 /// Private keys are read only where there is a `key_password`, which may be empty.
-pub fn parse(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, String> {
+pub fn parse(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Store, StoreFormatError> {
     if bytes.starts_with(jks::MAGIC) {
-        return jks::read(bytes, password, key_password);
+        return jks::read(bytes, password, key_password).map_err(StoreFormatError::Jks);
     }
     if matches!(bytes, [der::SEQUENCE, 0x80..=0x84, ..]) {
-        return pkcs12::read(bytes, password, key_password);
+        return pkcs12::read(bytes, password, key_password).map_err(StoreFormatError::Pkcs12);
     }
     let text = file_text::decode(bytes)?;
     if !text.contains(pem::BEGIN) {
-        return Err("the file is not in JKS, PKCS12 or PEM format".into());
+        return Err(StoreFormatError::Unknown);
     }
-    let trusted = pem::certificates(&text)?;
+    let trusted = pem::certificates(&text).map_err(StoreFormatError::Pem)?;
     let key = key_password.map(|password| pem::private_key(&text, Some(password).filter(|text| !text.is_empty())));
-    let entry = key.transpose()?.map(|key| KeyEntry { key, chain: trusted.clone() });
+    let entry = key.transpose().map_err(StoreFormatError::Pem)?.map(|key| KeyEntry { key, chain: trusted.clone() });
     Ok(Store { keys: entry.into_iter().collect(), trusted })
 }

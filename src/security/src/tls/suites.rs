@@ -27,7 +27,7 @@ pub struct Suites {
 
 impl Suites {
     /// Never offers more than the settings allow; fails where nothing is left.
-    pub fn of(settings: &SecuritySettings) -> Result<Self, String> {
+    pub(crate) fn of(settings: &SecuritySettings) -> Result<Self, String> {
         for (key, known) in BUILT_IN {
             if settings.text(key).is_some_and(|text| !known.iter().any(|name| name.eq_ignore_ascii_case(text))) {
                 return Err(settings.invalid(key, format!("it must be one of {}", known.join(", "))));

@@ -94,7 +94,7 @@ fn seeded() -> StdRng {
 /// The principal that the server sees.
 fn handshake(server: &[Pairs], client: &[Pairs], host: &'static str) -> Result<String, String> {
     let tls = ServerTls::load(&SecuritySettings::of_properties(server.concat()))?;
-    let client = client_config(&SecuritySettings::of_properties(client.concat()))?;
+    let client = client_config(&SecuritySettings::of_properties(client.concat())).map_err(|error| error.to_string())?;
     let sides = exchange(client, tls.session().unwrap(), host)?;
     let Connection::Server(session) = &sides[1] else { unreachable!() };
     assert!(!session.is_handshaking());

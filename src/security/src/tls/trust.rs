@@ -26,15 +26,23 @@ pub struct Trust {
     pub checks_host_name: bool,
 }
 
+/// The trust store, or the system, has no usable certificate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no certificate is trusted: set ssl.truststore.location")]
+pub struct NoTrustedCertificate;
+
 impl Trust {
     /// Trusts `trusted`, or the system's authorities where there is no trust store.
-    pub fn new(trusted: Option<Vec<CertificateDer<'static>>>, provider: &CryptoProvider) -> Result<Self, String> {
+    pub fn new(
+        trusted: Option<Vec<CertificateDer<'static>>>,
+        provider: &CryptoProvider,
+    ) -> Result<Self, NoTrustedCertificate> {
         let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
         let store = TrustStore::new(trusted, Algorithms(provider.signature_verification_algorithms));
         let mut subjects: Vec<DistinguishedName> =
             store.certificates().map(|one| one.x509.subject().as_raw().to_vec().into()).collect();
         if subjects.is_empty() {
-            return Err("no certificate is trusted: set ssl.truststore.location".into());
+            return Err(NoTrustedCertificate);
         }
         if subjects.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > AUTHORITY_NAMES_BYTES_MAX {
             subjects.clear();

@@ -34,5 +34,5 @@ pub use context::{ConnectionInfo, RequestContext};
 pub use dispatch::{ResponseHeader, Started, peek, start};
 pub use pace::Pace;
 pub use reply::{Close, Part, Reply, Response};
-pub use security::login::Login;
+pub use security::login::{Login, LoginFailed};
 pub use traffic::Traffic;

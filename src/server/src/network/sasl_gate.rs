@@ -53,7 +53,7 @@ impl<'a> SaslGate<'a> {
     }
 
     /// To be held while a large frame is received; an authenticated client needs none. The error closes the connection.
-    pub fn large_frame_slot(&self) -> Result<Option<Rc<()>>, &'static str> {
+    pub(crate) fn large_frame_slot(&self) -> Result<Option<Rc<()>>, &'static str> {
         if self.login.session.borrow().identity().is_some() {
             return Ok(None);
         }

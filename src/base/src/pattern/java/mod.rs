@@ -24,7 +24,23 @@ const AUTOMATON_BYTES_MAX: usize = 32 << 20;
 
 type LazyRegex = OnceLock<Result<Regex, PatternError>>;
 
-/// A compiled pattern. Errors of matching are sentences.
+/// The pattern of a rule that maps names cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{pattern} is not a valid regular expression: {source}")]
+pub struct RuleError {
+    pattern: String,
+    source: PatternError,
+}
+
+/// A search gave up, so it is unknown whether the pattern matches.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot match the pattern {pattern}: {reason}")]
+pub struct MatchError {
+    pattern: String,
+    reason: String,
+}
+
+/// A compiled pattern.
 #[derive(Clone, Debug)]
 pub struct JavaRegex {
     pattern: String,
@@ -41,10 +57,10 @@ impl JavaRegex {
         Self::within(pattern, &mut { SIZE_MAX })
     }
 
-    /// Compiles the pattern of a rule that maps names with `replacement`. The error is a sentence.
-    pub fn of_rule(pattern: &str, replacement: &str) -> Result<Self, String> {
+    /// Compiles the pattern of a rule that maps names with `replacement`.
+    pub fn of_rule(pattern: &str, replacement: &str) -> Result<Self, RuleError> {
         let compiled = Self::new(pattern).and_then(|regex| regex.check_replacement(replacement).map(|()| regex));
-        compiled.map_err(|error| format!("{} is not a valid regular expression: {error}", excerpt(pattern)))
+        compiled.map_err(|source| RuleError { pattern: excerpt(pattern), source })
     }
 
     /// Compiles one of several patterns that share [`SIZE_MAX`], and takes its size from `size_left`.
@@ -65,7 +81,7 @@ impl JavaRegex {
     }
 
     /// `Matcher.matches`: the whole of `name` matches.
-    pub fn matches(&self, name: &str) -> Result<bool, String> {
+    pub fn matches(&self, name: &str) -> Result<bool, MatchError> {
         self.check_length(name)?;
         self.regex_for(name, false)?.is_match(name).map_err(|error| self.failure(&error))
     }
@@ -83,7 +99,7 @@ impl JavaRegex {
     }
 
     /// Replaces the first `limit` matches. In `replacement`, `$1` and `${name}` are groups and `\` escapes a character.
-    pub fn replace(&self, name: &str, replacement: &str, limit: usize) -> Result<String, String> {
+    pub fn replace(&self, name: &str, replacement: &str, limit: usize) -> Result<String, MatchError> {
         self.check_length(name)?;
         let (mut replaced, mut copied) = (String::new(), 0);
         self.for_each_match(name, limit, |found, groups| {
@@ -100,7 +116,7 @@ impl JavaRegex {
     }
 
     /// `Pattern.split` with a negative limit: the parts between the matches, with empty ones at the end.
-    pub fn split<'t>(&self, text: &'t str) -> Result<Vec<&'t str>, String> {
+    pub fn split<'t>(&self, text: &'t str) -> Result<Vec<&'t str>, MatchError> {
         let (mut parts, mut start) = (Vec::new(), 0);
         self.for_each_match(text, usize::MAX, |found, _| {
             if found.end > 0 {
@@ -118,7 +134,7 @@ impl JavaRegex {
         text: &'t str,
         limit: usize,
         mut take: impl FnMut(std::ops::Range<usize>, &fancy_regex::Captures<'t, str>),
-    ) -> Result<(), String> {
+    ) -> Result<(), MatchError> {
         let (regex, mut from) = (self.regex_for(text, true)?, 0);
         for _ in 0..limit {
             let Some(groups) = regex.captures_from_pos(text, from).map_err(|error| self.failure(&error))? else {
@@ -135,22 +151,22 @@ impl JavaRegex {
         Ok(())
     }
 
-    fn regex_for(&self, text: &str, searches: bool) -> Result<&Regex, String> {
+    fn regex_for(&self, text: &str, searches: bool) -> Result<&Regex, MatchError> {
         let variant = Variant { searches, has_context: self.has_context_assertions && text.chars().any(is_context) };
         let compile = || build(&parser::translate(&self.pattern, variant)?.text);
         let compiled = self.compiled[usize::from(searches)][usize::from(variant.has_context)].get_or_init(compile);
         compiled.as_ref().map_err(|error| self.failure(error))
     }
 
-    fn check_length(&self, name: &str) -> Result<(), String> {
+    fn check_length(&self, name: &str) -> Result<(), MatchError> {
         match name.len() {
             ..=NAME_BYTES_MAX => Ok(()),
             _ => Err(self.failure(&format_args!("the name is longer than {NAME_BYTES_MAX} bytes"))),
         }
     }
 
-    fn failure(&self, why: &dyn std::fmt::Display) -> String {
-        format!("cannot match the pattern {}: {why}", excerpt(&self.pattern))
+    fn failure(&self, why: &dyn std::fmt::Display) -> MatchError {
+        MatchError { pattern: excerpt(&self.pattern), reason: why.to_string() }
     }
 }
 

@@ -76,12 +76,14 @@ fn a_pattern_that_needs_ever_new_states_runs_out_of_effort() {
 fn backtracking_and_the_length_of_a_name_are_bounded() {
     let exponential = JavaRegex::new(r"(a|aa)+\1b").unwrap();
     assert_eq!(exponential.matches("aab"), Ok(true));
-    assert!(exponential.matches(&"a".repeat(60)).unwrap_err().contains("backtracking"));
-    assert!(exponential.replace(&"a".repeat(60), "", 1).unwrap_err().contains("backtracking"));
+    assert!(exponential.matches(&"a".repeat(60)).unwrap_err().to_string().contains("backtracking"));
+    assert!(exponential.replace(&"a".repeat(60), "", 1).unwrap_err().to_string().contains("backtracking"));
     // Without look-around and back references nothing backtracks.
     let nested = JavaRegex::new(r"^(\w*\.?)*$").unwrap();
     assert_eq!(nested.matches(&format!("{}!", "a".repeat(NAME_BYTES_MAX - 1))), Ok(false));
-    assert!(nested.matches(&"a".repeat(NAME_BYTES_MAX + 1)).unwrap_err().contains("longer than 4096 bytes"));
+    assert!(
+        nested.matches(&"a".repeat(NAME_BYTES_MAX + 1)).unwrap_err().to_string().contains("longer than 4096 bytes")
+    );
 }
 
 #[test]

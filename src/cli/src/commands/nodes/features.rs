@@ -142,18 +142,21 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             let how = (disable.unsafe_downgrade, disable.dry_run);
             update(&mut cluster()?, Verb::Disable, &levels, how, streams)
         }
-        Some(Action::VersionMapping(asked)) if connect.json() => {
-            Ok(json(streams, &storage::version_mapping(asked.release_version.as_deref()).map_err(ToolError::Failed)?)?)
-        }
+        Some(Action::VersionMapping(asked)) if connect.json() => Ok(json(
+            streams,
+            &storage::version_mapping(asked.release_version.as_deref())
+                .map_err(|error| ToolError::Failed(error.to_string()))?,
+        )?),
         Some(Action::FeatureDependencies(asked)) if connect.json() => {
             Ok(json(streams, &storage::dependencies(&asked.feature).map_err(ToolError::Failed)?)?)
         }
         Some(Action::VersionMapping(asked)) => {
-            let levels = feature_levels::mapping(asked.release_version.as_deref()).map_err(ToolError::Failed)?;
+            let levels = feature_levels::mapping(asked.release_version.as_deref())
+                .map_err(|error| ToolError::Failed(error.to_string()))?;
             Ok(write!(streams.out, "{levels}")?)
         }
         Some(Action::FeatureDependencies(asked)) => asked.feature.iter().try_for_each(|text| {
-            let needs = feature_levels::dependencies(text).map_err(ToolError::Failed)?;
+            let needs = feature_levels::dependencies(text).map_err(|error| ToolError::Failed(error.to_string()))?;
             Ok(write!(streams.out, "{needs}")?)
         }),
     }
@@ -231,7 +234,7 @@ fn levels(change: &Change, verb: Verb, streams: &mut Streams<'_>) -> Result<BTre
             let why = "Can not specify `release-version` with other feature flags.";
             return Err(ToolError::Failed(why.into()));
         }
-        let release = Release::by_name(text).map_err(ToolError::Failed)?;
+        let release = Release::by_name(text).map_err(|error| ToolError::Failed(error.to_string()))?;
         levels.insert(METADATA_VERSION.to_owned(), release.level);
         // Nothing is raised to 0.
         let due = feature_levels::levels_of(release).filter(|(_, level)| verb != Verb::Upgrade || *level > 0);
@@ -240,10 +243,14 @@ fn levels(change: &Change, verb: Verb, streams: &mut Streams<'_>) -> Result<BTre
     }
     if let Some(text) = &change.metadata {
         writeln!(streams.out, " `metadata` flag is deprecated and may be removed in a future release.")?;
-        levels.insert(METADATA_VERSION.to_owned(), Release::by_name(text).map_err(ToolError::Failed)?.level);
+        levels.insert(
+            METADATA_VERSION.to_owned(),
+            Release::by_name(text).map_err(|error| ToolError::Failed(error.to_string()))?.level,
+        );
     }
     for text in &change.feature {
-        let (feature, level) = feature_levels::name_and_level(text).map_err(ToolError::Failed)?;
+        let (feature, level) =
+            feature_levels::name_and_level(text).map_err(|error| ToolError::Failed(error.to_string()))?;
         once(&mut levels, feature, level)?;
     }
     Ok(levels)

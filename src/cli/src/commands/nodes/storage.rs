@@ -24,7 +24,7 @@ pub fn storage_json(
         StorageCommand::RandomUuid => Ok((string(random_uuid()), true)),
         StorageCommand::MetadataInfo(file) => {
             let config = load(&file.config).map_err(|error| error.to_string())?;
-            Ok((metadata_info(&MetadataInfo::read(&config)?), true))
+            Ok((metadata_info(&MetadataInfo::read(&config).map_err(|error| error.to_string())?), true))
         }
         StorageCommand::RecoverQuorum(_) => Err("recover-quorum has no JSON output; metadata-info has.".into()),
         StorageCommand::Format(_) => Err("format has no JSON output; run info --output json after it.".into()),
@@ -68,7 +68,7 @@ fn levels(levels: impl Iterator<Item = (&'static str, i16)>) -> Json {
 }
 
 pub fn version_mapping(release: Option<&str>) -> Result<Json, String> {
-    let release = release.map_or(Ok(Release::LATEST), Release::by_name)?;
+    let release = release.map_or(Ok(Release::LATEST), Release::by_name).map_err(|error| error.to_string())?;
     Ok(levels([(METADATA_VERSION, release.level)].into_iter().chain(feature_levels::levels_of(release))))
 }
 
@@ -76,8 +76,8 @@ pub fn dependencies(features: &[String]) -> Result<Json, String> {
     let mut items = Vec::new();
     for given in features {
         // Refuses unknown features and levels.
-        feature_levels::dependencies(given)?;
-        let (feature, level) = feature_levels::name_and_level(given)?;
+        feature_levels::dependencies(given).map_err(|error| error.to_string())?;
+        let (feature, level) = feature_levels::name_and_level(given).map_err(|error| error.to_string())?;
         let requires = levels(feature_levels::requirements(feature, level));
         items.push(Json::Object(vec![("feature", string(feature)), ("level", int(level)), ("requires", requires)]));
     }

@@ -94,7 +94,7 @@ fn delete(cluster: &mut Cluster, at: &TopicPartition, offset: i64) -> Result<i64
 
 /// Reads the file; the error is a sentence.
 fn offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let text = file_text::decode(bytes)?;
+    let text = file_text::decode(bytes).map_err(|error| error.to_string())?;
     let json: Value = serde_json::from_str(&text).map_err(|_| "The input string is not a valid JSON".to_owned())?;
     match json.get("version").map_or(Some(1), Value::as_i64) {
         Some(1) => {}

@@ -131,7 +131,7 @@ fn wanted(arguments: &Arguments) -> Result<Option<BTreeSet<TopicPartition>>, Too
     let Some(file) = &arguments.path_to_json_file else { return Ok(None) };
     let told = |why: &str| ToolError::Failed(format!("{}: {why}", file.display()));
     let bytes = fs::read(file).map_err(|e| told(&e.to_string()))?;
-    let text = file_text::decode(&bytes).map_err(|e| told(&e))?;
+    let text = file_text::decode(&bytes).map_err(|e| told(&e.to_string()))?;
     let json: Value = serde_json::from_str(&text).map_err(|_| told("Replica election data is empty or no JSON"))?;
     let list = json.get("partitions").and_then(Value::as_array).ok_or_else(|| told("Missing partitions field"))?;
     let one = |entry: &Value| {

@@ -25,8 +25,9 @@ impl Payloads {
         let delimiter =
             JavaRegex::new(delimiter).map_err(|error| ToolError::Usage(format!("--payload-delimiter: {error}")))?;
         let bytes = fs::read_regular(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-        let text = file_text::decode(&bytes).map_err(failed)?;
-        let mut values: Vec<String> = delimiter.split(&text).map_err(failed)?.into_iter().map(str::to_owned).collect();
+        let text = file_text::decode(&bytes).map_err(|error| failed(error.to_string()))?;
+        let mut values: Vec<String> =
+            delimiter.split(&text).map_err(|error| failed(error.to_string()))?.into_iter().map(str::to_owned).collect();
         values.pop_if(|last| last.is_empty());
         if values.is_empty() {
             return Err(failed("the payload file is empty".into()));

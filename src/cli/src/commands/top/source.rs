@@ -35,7 +35,8 @@ impl Source {
         let basic = |password: &String| format!("Basic {}", BASE64_STANDARD.encode([user, password.trim()].join(":")));
         let bearer = properties.get("corelog.admin.token").map(|token| format!("Bearer {}", token.trim()));
         let authorization = bearer.or_else(|| properties.get("corelog.admin.password").map(basic)).map(Zeroizing::new);
-        let agent = http::agent(&url, &SecuritySettings::of_properties(properties), TIMEOUT)?;
+        let agent = http::agent(&url, &SecuritySettings::of_properties(properties), TIMEOUT)
+            .map_err(|error| error.to_string())?;
         Ok(Self { url, agent, authorization, previous: None })
     }
 

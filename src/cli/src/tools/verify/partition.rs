@@ -131,9 +131,11 @@ fn metadata_files(dir: &Path, entries: &[DirEntry], report: &mut Report<'_>) -> 
         let checked = match entry.name.as_str() {
             name if SnapshotId::parse(name).is_some() => {
                 store::check_snapshot(&fs::read(&path).map_err(FileError::of(&path))?)
+                    .map_err(|error| error.to_string())
             }
             name if name == store::QUORUM_STATE => {
                 store::check_quorum_state(&fs::read(&path).map_err(FileError::of(&path))?)
+                    .map_err(|error| error.to_string())
             }
             _ => Ok(()),
         };

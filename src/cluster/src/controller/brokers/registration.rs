@@ -83,7 +83,7 @@ fn new_registration(request: &BrokerRegistrationRequest) -> BrokerRegistration {
     }
 }
 
-fn invalid(text: impl Into<String>) -> Result<(), Refusal> {
+fn invalid(text: impl ToString) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRegistration, text))
 }
 

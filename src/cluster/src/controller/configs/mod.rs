@@ -151,11 +151,11 @@ fn alter(
     }
 }
 
-fn invalid_request(text: impl Into<String>) -> Refusal {
+fn invalid_request(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-fn invalid_config(text: impl Into<String>) -> Refusal {
+fn invalid_config(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidConfig, text)
 }
 

@@ -38,7 +38,7 @@ pub fn alter_partition_reassignments(
     })
 }
 
-fn invalid(text: impl Into<String>) -> Refusal {
+fn invalid(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
 }
 

@@ -44,7 +44,7 @@ fn has_filter_code(acl: &Acl) -> bool {
     [acl.resource_type, acl.pattern_type, acl.operation, acl.permission].contains(&ANY) || acl.pattern_type == MATCH
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
+fn invalid(message: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }
 

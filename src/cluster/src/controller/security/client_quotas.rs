@@ -73,7 +73,7 @@ fn entity_of(entry: &EntryData) -> QuotaEntity {
     entry.entity.iter().map(|e| (e.entity_type.to_string(), e.entity_name.as_ref().map(ToString::to_string))).collect()
 }
 
-fn invalid(text: impl Into<String>) -> Refusal {
+fn invalid(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 

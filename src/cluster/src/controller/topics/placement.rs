@@ -105,7 +105,11 @@ fn count(image: &MetadataImage) -> HashMap<Uuid, usize> {
 
 /// Why replicas that a request names cannot be (`ReplicationControlManager.validateManualPartitionAssignment`): the first
 /// reason in the order of the ids. `factor` is how many there have to be.
-pub fn check_manual_assignment(image: &MetadataImage, replicas: &[i32], factor: Option<usize>) -> Result<(), String> {
+pub(crate) fn check_manual_assignment(
+    image: &MetadataImage,
+    replicas: &[i32],
+    factor: Option<usize>,
+) -> Result<(), String> {
     if replicas.is_empty() {
         return Err("The manual partition assignment includes an empty replica list.".into());
     }

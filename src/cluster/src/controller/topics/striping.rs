@@ -41,7 +41,7 @@ impl Stripes {
     }
 
     /// The replicas of the next partition, the leader first; or why there are too few brokers.
-    pub fn place(&mut self, factor: usize) -> Result<Vec<BrokerId>, String> {
+    pub(crate) fn place(&mut self, factor: usize) -> Result<Vec<BrokerId>, String> {
         if self.unfenced == 0 {
             return Err("All brokers are currently fenced, or have all their log directories cordoned.".into());
         }

@@ -19,7 +19,7 @@ pub fn config_records(
         return Err(invalid(format!("Null value not supported for topic configs: {}", nulls.join(","))));
     }
     let overrides = overrides(given);
-    topic::validate(&overrides, defaults).map_err(invalid)?;
+    topic::validate(&overrides, defaults).map_err(|error| invalid(error.to_string()))?;
     let record = |(name, value): &(&str, &str)| {
         ConfigRecord {
             resource_type: ResourceType::Topic.id(),

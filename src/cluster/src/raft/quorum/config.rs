@@ -2,7 +2,7 @@
 
 use crate::raft::replica::{Endpoint, KRAFT_VERSIONS, Peer, ReplicaConfig, ReplicaKey, Voter};
 use corelog_base::{BrokerId, Uuid};
-use corelog_config::Config;
+use corelog_config::{Config, ConfigError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +23,14 @@ impl QuorumConfig {
         cluster_id: &str,
         directory_id: Uuid,
         endpoints: Vec<Endpoint>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ConfigError> {
         let settings = &config.settings;
         let listener = settings.list("controller.listener.names").first().map_or("", String::as_str);
         let own = Endpoint::find(&endpoints, listener).cloned().ok_or_else(|| {
-            format!("listeners has no {}, the first of controller.listener.names", listener.escape_debug())
+            ConfigError::new(format!(
+                "listeners has no {}, the first of controller.listener.names",
+                listener.escape_debug()
+            ))
         })?;
         let key = ReplicaKey { id: BrokerId(config.node.node_id), directory: directory_id };
         let mut peers = Vec::from_iter(config.controller_addresses()?.iter().map(|address| Peer {
@@ -44,7 +47,9 @@ impl QuorumConfig {
         };
         let millis = |key: &str| Duration::from_millis(settings.number(key));
         let timeout = |key: &str| match millis(key) {
-            Duration::ZERO => Err(format!("Invalid value 0 for configuration {key}: Value must be at least 1")),
+            Duration::ZERO => {
+                Err(ConfigError::new(format!("Invalid value 0 for configuration {key}: Value must be at least 1")))
+            }
             timeout => Ok(timeout),
         };
         let replica = ReplicaConfig {

@@ -138,7 +138,7 @@ pub fn log_index(log: &VoterLog) -> LogIndex {
 }
 
 /// Checks the records of a fetch response, and leaves out a last batch that is cut short.
-pub fn fetched_records(records: &Bytes) -> Result<Fetched, String> {
+pub(crate) fn fetched_records(records: &Bytes) -> Result<Fetched, String> {
     let (mut summaries, mut len) = (Vec::new(), 0);
     for view in batches(records) {
         let view = match view {

@@ -68,13 +68,13 @@ impl Quorum {
     pub(super) async fn run_disk(self: Rc<Self>) {
         let mut snapshot = None;
         let outcome = self.write_until_ended(&mut snapshot).await;
-        self.state.borrow_mut().end(outcome.map_err(|error| error.to_string()));
+        self.state.borrow_mut().end(outcome);
         self.stepped.notify();
         if let Some(task) = snapshot {
             self.snapshot_ended(task.await).await;
         }
         match self.close().await {
-            Err(error) if !error.lacks_space() => self.state.borrow_mut().end(Err(error.to_string())),
+            Err(error) if !error.lacks_space() => self.state.borrow_mut().end(Err(error)),
             _ => {}
         }
     }
@@ -234,7 +234,7 @@ impl Quorum {
     }
 
     async fn close(&self) -> Result<(), StoreError> {
-        if self.state.borrow().log.is_none() || self.state.borrow().outcome != Some(Ok(())) {
+        if self.state.borrow().log.is_none() || !matches!(self.state.borrow().outcome, Some(Ok(()))) {
             return Ok(());
         }
         // Also brings the file's version in line with `kraft.version`.

@@ -17,7 +17,7 @@ mod tests;
 pub use config::QuorumConfig;
 pub use status::QuorumStatus;
 
-use super::replica::{Action, DiskState, Event, Peer, Replica, Request, RequestId, Response};
+use super::replica::{Action, DiskState, Event, Peer, Replica, Request, RequestId, Response, UpgradeError};
 use crate::peer::Connection;
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset, local};
 use corelog_metadata::store::{METADATA_PARTITION_DIR, Peeked, StoreConfig, StoreError, VoterLog};
@@ -63,7 +63,7 @@ struct State {
     /// The last failure of a request, as a reason for having no leader.
     last_error: Option<String>,
     /// Once set, the replica takes no more steps.
-    outcome: Option<Result<(), String>>,
+    outcome: Option<Result<(), StoreError>>,
 }
 
 impl State {
@@ -72,7 +72,7 @@ impl State {
     }
 
     /// The first failure is the one reported.
-    fn end(&mut self, outcome: Result<(), String>) {
+    fn end(&mut self, outcome: Result<(), StoreError>) {
         if !matches!(self.outcome, Some(Err(_))) {
             self.outcome = Some(outcome);
         }
@@ -120,7 +120,7 @@ impl Quorum {
         if state.outcome.is_none()
             && let Err(error) = self.try_step(state, event)
         {
-            state.end(Err(error.to_string()));
+            state.end(Err(error));
         }
         self.stepped.notify();
     }
@@ -258,7 +258,7 @@ impl Quorum {
     }
 
     /// Appends the records that set `kraft.version`, unless it is `level` already. They end at [`Self::end_offset`].
-    pub fn upgrade_kraft_version(&self, level: i16, validate_only: bool) -> Result<(), String> {
+    pub fn upgrade_kraft_version(&self, level: i16, validate_only: bool) -> Result<(), UpgradeError> {
         self.state.borrow().replica.check_upgrade(level)?;
         if !validate_only && level > self.kraft_version() {
             tracing::warn!("upgrading kraft.version to {level}, which cannot be undone: the log now holds the voters");

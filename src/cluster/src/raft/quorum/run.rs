@@ -5,6 +5,7 @@ use crate::peer::{Cause, Connection, Node, PeerError, before};
 use crate::raft::QuorumHost;
 use crate::raft::replica::{Body, Event, NOBODY, Request, RequestId, Response, VoterSet};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset};
+use corelog_metadata::StoreError;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -34,7 +35,7 @@ struct Reported {
 impl Quorum {
     /// Takes part in the quorum until the host closes, then resigns and closes the log. Requests should be served until
     /// this returns. The error says why the node cannot go on.
-    pub async fn run(self: Rc<Self>, host: Rc<impl QuorumHost>) -> Result<(), String> {
+    pub async fn run(self: Rc<Self>, host: Rc<impl QuorumHost>) -> Result<(), StoreError> {
         let disk = runtime::spawn(self.clone().run_disk());
         let mut reported = Reported::default();
         or(host.until_closing(), self.drive(&*host, &mut reported, || false)).await;
@@ -47,7 +48,8 @@ impl Quorum {
         disk.await;
         let mut state = self.state.borrow_mut();
         state.idle_connections.clear();
-        state.outcome.clone().unwrap_or(Ok(()))
+        // An outcome stays, so that the replica takes no more steps.
+        state.outcome.replace(Ok(())).unwrap_or(Ok(()))
     }
 
     async fn drive(self: &Rc<Self>, host: &impl QuorumHost, reported: &mut Reported, is_done: impl Fn() -> bool) {

@@ -212,7 +212,7 @@ fn alone(dir: &Path, test: impl AsyncFnOnce(&Quorum)) -> Result<(), String> {
         until("the election", || quorum.active_epoch()).await;
         test(&quorum).await;
         host.closing.set(true);
-        running.await
+        running.await.map_err(|error| error.to_string())
     })
 }
 

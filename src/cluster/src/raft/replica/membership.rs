@@ -4,12 +4,31 @@ use super::outbox::Channel;
 use super::{
     Body, ControlBatch, Peer, Refusal, Replica, ReplicaKey, Request, RequestId, Response, Role, Voter, VoterSet,
 };
-use corelog_base::{ErrorCode, Instant, LeaderEpoch};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch};
 
 /// With the two limits below, this bounds a VotersRecord.
 pub(super) const VOTERS_MAX: usize = 64;
 pub(super) const ENDPOINTS_MAX: usize = 32;
 pub(super) const NAME_BYTES_MAX: usize = 255;
+
+/// Why `kraft.version` cannot be set to a level now.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Invalid upgrade of kraft.version from version {current} to {level} because {cause}")]
+pub struct UpgradeError {
+    current: i16,
+    level: i16,
+    cause: UpgradeCause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum UpgradeCause {
+    #[error("this node is not the active controller")]
+    NotActive,
+    #[error("the new version is a downgrade")]
+    Downgrade,
+    #[error("not all of the voters support it: voter {0} has not said that it does")]
+    Unsupported(BrokerId),
+}
 
 /// An AddRaftVoter or RemoveRaftVoter that has no response yet.
 #[derive(Debug)]
@@ -188,23 +207,21 @@ impl Replica {
         Ok(Body::Empty)
     }
 
-    /// Whether `kraft.version` can be set to `level` now. The error is for the administrator.
-    pub fn check_upgrade(&self, level: i16) -> Result<(), String> {
+    /// Whether `kraft.version` can be set to `level` now.
+    pub fn check_upgrade(&self, level: i16) -> Result<(), UpgradeError> {
         let current = self.log.kraft_version();
-        let invalid = format!("Invalid upgrade of kraft.version from version {current} to {level} because");
+        let refused = |cause| Err(UpgradeError { current, level, cause });
         let (Role::Leader(leader), Some(_)) = (&self.role, self.active_epoch()) else {
-            return Err(format!("{invalid} this node is not the active controller"));
+            return refused(UpgradeCause::NotActive);
         };
         if level < current {
-            return Err(format!("{invalid} the new version is a downgrade"));
+            return refused(UpgradeCause::Downgrade);
         }
         // The directory id that goes into the log must be the one that fetches.
         let is_present = |key| key == self.key() || leader.progress(key).end.is_some();
         let is_ready = |voter: &Voter| level == current || (voter.supports(level) && is_present(voter.key));
         match leader.announced.iter().find(|voter| !is_ready(voter)).map(|voter| voter.key.id) {
-            Some(id) => {
-                Err(format!("{invalid} not all of the voters support it: voter {id} has not said that it does"))
-            }
+            Some(id) => refused(UpgradeCause::Unsupported(id)),
             None => Ok(()),
         }
     }

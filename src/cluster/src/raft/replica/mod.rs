@@ -20,6 +20,7 @@ mod voters;
 pub use conflict::{LastBatch, RECOVERY_EPOCH_STEP, is_recovered_since};
 pub use leader::Progress;
 pub use log_index::{BatchSummary, LogIndex, LogPosition, LoggedVoters};
+pub use membership::UpgradeError;
 pub use message::{
     Action, Body, ControlBatch, Election, Event, Fetch, Fetched, LeaderHint, Request, RequestId, Response, Rewrite,
     Vote,

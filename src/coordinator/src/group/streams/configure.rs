@@ -22,7 +22,7 @@ const TASKS_MAX: u64 = 50_000;
 const TASK_INPUTS_MAX: u64 = 250_000;
 
 /// Why a topology cannot be worked on at all: the heartbeat is refused.
-pub type Invalid = (ErrorCode, String);
+pub(crate) type Invalid = (ErrorCode, String);
 
 /// A topology and what the topics make of it.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,7 +64,7 @@ impl Configured {
     ///
     /// # Errors
     /// 130: the numbers of partitions follow from nothing, or there are too many tasks.
-    pub fn new(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, Invalid> {
+    pub(crate) fn new(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, Invalid> {
         let stuck = |status: Status, detail: String| Self {
             epoch: topology.epoch,
             subtopologies: None,

@@ -44,7 +44,7 @@ impl Counts<'_> {
     ///
     /// # Errors
     /// 130: it has none.
-    pub fn widest_source(&self, subtopology: &Subtopology) -> Result<i32, Invalid> {
+    pub(crate) fn widest_source(&self, subtopology: &Subtopology) -> Result<i32, Invalid> {
         let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
         let counts = subtopology.source_topics.iter().chain(repartitioned).filter_map(|name| self.of(name));
         counts.max().ok_or_else(|| invalid(format!("Subtopology {} has no source topics.", subtopology.subtopology_id)))
@@ -56,7 +56,7 @@ impl Counts<'_> {
 ///
 /// # Errors
 /// 130: the numbers follow from nothing.
-pub fn decide<'a>(
+pub(crate) fn decide<'a>(
     topology: &StreamsGroupTopologyValue,
     image: &'a MetadataImage,
 ) -> Result<Result<Counts<'a>, String>, Invalid> {

@@ -19,7 +19,7 @@ const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 /// # Errors
 /// 130: a negative epoch, two subtopologies of one name, changelogs with a number of partitions, a group of
 /// copartitioned topics that names a topic that is not there.
-pub fn of_request(topology: &Topology) -> Result<StreamsGroupTopologyValue, (ErrorCode, String)> {
+pub(crate) fn of_request(topology: &Topology) -> Result<StreamsGroupTopologyValue, (ErrorCode, String)> {
     let invalid = |text: String| Err((ErrorCode::StreamsInvalidTopology, text));
     if topology.epoch < 0 {
         return invalid(format!("The topology's epoch {} is negative.", topology.epoch));

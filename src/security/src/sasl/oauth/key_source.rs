@@ -38,6 +38,17 @@ enum Location {
     Http(String, ureq::Agent),
 }
 
+/// Why a read of a JWKS gave no keys.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JwksError {
+    /// The old keys stay in use.
+    #[error("The JWKS at {location} cannot be read: {reason}")]
+    Unreadable { location: String, reason: String },
+    /// The old keys are revoked.
+    #[error("The JWKS at {location} has no RSA, EC or Ed25519 key for signatures")]
+    NoKeys { location: String },
+}
+
 impl KeySource {
     /// It has no keys before the first [`reload`](Self::reload).
     pub(super) fn new(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
@@ -48,12 +59,13 @@ impl KeySource {
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         let location = match scheme.to_ascii_lowercase().as_str() {
             "file" => Location::File(rest.strip_prefix("//localhost").unwrap_or(rest).into()),
-            "http" | "https" => {
-                Location::Http(url.into(), http::agent(url, &tls_settings(module, java), REQUEST_TIMEOUT)?)
-            }
+            "http" | "https" => Location::Http(
+                url.into(),
+                http::agent(url, &tls_settings(module, java), REQUEST_TIMEOUT).map_err(|error| error.to_string())?,
+            ),
             _ => return Err(settings.invalid(URL, "the URL must begin with https:, http: or file:")),
         };
-        let duration = |key| settings.number(key).map(Duration::from_millis);
+        let duration = |key| settings.number(key).map(Duration::from_millis).map_err(|error| error.to_string());
         Ok(Self {
             name: format!("{url} ({})", settings.name(URL)),
             location,
@@ -65,12 +77,13 @@ impl KeySource {
     }
 
     /// Reads the keys; blocks. The old keys stay where no JWKS can be read, but an empty JWKS revokes them.
-    pub fn reload(&self) -> Result<(), String> {
-        let keys = self.read().and_then(|bytes| KeySet::parse(&file_text::decode(&bytes)?));
-        let keys = Arc::new(keys.map_err(|reason| format!("The JWKS at {} cannot be read: {reason}", self.name))?);
+    pub fn reload(&self) -> Result<(), JwksError> {
+        let keys =
+            self.read().and_then(|bytes| KeySet::parse(&file_text::decode(&bytes).map_err(|error| error.to_string())?));
+        let keys = Arc::new(keys.map_err(|reason| JwksError::Unreadable { location: self.name.clone(), reason })?);
         *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys.clone();
         if keys.is_empty() {
-            return Err(format!("The JWKS at {} has no RSA, EC or Ed25519 key for signatures", self.name));
+            return Err(JwksError::NoKeys { location: self.name.clone() });
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ mod key_source;
 mod signed;
 mod unsecured;
 
-pub use key_source::KeySource;
+pub use key_source::{JwksError, KeySource};
 pub(super) use signed::SignedValidator;
 pub(super) use unsecured::UnsecuredValidator;
 

@@ -27,7 +27,7 @@ pub struct SignedValidator {
 }
 
 impl SignedValidator {
-    pub fn new(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
+    pub(crate) fn new(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
         if settings.text(VALIDATOR).is_some_and(|class| !VALIDATORS.contains(&class)) {
             return Err(
                 settings.invalid(VALIDATOR, "corelog cannot load Java classes; it supports Kafka's BrokerJwtValidator")
@@ -38,7 +38,9 @@ impl SignedValidator {
             source: Arc::new(KeySource::new(settings, module, java)?),
             issuer: settings.text(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE),
-            clock_skew_ms: i64::from(settings.number::<i32>("sasl.oauthbearer.clock.skew.seconds")?) * 1000,
+            clock_skew_ms: i64::from(
+                settings.number::<i32>("sasl.oauthbearer.clock.skew.seconds").map_err(|error| error.to_string())?,
+            ) * 1000,
             subject_claim: claim("sasl.oauthbearer.sub.claim.name")?,
             scope_claim: claim("sasl.oauthbearer.scope.claim.name")?,
         })

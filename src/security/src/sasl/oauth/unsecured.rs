@@ -16,7 +16,7 @@ pub struct UnsecuredValidator {
 }
 
 impl UnsecuredValidator {
-    pub fn new(module: &LoginModule) -> Result<Self, String> {
+    pub(crate) fn new(module: &LoginModule) -> Result<Self, String> {
         let option =
             |name, default| module.option(name).map(str::trim).filter(|text| !text.is_empty()).unwrap_or(default);
         let skew = option(CLOCK_SKEW, "0").parse::<u32>();

@@ -43,7 +43,10 @@ async fn update(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Result<
         if let Ok(Some(level)) = decision.response
             && let Err(reason) = quorum.upgrade_kraft_version(level, request.validate_only)
         {
-            return Decision::unchanged(Err(Refusal { code: ErrorCode::InvalidUpdateVersion, message: Some(reason) }));
+            return Decision::unchanged(Err(Refusal {
+                code: ErrorCode::InvalidUpdateVersion,
+                message: Some(reason.to_string()),
+            }));
         }
         decision
     });

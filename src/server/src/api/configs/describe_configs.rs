@@ -99,7 +99,7 @@ fn described(ctx: &RequestContext, image: &MetadataImage, resource: &DescribeCon
 }
 
 fn topic(ctx: &RequestContext, image: &MetadataImage, name: &str) -> Described {
-    validate_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, Some(why)))?;
+    validate_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, Some(why.to_string())))?;
     if image.topic_by_name(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
     }

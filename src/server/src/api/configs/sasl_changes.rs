@@ -44,8 +44,9 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
     }
     let config = shard.shared.config.clone();
     let load = move || {
-        SaslConfig::load(&config.listeners, &after, &JavaOptions::from_environment())?;
-        Outbound::load(&config, &after).map(drop)
+        SaslConfig::load(&config.listeners, &after, &JavaOptions::from_environment())
+            .map_err(|error| error.to_string())?;
+        Outbound::load(&config, &after).map(drop).map_err(|error| error.to_string())
     };
     runtime::blocking(load).await.map_err(refusal)
 }

@@ -33,8 +33,14 @@ pub async fn check(shard: &Shard, alteration: &Alteration) -> Result<(), Refusal
     let of_controllers = Outbound::controller_tls_settings(config, &live)
         .filter(|settings| Some(settings) != Outbound::controller_tls_settings(config, &shard.live()).as_ref());
     let load = move || {
-        after.iter().try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop))?;
-        of_controllers.iter().try_for_each(|settings| client_config(settings).map(drop))
+        after
+            .iter()
+            .try_for_each(|(listener, settings)| shared.tls.load(listener, settings).map(drop))
+            .map_err(|error| error.to_string())?;
+        of_controllers
+            .iter()
+            .try_for_each(|settings| client_config(settings).map(drop))
+            .map_err(|error| error.to_string())
     };
     runtime::blocking(load).await.map_err(|why| Refusal { code: ErrorCode::InvalidRequest, message: Some(why) })
 }

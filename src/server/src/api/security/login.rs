@@ -25,19 +25,27 @@ pub struct Answer {
     pub session_lifetime_ms: i64,
 }
 
+/// A login was refused. The cause is logged, and may say more than the client is told.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct LoginFailed {
+    /// The text for the client.
+    pub message: String,
+}
+
 impl<'a> Login<'a> {
     /// `None` on a listener without SASL.
     pub fn of(shard: &'a Rc<Shard>, connection: &'a ConnectionInfo) -> Option<Self> {
         Some(Self { shard, connection, session: connection.sasl.as_deref()? })
     }
 
-    /// Takes one message of the mechanism. The error is the text for the client; the session has then ended.
-    pub async fn take_message(&self, message: Zeroizing<Vec<u8>>) -> Result<Answer, String> {
+    /// Takes one message of the mechanism. After an error the session has ended.
+    pub async fn take_message(&self, message: Zeroizing<Vec<u8>>) -> Result<Answer, LoginFailed> {
         match self.advance(message).await {
             Ok(answer) => Ok(answer),
             Err(failure) => {
                 self.fail(&failure).await;
-                Err(self.session.borrow().error_message(failure))
+                Err(LoginFailed { message: self.session.borrow().error_message(failure) })
             }
         }
     }

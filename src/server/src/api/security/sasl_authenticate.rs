@@ -28,6 +28,6 @@ pub async fn handle(ctx: &RequestContext, request: SaslAuthenticateRequest) -> R
             session_lifetime_ms: answer.session_lifetime_ms,
             ..Default::default()
         }),
-        Err(message) => refused(ErrorCode::SaslAuthenticationFailed, &message),
+        Err(failed) => refused(ErrorCode::SaslAuthenticationFailed, &failed.message),
     }
 }

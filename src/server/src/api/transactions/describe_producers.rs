@@ -25,7 +25,7 @@ pub async fn handle(
     let mut slots = 0;
     for topic in &request.topics {
         let found = image.topic_by_name(&topic.name);
-        let validated = validate_topic_name(&topic.name);
+        let validated = validate_topic_name(&topic.name).map_err(|error| error.to_string());
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for &partition in &topic.partition_indexes {
             let answer = match (&validated, found.filter(|t| t.partition(partition).is_some())) {

@@ -77,7 +77,7 @@ impl Shard {
         }
         let of_controllers =
             of_controllers.and_then(Result::err).map(|why| format!("connections to the controllers: {why}"));
-        outcomes.into_iter().filter_map(Result::err).chain(of_controllers).collect()
+        outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()).chain(of_controllers).collect()
     }
 
     async fn watch_stores(self: Rc<Self>) {

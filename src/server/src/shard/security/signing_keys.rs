@@ -32,7 +32,7 @@ impl KeyReader {
         }
         self.last_began.set(Some(clock::mono()));
         let source = self.source.clone();
-        runtime::blocking(move || source.reload()).await
+        runtime::blocking(move || source.reload()).await.map_err(|error| error.to_string())
     }
 
     /// Asks a provider again with doubling waits, for as long as the longest backoff.

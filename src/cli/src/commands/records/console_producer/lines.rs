@@ -194,7 +194,7 @@ impl LineReader {
 
     fn headers(&self, text: &str) -> Result<Vec<(String, Option<Vec<u8>>)>, String> {
         let mut headers = Vec::new();
-        for pair in self.headers_separator.split(text)? {
+        for pair in self.headers_separator.split(text).map_err(|error| error.to_string())? {
             let Some((name, value)) = pair.split_once(&self.headers_key_separator) else {
                 if self.ignore_error {
                     headers.push((pair.to_owned(), None));

@@ -56,7 +56,7 @@ impl Call<'_> {
             // Controllers list neither topics nor brokers, but they describe both.
             _ if self.cluster.is_of_controllers() => true,
             ResourceType::Topic => {
-                validate_topic_name(name).map_err(Failure::Argument)?;
+                validate_topic_name(name).map_err(|error| Failure::Argument(error.to_string()))?;
                 self.cluster.topics()?.contains_key(name)
             }
             ResourceType::Broker | ResourceType::BrokerLogger => {
