@@ -26,6 +26,7 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Counts one duration.
+    #[inline]
     pub fn record(&self, took: Duration) {
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get(bucket_of(ns)) {

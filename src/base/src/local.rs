@@ -92,6 +92,7 @@ pub struct Event {
 
 impl Event {
     /// Wakes every listener taken so far.
+    #[inline]
     pub fn notify(&self) {
         self.generation.set(self.generation.get() + 1);
         let waiting = std::mem::take(&mut *self.waiting.borrow_mut());

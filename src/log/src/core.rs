@@ -114,11 +114,13 @@ impl Log {
     }
 
     /// The offset up to which everything is written (in the page cache) and may be read.
+    #[inline]
     pub fn written_offset(&self) -> Offset {
         self.active().written.next
     }
 
     /// The log end offset: what the next record gets. Everything before it is accepted.
+    #[inline]
     pub fn end_offset(&self) -> Offset {
         self.accepted.next
     }
@@ -139,6 +141,7 @@ impl Log {
     }
 
     /// True after the log's directory failed.
+    #[inline]
     pub fn is_offline(&self) -> bool {
         self.offline || self.health.has_failed()
     }
@@ -174,6 +177,7 @@ impl Log {
     }
 
     /// True while the log holds files open.
+    #[inline]
     pub fn holds_files(&self) -> bool {
         self.segments.iter().any(|s| s.file.is_some()) || self.hints.holds_files()
     }
@@ -263,11 +267,13 @@ impl Log {
     }
 
     /// The first offset that read_committed may not pass at this high watermark; `None`: no transaction holds it.
+    #[inline]
     pub fn first_unstable_offset(&self, high_watermark: Offset) -> Option<Offset> {
         self.producers.first_unstable(high_watermark).map(|first| first.max(self.start))
     }
 
     /// Forgets the transactions whose markers are committed.
+    #[inline]
     pub fn high_watermark_moved(&mut self, high_watermark: Offset) {
         self.producers.high_watermark_passed(high_watermark);
     }
@@ -286,10 +292,12 @@ impl Log {
         true
     }
 
+    #[inline]
     pub(super) fn active(&self) -> &Segment {
         &self.segments[self.segments.len() - 1]
     }
 
+    #[inline]
     pub(super) fn active_mut(&mut self) -> &mut Segment {
         let last = self.segments.len() - 1;
         &mut self.segments[last]

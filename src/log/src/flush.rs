@@ -31,12 +31,14 @@ pub struct FlushJob {
 impl Log {
     /// True when so much is written and not flushed as `flush.messages` does not allow. With `flush.messages=1`, the
     /// sync class, that is anything at all.
+    #[inline]
     pub fn must_flush(&self) -> bool {
         self.written_offset().since(self.flushed) >= self.config.flush_messages.max(1)
     }
 
     /// How far records may be acknowledged and shown: all that is written, but what [`Self::must_flush`] only to where
     /// it is flushed.
+    #[inline]
     pub fn committable_offset(&self) -> Offset {
         if self.must_flush() { self.flushed } else { self.written_offset() }
     }

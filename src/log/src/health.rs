@@ -54,11 +54,13 @@ impl DirHealth {
     }
 
     /// True from a write that found no space until there is space again.
+    #[inline]
     pub fn is_full(&self) -> bool {
         self.0.full.load(Ordering::Acquire)
     }
 
     /// True for the one who shall see to a full directory, until [`Self::set_space`].
+    #[inline]
     pub fn takes_care(&self) -> bool {
         self.is_full() && !self.0.cared_for.swap(true, Ordering::AcqRel)
     }

@@ -72,6 +72,7 @@ pub struct Mended {
 
 impl Log {
     /// True when [`Self::begin_mend`] has something to do.
+    #[inline]
     pub fn has_suspects(&self) -> bool {
         self.suspects.any()
     }

@@ -6,6 +6,7 @@ use corelog_ring::prefetch;
 
 impl Log {
     /// The first level.
+    #[inline]
     pub fn prefetch_end(&self) {
         prefetch::value(self.active());
         self.epochs.prefetch();
@@ -14,6 +15,7 @@ impl Log {
     }
 
     /// The second level.
+    #[inline]
     pub fn prefetch_files_and_producer(&self, producer: Option<ProducerId>) {
         let active = self.active();
         active.file.iter().for_each(|file| file.prefetch());

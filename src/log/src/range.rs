@@ -28,6 +28,7 @@ impl FileRange {
     }
 
     /// Leaves out the last, partial batch if it is known. The client would discard it and fetch it again.
+    #[inline]
     pub fn drop_known_partial_batch(&mut self) {
         self.len = self.len.min(self.whole_len.unwrap_or(u32::MAX));
     }

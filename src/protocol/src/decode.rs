@@ -87,6 +87,7 @@ impl Decoder {
     }
 
     /// What is left, as a slice of the frame.
+    #[inline]
     pub fn rest(&self) -> Bytes {
         self.frame.slice(self.at..)
     }

@@ -62,6 +62,7 @@ impl Encoder {
     }
 
     /// An encoder with room for `capacity` bytes (see `Message::size`).
+    #[inline]
     pub fn with_capacity(capacity: usize) -> Self {
         Self { out: Vec::with_capacity(capacity), ..Self::default() }
     }

@@ -28,6 +28,7 @@ impl Str {
     }
 
     /// The text.
+    #[inline]
     pub fn as_str(&self) -> &str {
         // Every constructor checked it. A second check costs a few nanoseconds and needs no `unsafe`.
         std::str::from_utf8(&self.0).unwrap_or_default()
@@ -64,6 +65,7 @@ impl Str {
 impl std::ops::Deref for Str {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
         self.as_str()
     }

@@ -50,6 +50,7 @@ pub struct BatchView<'a> {
 
 impl<'a> BatchView<'a> {
     /// The batch at the front of `bytes`, which may go on after it. Length and magic are checked, not the checksum.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         if let Some(&magic) = bytes.get(MAGIC_AT) {
             if magic as i8 != MAGIC_V2 {

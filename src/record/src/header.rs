@@ -54,6 +54,7 @@ const _: () = assert!(size_of::<BatchHeader>() == HEADER_LEN);
 
 impl BatchHeader {
     /// The header at the front of `bytes`; `None` when there are fewer than 61. Nothing is checked.
+    #[inline]
     pub fn of(bytes: &[u8]) -> Option<&Self> {
         Self::ref_from_prefix(bytes).ok().map(|(header, _)| header)
     }
@@ -129,6 +130,7 @@ impl BatchHeader {
     }
 
     /// The sequence number of the last record: sequences wrap from `i32::MAX` to 0. -1 when there is none.
+    #[inline]
     pub fn last_sequence(&self) -> i32 {
         let base = self.base_sequence.get();
         if base < 0 { -1 } else { sequence_plus(base, self.last_offset_delta.get()) }
@@ -232,6 +234,7 @@ pub(super) struct HeaderFields {
 }
 
 /// `sequence + delta`, wrapping from `i32::MAX` to 0 as Kafka's sequences do. `delta` is not negative.
+#[inline]
 pub fn sequence_plus(sequence: i32, delta: i32) -> i32 {
     let sum = i64::from(sequence) + i64::from(delta.max(0));
     let wrapped = if sum > i64::from(i32::MAX) { sum - i64::from(i32::MAX) - 1 } else { sum };

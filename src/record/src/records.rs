@@ -107,6 +107,7 @@ pub fn first(bytes: &[u8]) -> Result<(Record<'_>, usize), RecordError> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;
@@ -166,6 +167,7 @@ impl<'a> Cursor<'a> {
         Ok((self.take(len)?, self.nullable()?))
     }
 
+    #[inline]
     fn record(&mut self) -> Result<Record<'a>, RecordError> {
         let len = self.i32()?;
         let mut body = Cursor(self.take(len)?);

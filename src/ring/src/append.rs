@@ -120,6 +120,7 @@ impl Device {
     }
 
     /// The path for a write that begins at `now`.
+    #[inline]
     pub(crate) fn path(&self, now: Instant) -> AppendPath {
         if self.path == AppendPath::Plain && now.0 < self.plain_again_at.load(Ordering::Relaxed) {
             return AppendPath::Ring;

@@ -43,6 +43,7 @@ impl Buffer {
     }
 
     /// Copies `bytes` behind what is filled.
+    #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
         self.memory.extend_from_slice(bytes);
         self.charge_more(bytes.len());

@@ -5,6 +5,7 @@ use corelog_base::{Instant, Now, TimestampMs};
 use std::sync::OnceLock;
 
 /// Both clocks, read now: the monotonic one for timers, the wall clock for what goes into records.
+#[inline]
 pub fn now() -> Now {
     if let Some(world) = sim::current() {
         return Now { mono: world.now.get(), wall: world.wall() };
@@ -17,6 +18,7 @@ pub fn now() -> Now {
 pub(super) const AT_START: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
 /// The monotonic clock alone, which costs half of [`now`].
+#[inline]
 pub fn mono() -> Instant {
     static START: OnceLock<u64> = OnceLock::new();
     if let Some(world) = sim::current() {

@@ -43,6 +43,7 @@ impl File {
     }
 
     /// Whether [`Self::record_read_failure`] was called for this file, through any descriptor.
+    #[inline]
     pub(super) fn has_failed_a_read(&self) -> bool {
         let failures = &self.device().read_failures;
         failures.any.load(Ordering::Acquire)

@@ -235,6 +235,7 @@ impl Isr {
     }
 
     /// The offset that the leader, at `log_end`, and every follower that could be elected have reached.
+    #[inline]
     pub fn replicated_offset(&self, log_end: Offset) -> Offset {
         let is_proposed = |id| self.proposed.iter().flat_map(|change| &change.members).any(|member| member.0 == id);
         let awaited =

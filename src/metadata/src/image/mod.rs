@@ -137,11 +137,13 @@ impl MetadataImage {
     }
 
     /// A topic by id.
+    #[inline]
     pub fn topic_by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
         self.topics.by_id(id)
     }
 
     /// A partition's registration.
+    #[inline]
     pub fn partition(&self, id: &TopicIdPartition) -> Option<&Arc<PartitionRegistration>> {
         self.topic_by_id(&id.topic_id)?.partition(id.partition)
     }

@@ -19,6 +19,7 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// One partition.
+    #[inline]
     pub fn partition(&self, index: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(&index)
     }

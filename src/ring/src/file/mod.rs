@@ -51,6 +51,7 @@ pub enum OpenMode {
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 
 /// How many [`File`]s are open in this process.
+#[inline]
 pub fn open_count() -> usize {
     OPEN.load(Ordering::Relaxed)
 }
@@ -139,6 +140,7 @@ impl File {
     }
 
     /// See [`super::prefetch`].
+    #[inline]
     pub fn prefetch(&self) {
         // The reference counts come first.
         let counts = 2 * size_of::<usize>();

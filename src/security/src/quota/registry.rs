@@ -98,6 +98,7 @@ impl QuotaRegistry {
     }
 
     /// Changes whenever the quotas do; `None` while there are none.
+    #[inline]
     pub fn version(&self) -> Option<u64> {
         Some(self.version.load(Ordering::Acquire)).filter(|version| *version != 0)
     }
