@@ -10,6 +10,7 @@ use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
 use corelog_ring::mailbox::Receiver;
 use corelog_ring::{allocator, clock, runtime};
 use corelog_server::network::{self, BoundListener};
+use corelog_server::shard::security::load_certificates;
 use corelog_server::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
 use std::fmt::Display;
@@ -94,8 +95,8 @@ pub async fn begin(shard: &Rc<Shard>) -> Result<Rc<Admin>, Failure> {
 
 /// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
 async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
-    shard.load_certificates().await?;
-    unless_ending(shard, shard.load_signing_keys()).await.unwrap_or(Ok(()))
+    load_certificates(shard).await?;
+    unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(()))
 }
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.

@@ -147,7 +147,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         connections_moved: counts.connections_moved.get(),
         partitions_moved: counts.partitions_moved.get(),
         moves_in_vain: counts.moves_in_vain.get(),
-        authentications: shard.authentication_counts(),
+        authentications: shard.authentication.counts(),
         connections_refused: counts.connections_refused.get(),
         bytes_in: counts.bytes_in.get(),
         records_in: counts.records_in.get(),

@@ -95,7 +95,7 @@ pub(super) fn begin(ctx: &RequestContext, frame_bytes: usize) -> Option<Arc<Buck
 /// Charges the time that `reply` runs, not the time that it waits.
 pub(super) fn timed(shard: Rc<Shard>, bucket: Arc<Bucket>, mut reply: ReplyFuture) -> ReplyFuture {
     let mut bucket = Some(bucket);
-    Box::pin(std::future::poll_fn(move |cx| shard.charge_time(&mut bucket, || reply.as_mut().poll(cx))))
+    Box::pin(std::future::poll_fn(move |cx| shard.request_time.charge(&mut bucket, || reply.as_mut().poll(cx))))
 }
 
 impl RequestContext {
@@ -167,7 +167,7 @@ impl RequestContext {
             }
             _ => {}
         }
-        if let Some(bucket) = self.shard.request_time_bucket() {
+        if let Some(bucket) = self.shard.request_time.bucket() {
             throttle.pause_for(&bucket, clock::mono());
         }
         if let Some(left) = throttle.remaining() {

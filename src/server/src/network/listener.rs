@@ -188,13 +188,16 @@ impl Served {
                     this.go_on(Transport::Tls(stream), info, stay, permit, probation)
                 }
                 Err(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) => {
-                    this.shard.authentication_failed(&FailedAuthentication {
-                        listener: &info.listener,
-                        peer,
-                        mechanism: "SSL",
-                        is_reauthentication: false,
-                        failure: &Failure::invalid_credentials(format!("TLS handshake failed: {e}")),
-                    });
+                    this.shard.authentication.report_failure(
+                        &this.shard.shared,
+                        &FailedAuthentication {
+                            listener: &info.listener,
+                            peer,
+                            mechanism: "SSL",
+                            is_reauthentication: false,
+                            failure: &Failure::invalid_credentials(format!("TLS handshake failed: {e}")),
+                        },
+                    );
                 }
                 // Health checks of load balancers connect and leave.
                 _ => {}
@@ -214,7 +217,7 @@ impl Served {
         let stream = TlsStream::accept(stream, &tls, timeout).await?;
         if !info.security_protocol.uses_sasl() {
             info.principal.replace(stream.principal(&tls)?);
-            self.shard.count_authentication(&info.listener, AuthenticationEvent::Succeeded);
+            self.shard.authentication.count(&info.listener, AuthenticationEvent::Succeeded);
         }
         Ok(stream)
     }

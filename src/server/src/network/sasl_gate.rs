@@ -58,7 +58,8 @@ impl<'a> SaslGate<'a> {
             return Ok(None);
         }
         self.shard
-            .large_login_frame_slot()
+            .authentication
+            .large_frame_slot()
             .map(Some)
             .ok_or("too many concurrent large requests from unauthenticated clients")
     }
@@ -89,7 +90,7 @@ impl<'a> SaslGate<'a> {
                     .await;
             }
             Admission::Expired => {
-                self.shard.count_authentication(&self.info.listener, AuthenticationEvent::Expired);
+                self.shard.authentication.count(&self.info.listener, AuthenticationEvent::Expired);
                 tracing::warn!(
                     peer = %self.info.peer, listener = %self.info.listener,
                     "connection closed: its SASL session has expired"

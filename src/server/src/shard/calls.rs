@@ -81,13 +81,13 @@ impl Shard {
         }
         let home = self.index;
         let (call, rx) = self.calls.register::<R>();
-        let mut quota = self.request_time_bucket();
+        let mut quota = self.request_time.bucket();
         self.post(to, move |shard| {
             let shard = shard.clone();
-            let running = shard.charge_time(&mut quota, || work(shard.clone()));
+            let running = shard.request_time.charge(&mut quota, || work(shard.clone()));
             runtime::spawn(async move {
                 let mut running = pin!(running);
-                let answer = poll_fn(|cx| shard.charge_time(&mut quota, || running.as_mut().poll(cx))).await;
+                let answer = poll_fn(|cx| shard.request_time.charge(&mut quota, || running.as_mut().poll(cx))).await;
                 // The way home is part of the same hop.
                 shard.mail(home, Box::new(move |home: &Rc<Shard>| home.calls.answer(call, Box::new(answer))));
             })

@@ -3,6 +3,8 @@
 //! A decision sees the records of all earlier ones, committed or not, so requests share flushes and round trips. Its response
 //! waits until everything that it saw is committed.
 
+use super::security::certificates::configure_tls;
+use super::security::quotas::take_quotas;
 use super::{Circumstances, Shard};
 use corelog_base::{BrokerId, ErrorCode, Offset};
 use corelog_cluster::controller::{ActiveController, ControllerConfig, Decision};
@@ -112,11 +114,11 @@ impl Shard {
     /// Puts committed ACLs, credentials, quotas and settings in force on the controller listeners.
     pub fn take_controller_image(self: &Rc<Self>, image: Arc<MetadataImage>) {
         let node = self.shared.identity.node_id;
-        self.take_quotas(&image);
+        take_quotas(self, &image);
         let before = self.image.replace(image.clone());
         if before.broker_configs(node) != image.broker_configs(node) {
             self.settle(&image);
-            self.configure_tls(&self.live());
+            configure_tls(self, &self.live());
             let shard = self.clone();
             runtime::spawn(async move { shard.limit_connections().await }).detach();
         }

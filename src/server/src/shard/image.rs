@@ -1,5 +1,6 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
+use super::security::quotas::take_quotas;
 use super::{Shard, removal};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_config::TopicConfig;
@@ -40,7 +41,7 @@ impl Shard {
         }
         self.open(&image, gained).await;
         let version = self.transaction_version();
-        self.take_quotas(&image);
+        take_quotas(self, &image);
         *self.image.borrow_mut() = image;
         if version != self.transaction_version() {
             self.configure_transactions();

@@ -57,7 +57,6 @@ use corelog_config::LiveSettings;
 use corelog_metadata::MetadataImage;
 use corelog_ring as ring;
 use corelog_ring::mailbox::Sender;
-use corelog_security::quota::Bucket;
 use fetch_session::SessionCache;
 use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, HashSet};
@@ -85,7 +84,10 @@ pub struct Shard {
     calls: calls::Calls,
     cluster: cluster::Cluster,
     control: control::Control,
-    authentication: security::authentication::Authentication,
+    /// Counters and limits of logins.
+    pub authentication: security::authentication::Authentication,
+    /// Reads the signing keys of OAUTHBEARER listeners.
+    pub key_readers: security::signing_keys::KeyReaders,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
@@ -109,8 +111,8 @@ pub struct Shard {
     auto_create: auto_create::AutoCreate,
     streams_topics: coordination::streams_topics::StreamsTopics,
     producer_ids: producer_ids::ProducerIds,
-    /// The `request_percentage` bucket of the request that runs at this moment.
-    request_time: RefCell<Option<Arc<Bucket>>>,
+    /// Charges the running request to its `request_percentage` quota.
+    pub request_time: security::quotas::RequestTime,
     image_taken: Event,
     stop: stop::StopState,
 }
@@ -143,6 +145,7 @@ impl Shard {
             cluster: cluster::Cluster::default(),
             control: control::Control::default(),
             authentication: security::authentication::Authentication::default(),
+            key_readers: security::signing_keys::KeyReaders::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
             partitions: RefCell::default(),
@@ -159,7 +162,7 @@ impl Shard {
             auto_create: auto_create::AutoCreate::default(),
             streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
-            request_time: RefCell::default(),
+            request_time: security::quotas::RequestTime::default(),
             image_taken: Event::default(),
             stop: stop::StopState::default(),
         })

@@ -1,5 +1,6 @@
 //! The effective broker, topic and log configurations.
 
+use super::security::certificates::configure_tls;
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
 use corelog_base::state_budget::StateKind;
@@ -28,7 +29,7 @@ impl Shard {
         let before = self.live();
         self.settle(image);
         if self.index == CONTROLLER {
-            self.configure_tls(&self.live());
+            configure_tls(self, &self.live());
             self.limit_connections().await;
         }
         if before.log_dirs.cordoned != self.live().log_dirs.cordoned {

@@ -92,7 +92,7 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
         if let Some(reply) = poll_once(&mut audited).await {
             return reply;
         }
-        let rest = match shard.request_time_bucket() {
+        let rest = match shard.request_time.bucket() {
             Some(bucket) => super::throttle::timed(shard, bucket, audited),
             None => audited,
         };

@@ -3,6 +3,7 @@
 use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
     AlterContext, Alteration, KeyChange, QuorumRequest, Refusal, SET, alter_configs, alter_configs_in_quorum,
@@ -103,7 +104,7 @@ async fn apply(
                 tracing::warn!("the changed SASL configuration is stored and takes effect at the next start");
             }
             if tls_changes::concerns_tls(alteration) {
-                ctx.shard.reload_certificates().await;
+                reload_certificates(&ctx.shard).await;
             }
         }
     }

@@ -61,7 +61,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     ctx.pause_before_handler().await;
     let acks = RequiredAcks::from_wire(wire_acks);
     if acks == Some(RequiredAcks::None) {
-        ctx.shard.exempt_request_time();
+        ctx.shard.request_time.exempt();
     }
     let Appends { items, outcomes, transaction } = appends;
     let outcomes = match transaction {

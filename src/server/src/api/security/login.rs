@@ -2,7 +2,8 @@
 
 use crate::api::ConnectionInfo;
 use crate::shard::Shard;
-use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication};
+use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication, run_login_job};
+use crate::shard::security::reload_signing_keys;
 use corelog_ring::{process, runtime};
 use corelog_security::sasl::{Exchange, Failure, Identity, Session, Step, StepContext};
 use std::cell::RefCell;
@@ -56,7 +57,7 @@ impl<'a> Login<'a> {
             let step;
             (exchange, step) = self.step(exchange, message.clone()).await?;
             match step {
-                Step::ReloadKeys(source) => self.shard.reload_signing_keys(source).await,
+                Step::ReloadKeys(source) => reload_signing_keys(self.shard, source).await,
                 Step::Challenge(challenge) => break (challenge, Ok(exchange)),
                 Step::ErrorChallenge(challenge, failure) => {
                     // Now, because many clients hang up instead of answering.
@@ -84,7 +85,7 @@ impl<'a> Login<'a> {
         if !blocks {
             return run();
         }
-        self.shard.run_login_job(run).await.unwrap_or_else(|_| Err(Failure::with_message("The broker is stopping")))
+        run_login_job(self.shard, run).await.unwrap_or_else(|_| Err(Failure::with_message("The broker is stopping")))
     }
 
     fn complete(&self, identity: Identity) -> Result<i64, Failure> {
@@ -93,20 +94,23 @@ impl<'a> Login<'a> {
         let principal = identity.principal.clone();
         let lifetime_ms = session.complete(identity, self.shard.now())?;
         self.connection.principal.replace(principal);
-        self.shard.count_authentication(&self.connection.listener, event);
+        self.shard.authentication.count(&self.connection.listener, event);
         Ok(lifetime_ms)
     }
 
     fn report(&self, failure: &Failure) {
         let mut session = self.session.borrow_mut();
         if session.claim_failure_report() {
-            self.shard.authentication_failed(&FailedAuthentication {
-                listener: &self.connection.listener,
-                peer: self.connection.peer,
-                mechanism: session.mechanism(),
-                is_reauthentication: session.identity().is_some(),
-                failure,
-            });
+            self.shard.authentication.report_failure(
+                &self.shard.shared,
+                &FailedAuthentication {
+                    listener: &self.connection.listener,
+                    peer: self.connection.peer,
+                    mechanism: session.mechanism(),
+                    is_reauthentication: session.identity().is_some(),
+                    failure,
+                },
+            );
         }
     }
 }

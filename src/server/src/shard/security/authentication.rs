@@ -1,6 +1,6 @@
 //! Authentication as a core takes part in it: counters, the report of failures, and work that would block it.
 
-use crate::shard::{Shard, ShardIndex, ShardStopped};
+use crate::shard::{Shard, ShardIndex, ShardStopped, SharedServices};
 use corelog_base::local::Lock;
 use corelog_ring::runtime;
 use corelog_security::sasl::Failure;
@@ -52,36 +52,36 @@ pub struct FailedAuthentication<'a> {
     pub failure: &'a Failure,
 }
 
+/// The counters of one core, and its limits for logins.
 #[derive(Default)]
-pub(in crate::shard) struct Authentication {
+pub struct Authentication {
     counts: RefCell<AuthenticationCounts>,
     login_thread: Lock,
     /// Each clone is one slot in use.
     large_frames: Rc<()>,
-    pub(in crate::shard) key_readers: crate::shard::security::signing_keys::KeyReaders,
 }
 
-impl Shard {
-    /// Counts one event. Failures go through [`authentication_failed`](Self::authentication_failed).
-    pub fn count_authentication(&self, listener: &Arc<str>, event: AuthenticationEvent) {
-        *self.authentication.counts.borrow_mut().entry((listener.clone(), event)).or_default() += 1;
+impl Authentication {
+    /// Counts one event. Failures go through [`report_failure`](Self::report_failure).
+    pub fn count(&self, listener: &Arc<str>, event: AuthenticationEvent) {
+        *self.counts.borrow_mut().entry((listener.clone(), event)).or_default() += 1;
     }
 
     /// What this core has counted.
-    pub fn authentication_counts(&self) -> AuthenticationCounts {
-        self.authentication.counts.borrow().clone()
+    pub fn counts(&self) -> AuthenticationCounts {
+        self.counts.borrow().clone()
     }
 
     /// Counts, audits and logs a failure.
-    pub fn authentication_failed(&self, failed: &FailedAuthentication<'_>) {
+    pub fn report_failure(&self, shared: &SharedServices, failed: &FailedAuthentication<'_>) {
         let FailedAuthentication { listener, peer, mechanism, is_reauthentication, failure } = *failed;
         let (event, what) = if is_reauthentication {
             (AuthenticationEvent::ReauthenticationFailed, "re-authentication")
         } else {
             (AuthenticationEvent::Failed, "authentication")
         };
-        self.count_authentication(listener, event);
-        if let Some(audit) = &self.shared.audit {
+        self.count(listener, event);
+        if let Some(audit) = &shared.audit {
             audit.login_failed(listener, peer, mechanism, failure.user.as_deref(), &failure.reason);
         }
         let by = if mechanism.is_empty() { String::new() } else { format!(" by {mechanism}") };
@@ -92,23 +92,23 @@ impl Shard {
     }
 
     /// Room for one large frame before a login, until the result is dropped.
-    pub fn large_login_frame_slot(&self) -> Option<Rc<()>> {
-        let slots = &self.authentication.large_frames;
+    pub fn large_frame_slot(&self) -> Option<Rc<()>> {
+        let slots = &self.large_frames;
         (Rc::strong_count(slots) <= LARGE_LOGIN_FRAMES_MAX).then(|| slots.clone())
     }
+}
 
-    /// Runs `job` on the blocking pool, on which all cores together run at most [`LOGIN_THREADS_MAX`] such jobs.
-    pub async fn run_login_job<T: Send + 'static>(
-        self: &Rc<Self>,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, ShardStopped> {
-        let in_turn = |shard: Rc<Self>| async move {
-            let _turn = shard.authentication.login_thread.lock().await;
-            runtime::blocking(job).await
-        };
-        // A task of its own: a handler is not polled while its connection sends, and would keep the turn.
-        self.call(ShardIndex(self.index.0 % LOGIN_THREADS_MAX), move |shard| runtime::spawn(in_turn(shard))).await
-    }
+/// Runs `job` on the blocking pool, on which all cores together run at most [`LOGIN_THREADS_MAX`] such jobs.
+pub async fn run_login_job<T: Send + 'static>(
+    shard: &Rc<Shard>,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ShardStopped> {
+    let in_turn = |shard: Rc<Shard>| async move {
+        let _turn = shard.authentication.login_thread.lock().await;
+        runtime::blocking(job).await
+    };
+    // A task of its own: a handler is not polled while its connection sends, and would keep the turn.
+    shard.call(ShardIndex(shard.index.0 % LOGIN_THREADS_MAX), move |shard| runtime::spawn(in_turn(shard))).await
 }
 
 /// The beginning of `text` on one line; the quotes in `kept` stay as they are.

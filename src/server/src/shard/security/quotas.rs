@@ -5,6 +5,7 @@ use corelog_config::Config;
 use corelog_metadata::MetadataImage;
 use corelog_ring::clock;
 use corelog_security::quota::{Bucket, QuotaRegistry, QuotaRules, QuotaWindow};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,33 +21,23 @@ pub fn quota_registry(config: &Config) -> QuotaRegistry {
     )
 }
 
-impl Shard {
-    /// Puts the quotas of the next image in force. One core does it for all.
-    pub(in crate::shard) fn take_quotas(&self, next: &MetadataImage) {
-        if self.index != CONTROLLER || self.image().has_quotas_of(next) {
-            return;
-        }
-        // Quotas for all clients must not slow down votes and heartbeats.
-        let quotas =
-            next.client_quotas().filter(|(_, key, _)| !self.is_controller() || *key == "controller_mutation_rate");
-        let (rules, now) = (QuotaRules::new(quotas), clock::mono());
-        for quota in &rules.ignored {
-            tracing::warn!(
-                "quota {quota} is not enforced: its value must be positive, and an ip entity must be an IP address"
-            );
-        }
-        self.shared.quotas.set_rules(rules, now);
-    }
+/// Charges the time that requests take of one core to their `request_percentage` quotas.
+#[derive(Default)]
+pub struct RequestTime {
+    /// The bucket of the running request.
+    bucket: RefCell<Option<Arc<Bucket>>>,
+}
 
+impl RequestTime {
     /// Runs one step of a request and charges its time to `bucket`, as will the cores that the step calls.
-    pub fn charge_time<T>(&self, bucket: &mut Option<Arc<Bucket>>, step: impl FnOnce() -> T) -> T {
+    pub fn charge<T>(&self, bucket: &mut Option<Arc<Bucket>>, step: impl FnOnce() -> T) -> T {
         let began = bucket.take().map(|bucket| {
-            self.request_time.replace(Some(bucket));
+            self.bucket.replace(Some(bucket));
             clock::mono()
         });
         let outcome = step();
         if let Some(began) = began {
-            *bucket = self.request_time.take();
+            *bucket = self.bucket.take();
             if let Some(bucket) = bucket {
                 let now = clock::mono();
                 bucket.charge(now.since(began).as_nanos() as u64, now);
@@ -56,12 +47,29 @@ impl Shard {
     }
 
     /// Exempts the running request from `request_percentage`.
-    pub fn exempt_request_time(&self) {
-        self.request_time.take();
+    pub fn exempt(&self) {
+        self.bucket.take();
     }
 
     /// The `request_percentage` bucket of the running request.
-    pub fn request_time_bucket(&self) -> Option<Arc<Bucket>> {
-        self.request_time.borrow().clone()
+    pub fn bucket(&self) -> Option<Arc<Bucket>> {
+        self.bucket.borrow().clone()
     }
+}
+
+/// Puts the quotas of the next image in force. One core does it for all.
+pub(in crate::shard) fn take_quotas(shard: &Shard, next: &MetadataImage) {
+    if shard.index != CONTROLLER || shard.image().has_quotas_of(next) {
+        return;
+    }
+    // Quotas for all clients must not slow down votes and heartbeats.
+    let quotas =
+        next.client_quotas().filter(|(_, key, _)| !shard.is_controller() || *key == "controller_mutation_rate");
+    let (rules, now) = (QuotaRules::new(quotas), clock::mono());
+    for quota in &rules.ignored {
+        tracing::warn!(
+            "quota {quota} is not enforced: its value must be positive, and an ip entity must be an IP address"
+        );
+    }
+    shard.shared.quotas.set_rules(rules, now);
 }

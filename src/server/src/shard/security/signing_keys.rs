@@ -1,7 +1,7 @@
 //! When the JWKS of OAUTHBEARER listeners are read: at the start, in the background, and for a login that asks.
 //! The first core reads, one read at a time for each source.
 
-use crate::shard::{CONTROLLER, Shard};
+use crate::shard::{CONTROLLER, Shard, SharedServices};
 use corelog_base::Instant;
 use corelog_base::local::Lock;
 use corelog_ring::{clock, runtime};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Empty on all cores but the first.
 #[derive(Default)]
-pub(in crate::shard) struct KeyReaders(RefCell<Vec<Rc<KeyReader>>>);
+pub struct KeyReaders(RefCell<Vec<Rc<KeyReader>>>);
 
 struct KeyReader {
     source: Arc<KeySource>,
@@ -49,43 +49,43 @@ impl KeyReader {
     }
 }
 
-impl Shard {
+impl KeyReaders {
     /// Reads every JWKS and keeps it fresh from then on. An error refuses the start.
-    pub async fn load_signing_keys(self: &Rc<Self>) -> Result<(), String> {
-        for source in &self.shared.sasl.key_sources {
+    pub async fn load(&self, shared: &SharedServices) -> Result<(), String> {
+        for source in &shared.sasl.key_sources {
             let reader =
                 Rc::new(KeyReader { source: source.clone(), turn: Lock::default(), last_began: Cell::default() });
             reader.read_with_retries().await?;
-            self.authentication.key_readers.0.borrow_mut().push(reader.clone());
+            self.0.borrow_mut().push(reader.clone());
             if !source.is_file() {
-                runtime::spawn(self.clone().refresh_signing_keys(reader)).detach();
+                runtime::spawn(refresh_signing_keys(reader)).detach();
             }
         }
         Ok(())
     }
+}
 
-    /// Reads `source` again for a login, which goes on with the old keys where that fails.
-    pub async fn reload_signing_keys(self: &Rc<Self>, source: Arc<KeySource>) {
-        let reload = |shard: Rc<Self>| async move {
-            let readers = shard.authentication.key_readers.0.borrow().clone();
-            if let Some(reader) = readers.iter().find(|reader| Arc::ptr_eq(&reader.source, &source)) {
-                shard.warn_of_keys(reader.read().await);
-            }
-        };
-        // It fails only while the broker stops.
-        let _ = self.call(CONTROLLER, move |shard| runtime::spawn(reload(shard))).await;
-    }
-
-    async fn refresh_signing_keys(self: Rc<Self>, reader: Rc<KeyReader>) {
-        loop {
-            runtime::sleep(reader.source.refresh_interval).await;
-            self.warn_of_keys(reader.read_with_retries().await);
+/// Reads `source` again for a login, which goes on with the old keys where that fails.
+pub async fn reload_signing_keys(shard: &Rc<Shard>, source: Arc<KeySource>) {
+    let reload = |shard: Rc<Shard>| async move {
+        let readers = shard.key_readers.0.borrow().clone();
+        if let Some(reader) = readers.iter().find(|reader| Arc::ptr_eq(&reader.source, &source)) {
+            warn_of_keys(reader.read().await);
         }
-    }
+    };
+    // It fails only while the broker stops.
+    let _ = shard.call(CONTROLLER, move |shard| runtime::spawn(reload(shard))).await;
+}
 
-    fn warn_of_keys(&self, outcome: Result<(), String>) {
-        if let Err(reason) = outcome {
-            tracing::warn!(error = %reason, "cannot refresh the OAUTHBEARER signing keys");
-        }
+async fn refresh_signing_keys(reader: Rc<KeyReader>) {
+    loop {
+        runtime::sleep(reader.source.refresh_interval).await;
+        warn_of_keys(reader.read_with_retries().await);
+    }
+}
+
+fn warn_of_keys(outcome: Result<(), String>) {
+    if let Err(reason) = outcome {
+        tracing::warn!(error = %reason, "cannot refresh the OAUTHBEARER signing keys");
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Answers a fetch of a broker that has ClusterAction.
 pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: BrokerId, broker_epoch: i64) -> Reply {
-    ctx.shard.exempt_request_time();
+    ctx.shard.request_time.exempt();
     ctx.connection.holds_up.set(true);
     let mut session = match session(ctx, &request) {
         Ok(session) => session,
