@@ -14,6 +14,7 @@ use corelog_metadata::store::{self, Peeked};
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
+use corelog_server::shard::cluster::controller_connection;
 use corelog_server::shard::{Ending, Shard};
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -105,11 +106,11 @@ fn image_at_start(peeked: Option<&Peeked>, bootstrap: &[MetadataRecord]) -> Resu
 
 impl QuorumHost for Controller {
     fn connection(&self, controller: Node) -> Connection {
-        self.shard.controller_connection(controller, "raft")
+        controller_connection(&self.shard.shared, controller, "raft")
     }
 
     fn leader_changed(&self, leader: Result<&Node, &str>) {
-        self.shard.set_active_controller(leader.ok().cloned());
+        self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
         self.tell_broker(QuorumEvent::Leader(leader.cloned().map_err(str::to_owned)));
     }
 

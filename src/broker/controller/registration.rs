@@ -20,7 +20,7 @@ pub async fn register(shard: &Shard) {
     let request = request(&shard.shared);
     loop {
         if shard.image().metadata_version() >= METADATA_VERSION_MIN {
-            match shard.send_to_controller(ControllerChannel::Heartbeat, &request, TIMEOUT).await {
+            match shard.cluster.send_to_controller(shard, ControllerChannel::Heartbeat, &request, TIMEOUT).await {
                 Ok(response) if response.error_code == 0 => return,
                 Ok(response) => {
                     let error = ErrorCode::from_wire(response.error_code);

@@ -48,16 +48,19 @@ pub async fn report(member: &Member) {
         }
         let request = AssignReplicasToDirsRequest {
             broker_id: shard.shared.identity.node_id.0,
-            broker_epoch: shard.broker_epoch(),
+            broker_epoch: shard.cluster.broker_epoch(),
             directories: grouped(&assignments),
         };
         // A partition's own error means that it is no longer assigned to this broker.
-        let why =
-            match shard.send_to_controller(ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT).await {
-                Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => ErrorCode::from_wire(response.error_code).to_string(),
-                Err(error) => error.to_string(),
-            };
+        let why = match shard
+            .cluster
+            .send_to_controller(shard, ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT)
+            .await
+        {
+            Ok(response) if response.error_code == 0 => continue,
+            Ok(response) => ErrorCode::from_wire(response.error_code).to_string(),
+            Err(error) => error.to_string(),
+        };
         tracing::warn!(
             error = %why,
             "cannot report the log directories of {} replicas to the controller",

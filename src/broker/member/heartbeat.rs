@@ -99,24 +99,28 @@ impl Sender {
         let Member { shard, lifecycle, config, .. } = &*self.member;
         let request = registration::request(&shard.shared, previous_epoch);
         let timeout = self.timeout().min(config.registration_timeout);
-        let response = shard.send_to_controller(ControllerChannel::Heartbeat, &request, timeout).await;
+        let response = shard.cluster.send_to_controller(shard, ControllerChannel::Heartbeat, &request, timeout).await;
         let response = response.map_err(RequestError::Unreachable)?;
         check(response.error_code)?;
         tracing::info!("registered with broker epoch {} (last clean epoch: {previous_epoch})", response.broker_epoch);
-        shard.set_broker_epoch(response.broker_epoch);
+        shard.cluster.set_broker_epoch(shard, response.broker_epoch);
         lifecycle.borrow_mut().registered(response.broker_epoch, clock::mono());
         Ok(())
     }
 
     async fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> Result<(), RequestError> {
         let (member, sent) = (&self.member, clock::mono());
-        let response = member.shard.send_to_controller(ControllerChannel::Heartbeat, request, self.timeout()).await;
+        let response = member
+            .shard
+            .cluster
+            .send_to_controller(&member.shard, ControllerChannel::Heartbeat, request, self.timeout())
+            .await;
         let response = response.map_err(RequestError::Unreachable)?;
         check(response.error_code)?;
         let now = clock::mono();
         member.lifecycle.borrow_mut().heartbeat_accepted(&response, now);
         if !response.is_fenced {
-            member.shard.renew_session(sent);
+            member.shard.cluster.renew_session(&member.shard, sent);
         }
         member.facts().last_heartbeat = Some(now);
         member.log_ends.ask(response.wanted_log_ends);

@@ -68,7 +68,7 @@ struct Tasks {
 /// Starts, serves and stops. Also returns the broker epoch if the next process may continue this one's session.
 pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (Ending, Option<i64>) {
     let lifecycle = if startup.resumes_session {
-        shard.set_broker_epoch(startup.previous_epoch);
+        shard.cluster.set_broker_epoch(shard, startup.previous_epoch);
         Lifecycle::resume(config.heartbeat_interval, startup.previous_epoch)
     } else {
         Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)

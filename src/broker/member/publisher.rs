@@ -8,6 +8,7 @@ use corelog_log_dirs::takeover;
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::mailbox::Receiver;
 use corelog_server::shard::Ending;
+use corelog_server::shard::cluster::controller_connection;
 use corelog_server::shard::cluster::membership::BrokerState;
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 impl QuorumHost for Member {
     fn connection(&self, controller: Node) -> Connection {
-        self.shard.controller_connection(controller, "raft")
+        controller_connection(&self.shard.shared, controller, "raft")
     }
 
     fn leader_changed(&self, leader: Result<&Node, &str>) {
@@ -23,7 +24,7 @@ impl QuorumHost for Member {
             std::mem::replace(&mut self.facts().active_controller, leader.ok().map(|node| node.id)).is_some();
         self.no_leader.replace(leader.err().map(str::to_owned));
         if was_known || leader.is_ok() {
-            self.shard.set_active_controller(leader.ok().cloned());
+            self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
         }
     }
 

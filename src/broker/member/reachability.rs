@@ -5,6 +5,7 @@
 use corelog_protocol::ApiKey;
 use corelog_ring::runtime;
 use corelog_server::shard::Shard;
+use corelog_server::shard::cluster::{broker_connection, broker_node};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// Runs until this broker has reached itself once.
 pub async fn check(shard: Rc<Shard>) {
     let listener = &shard.shared.config.listeners.inter_broker;
-    let Some(own) = shard.broker_node(shard.shared.identity.node_id) else { return };
+    let Some(own) = broker_node(&shard, shard.shared.identity.node_id) else { return };
     let advertised = format!("{listener}://{}:{} of advertised.listeners", own.host.escape_debug(), own.port);
     for broker in shard.image().live_brokers() {
         let id = broker.id;
@@ -39,7 +40,7 @@ pub async fn check(shard: Rc<Shard>) {
             Some(_) => {}
         }
     }
-    let mut connection = shard.broker_connection(own, "self-check");
+    let mut connection = broker_connection(&shard.shared, own, "self-check");
     while let Err(error) = connection.version(ApiKey::Fetch, TIMEOUT).await {
         tracing::warn!("this broker cannot reach {advertised}, from which other brokers replicate: {error}");
         runtime::sleep(RETRY_INTERVAL).await;

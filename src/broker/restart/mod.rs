@@ -114,7 +114,7 @@ fn obstacle(shard: &Shard) -> Option<&'static str> {
     if shard.is_ending() {
         return Some("the broker is stopping");
     }
-    let (facts, member) = (shard.membership_facts()?, shard.shared.config.member.as_ref()?);
+    let (facts, member) = (shard.membership.snapshot(shard)?, shard.shared.config.member.as_ref()?);
     let has_session = facts.last_heartbeat.is_some_and(|at| shard.now().mono.since(at) < member.session_timeout);
     if facts.fenced || facts.active_controller.is_none() || !has_session {
         return Some("the broker is fenced or has no active controller, so it could not resume serving immediately");

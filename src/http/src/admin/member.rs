@@ -44,7 +44,7 @@ impl Member {
     /// `None` on a standalone node.
     pub fn of(shard: &Shard) -> Option<Self> {
         let session_timeout = shard.shared.config.member.as_ref()?.session_timeout;
-        Some(Self { facts: shard.membership_facts()?, now: shard.now(), session_timeout })
+        Some(Self { facts: shard.membership.snapshot(shard)?, now: shard.now(), session_timeout })
     }
 
     /// The time since a heartbeat was last answered.

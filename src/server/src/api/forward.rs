@@ -12,7 +12,7 @@ impl RequestContext {
     /// The controller's response to `request`, or an error response where there is none.
     pub(super) async fn forward<R: ErrorResponse>(&self, request: &R) -> Result<R::Response, Close> {
         let version = self.api_version;
-        match self.shard.forward(&self.origin(), request, version).await {
+        match self.shard.cluster.forward(&self.shard, &self.origin(), request, version).await {
             Ok(response) => {
                 // The controller keeps the quota of mutations, and only this broker can pause the client.
                 if let Ok(ms @ 1..) = u64::try_from(R::throttle_time_ms(&response)) {

@@ -53,7 +53,7 @@ use crate::telemetry::{Telemetry, TelemetryConfig};
 use corelog_base::local::Event;
 use corelog_base::state_budget::StateKind;
 use corelog_base::{IdMap, Now, TopicIdPartition};
-use corelog_config::LiveSettings;
+use corelog_config::{LiveSettings, Role};
 use corelog_metadata::MetadataImage;
 use corelog_ring as ring;
 use corelog_ring::mailbox::Sender;
@@ -82,7 +82,8 @@ pub struct Shard {
     pub stats: ShardStats,
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
-    cluster: cluster::Cluster,
+    /// The broker epoch, the active controller, and connections to other nodes.
+    pub cluster: cluster::Cluster,
     control: control::Control,
     /// Counters and limits of logins.
     pub authentication: security::authentication::Authentication,
@@ -193,5 +194,15 @@ impl Shard {
         let mut bytes = [0; 8];
         ring::process::random_bytes(&mut bytes);
         u64::from_ne_bytes(bytes)
+    }
+
+    /// True for a broker under a quorum of controllers, false for a standalone node.
+    pub fn is_member(&self) -> bool {
+        self.shared.config.is_member()
+    }
+
+    /// True for the shard that serves the controller listeners. It holds no partitions.
+    pub fn is_controller(&self) -> bool {
+        self.shared.config.role == Role::Controller
     }
 }

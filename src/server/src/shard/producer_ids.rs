@@ -32,7 +32,7 @@ impl Shard {
     /// The metadata log takes no change: the broker stops, or its disk failed. On a member: the controller is away.
     pub async fn next_producer_id(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
         if self.is_member() {
-            return self.producer_id_from_controller().await;
+            return self.cluster.producer_ids.next_id(self).await;
         }
         if let Some(id) = self.producer_ids.take() {
             return Ok(id);

@@ -37,7 +37,7 @@ impl Shard {
         let timeout_ms = self.shared.config.settings.number("request.timeout.ms");
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
         let mut results = if self.is_member() {
-            self.create_topics_at_controller(origin.as_ref(), &request).await?.topics
+            self.cluster.create_topics_at_controller(self, origin.as_ref(), &request).await?.topics
         } else {
             let shared = self.shared.clone();
             let created = self.change_metadata(move |image, circumstances| {

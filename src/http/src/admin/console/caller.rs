@@ -103,7 +103,7 @@ impl<'a> Caller<'a> {
         if broker == self.node_id() {
             return self.send(request).await;
         }
-        let response = self.shard.send_to_broker(broker, request, BROKER_TIMEOUT).await;
+        let response = self.shard.cluster.send_to_broker(self.shard, broker, request, BROKER_TIMEOUT).await;
         response.map_err(|error| Error::unavailable(format!("Broker {} did not respond: {error}", broker.0)))
     }
 

@@ -43,7 +43,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
 
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
     let image = ctx.shard.image();
-    let controller = ctx.shard.controller_versions();
+    let controller = ctx.shard.cluster.controller_versions();
     let in_cluster = ctx.shard.is_member() || ctx.shard.is_controller();
     let served = if in_cluster { features::REGISTERED } else { features::SUPPORTED };
     // Kafka leaves out a feature whose lowest version is 0 before v4: older clients cannot read it.

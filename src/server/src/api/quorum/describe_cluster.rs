@@ -25,7 +25,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeClusterRequest) -> Re
         })
     });
     let brokers: Vec<_> = controllers.collect();
-    let active = ctx.shard.active_controller().map(|node| node.id.0);
+    let active = ctx.shard.cluster.active_controller().map(|node| node.id.0);
     Ok(DescribeClusterResponse {
         endpoint_type: CONTROLLERS,
         cluster_id: (&*ctx.shard.shared.identity.cluster_id).into(),

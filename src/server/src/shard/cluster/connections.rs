@@ -3,7 +3,8 @@
 //! A pooled request runs in a task of its own: an API handler is not always polled, and must not hold a connection
 //! that others wait for.
 
-use crate::shard::Shard;
+use super::Cluster;
+use crate::shard::{Shard, SharedServices};
 use corelog_base::BrokerId;
 use corelog_cluster::peer::{Cause, Connection, ConnectionOptions, Node, PeerError, Pool};
 use corelog_protocol::{ApiKey, Request};
@@ -40,64 +41,49 @@ pub(super) struct Pools {
     brokers: RefCell<BTreeMap<(BrokerId, ApiKey), Rc<Pool>>>,
 }
 
-impl Shard {
-    /// The inter-broker listener of a registered broker, fenced or not.
-    pub fn broker_node(&self, id: BrokerId) -> Option<Node> {
-        let image = self.image();
-        let endpoint = image.broker(id)?.endpoint(&self.shared.config.listeners.inter_broker)?;
-        Some(Node { id, host: endpoint.host.clone(), port: endpoint.port })
-    }
-
-    /// A connection of the caller's own to a broker. `purpose` becomes part of the client id.
-    pub fn broker_connection(&self, node: Node, purpose: &str) -> Connection {
-        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.brokers))
-    }
-
-    /// A connection of the caller's own to a controller.
-    pub fn controller_connection(&self, node: Node, purpose: &str) -> Connection {
-        Connection::new(node, self.connection_options(purpose, &self.shared.outbound.controllers))
-    }
-
+impl Cluster {
     /// Sends `request` once, over a pooled connection. Concurrent requests may overtake each other.
     pub async fn send_to_broker<R: Request>(
         &self,
+        shard: &Shard,
         id: BrokerId,
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, PeerError> {
-        let node = self.broker_node(id).ok_or(PeerError { node: None, cause: Cause::UnknownBroker(id) })?;
-        let (pool, request) = (self.broker_pool(id, R::API), request.clone());
+        let node = broker_node(shard, id).ok_or(PeerError { node: None, cause: Cause::UnknownBroker(id) })?;
+        let (pool, request) = (self.broker_pool(shard, id, R::API), request.clone());
         runtime::spawn(async move { pool.send(&node, &request, timeout).await }).await
     }
 
     /// As [`corelog_cluster::peer::ActiveController::send`].
     pub async fn send_to_controller<R: Request>(
         &self,
+        shard: &Shard,
         channel: ControllerChannel,
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, PeerError> {
-        let (controller, pool) = (self.cluster.controller.clone(), self.controller_pool(channel));
-        let (request, random) = (request.clone(), self.random_u64());
+        let (controller, pool) = (self.controller.clone(), self.controller_pool(&shard.shared, channel));
+        let (request, random) = (request.clone(), shard.random_u64());
         runtime::spawn(async move { controller.send(&pool, &request, timeout, random).await }).await
     }
 
-    fn broker_pool(&self, id: BrokerId, api: ApiKey) -> Rc<Pool> {
-        let mut pools = self.cluster.pools.brokers.borrow_mut();
+    fn broker_pool(&self, shard: &Shard, id: BrokerId, api: ApiKey) -> Rc<Pool> {
+        let mut pools = self.pools.brokers.borrow_mut();
         if let Some(pool) = pools.get(&(id, api)) {
             return pool.clone();
         }
-        let image = self.image();
+        let image = shard.image();
         pools.retain(|(broker, _), _| image.broker(*broker).is_some());
         let pool = Rc::new(Pool::new(
-            self.connection_options(api.name(), &self.shared.outbound.brokers),
+            connection_options(&shard.shared, api.name(), &shard.shared.outbound.brokers),
             POOLED_CONNECTIONS_MAX,
         ));
         pools.insert((id, api), pool.clone());
         pool
     }
 
-    fn controller_pool(&self, channel: ControllerChannel) -> Rc<Pool> {
+    fn controller_pool(&self, shared: &SharedServices, channel: ControllerChannel) -> Rc<Pool> {
         let (purpose, connections_max) = match channel {
             ControllerChannel::Heartbeat => ("heartbeat", 1),
             ControllerChannel::AlterPartition => ("alter-partition", 1),
@@ -106,16 +92,33 @@ impl Shard {
             ControllerChannel::Forwarding => ("forwarding", POOLED_CONNECTIONS_MAX),
         };
         let new =
-            || Rc::new(Pool::new(self.connection_options(purpose, &self.shared.outbound.controllers), connections_max));
-        self.cluster.pools.controller.borrow_mut().entry(channel).or_insert_with(new).clone()
+            || Rc::new(Pool::new(connection_options(shared, purpose, &shared.outbound.controllers), connections_max));
+        self.pools.controller.borrow_mut().entry(channel).or_insert_with(new).clone()
     }
+}
 
-    fn connection_options(&self, purpose: &str, credentials: &Arc<Credentials>) -> ConnectionOptions {
-        let setup_timeout_ms = self.shared.config.settings.number("socket.connection.setup.timeout.ms");
-        ConnectionOptions {
-            client_id: format!("broker-{}-{purpose}", self.shared.identity.node_id.0).into(),
-            setup_timeout: Duration::from_millis(setup_timeout_ms),
-            credentials: credentials.clone(),
-        }
+/// The inter-broker listener of a registered broker, fenced or not.
+pub fn broker_node(shard: &Shard, id: BrokerId) -> Option<Node> {
+    let image = shard.image();
+    let endpoint = image.broker(id)?.endpoint(&shard.shared.config.listeners.inter_broker)?;
+    Some(Node { id, host: endpoint.host.clone(), port: endpoint.port })
+}
+
+/// A connection of the caller's own to a broker. `purpose` becomes part of the client id.
+pub fn broker_connection(shared: &SharedServices, node: Node, purpose: &str) -> Connection {
+    Connection::new(node, connection_options(shared, purpose, &shared.outbound.brokers))
+}
+
+/// A connection of the caller's own to a controller.
+pub fn controller_connection(shared: &SharedServices, node: Node, purpose: &str) -> Connection {
+    Connection::new(node, connection_options(shared, purpose, &shared.outbound.controllers))
+}
+
+fn connection_options(shared: &SharedServices, purpose: &str, credentials: &Arc<Credentials>) -> ConnectionOptions {
+    let setup_timeout_ms = shared.config.settings.number("socket.connection.setup.timeout.ms");
+    ConnectionOptions {
+        client_id: format!("broker-{}-{purpose}", shared.identity.node_id.0).into(),
+        setup_timeout: Duration::from_millis(setup_timeout_ms),
+        credentials: credentials.clone(),
     }
 }

@@ -74,11 +74,9 @@ impl Membership {
         self.unchecked_directories.borrow_mut().extend(replicas);
         self.directories_changed.notify();
     }
-}
 
-impl Shard {
     /// `None` on a standalone node, and on all cores but the first.
-    pub fn membership_facts(&self) -> Option<MembershipFacts> {
-        (self.shared.config.is_member() && self.index == CONTROLLER).then(|| *self.membership.facts.borrow())
+    pub fn snapshot(&self, shard: &Shard) -> Option<MembershipFacts> {
+        (shard.shared.config.is_member() && shard.index == CONTROLLER).then(|| *self.facts.borrow())
     }
 }

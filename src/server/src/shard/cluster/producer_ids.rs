@@ -22,58 +22,59 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The blocks of one core.
 #[derive(Default)]
-pub(super) struct ProducerIdBlocks {
+pub(in crate::shard) struct ProducerIdBlocks {
     blocks: RefCell<VecDeque<Range<i64>>>,
     is_requesting: Cell<bool>,
     request_ended: Event,
 }
 
-impl Shard {
+impl ProducerIdBlocks {
     /// The next id; COORDINATOR_LOAD_IN_PROGRESS, which clients retry, while the controller gives none.
-    pub(in crate::shard) async fn producer_id_from_controller(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
-        if let Some(id) = self.take_producer_id() {
+    pub(in crate::shard) async fn next_id(&self, shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
+        if let Some(id) = self.take(shard) {
             return Ok(id);
         }
-        peer::before(self.now().mono.plus(WAIT_MAX), self.cluster.producer_ids.request_ended.listen()).await;
-        self.take_producer_id().ok_or(ErrorCode::CoordinatorLoadInProgress)
+        peer::before(shard.now().mono.plus(WAIT_MAX), self.request_ended.listen()).await;
+        self.take(shard).ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
-    fn take_producer_id(self: &Rc<Self>) -> Option<ProducerId> {
-        let state = &self.cluster.producer_ids;
-        let mut blocks = state.blocks.borrow_mut();
+    fn take(&self, shard: &Rc<Shard>) -> Option<ProducerId> {
+        let mut blocks = self.blocks.borrow_mut();
         let id = blocks.iter_mut().find_map(Iterator::next);
         blocks.retain(|block| !block.is_empty());
         let left: i64 = blocks.iter().map(|block| block.end - block.start).sum();
         drop(blocks);
-        if left < PREFETCH_BELOW_IDS && !state.is_requesting.replace(true) {
-            runtime::spawn(self.clone().refill_producer_ids()).detach();
+        if left < PREFETCH_BELOW_IDS && !self.is_requesting.replace(true) {
+            runtime::spawn(refill_producer_ids(shard.clone())).detach();
         }
         id.map(ProducerId)
     }
+}
 
-    async fn refill_producer_ids(self: Rc<Self>) {
-        let state = &self.cluster.producer_ids;
-        match self.allocate_producer_id_block().await {
-            Ok(block) => state.blocks.borrow_mut().push_back(block),
-            Err(why) => {
-                tracing::warn!(error = %why, "cannot get producer ids from the controller");
-                runtime::sleep(RETRY_BACKOFF).await;
-            }
+async fn refill_producer_ids(shard: Rc<Shard>) {
+    let state = &shard.cluster.producer_ids;
+    match allocate_producer_id_block(&shard).await {
+        Ok(block) => state.blocks.borrow_mut().push_back(block),
+        Err(why) => {
+            tracing::warn!(error = %why, "cannot get producer ids from the controller");
+            runtime::sleep(RETRY_BACKOFF).await;
         }
-        state.is_requesting.set(false);
-        state.request_ended.notify();
     }
+    state.is_requesting.set(false);
+    state.request_ended.notify();
+}
 
-    async fn allocate_producer_id_block(&self) -> Result<Range<i64>, String> {
-        let request =
-            AllocateProducerIdsRequest { broker_id: self.shared.identity.node_id.0, broker_epoch: self.broker_epoch() };
-        let sent = self.send_to_controller(ControllerChannel::ProducerIds, &request, REQUEST_TIMEOUT).await;
-        let response = sent.map_err(|e| e.to_string())?;
-        if response.error_code != 0 {
-            return Err(ErrorCode::from_wire(response.error_code).to_string());
-        }
-        let (start, len) = (response.producer_id_start, response.producer_id_len);
-        let end = start.checked_add(len.into()).filter(|_| start >= 0 && len > 0);
-        end.map(|end| start..end).ok_or_else(|| format!("it sent an invalid block of {len} ids from {start}"))
+async fn allocate_producer_id_block(shard: &Shard) -> Result<Range<i64>, String> {
+    let request = AllocateProducerIdsRequest {
+        broker_id: shard.shared.identity.node_id.0,
+        broker_epoch: shard.cluster.broker_epoch(),
+    };
+    let sent = shard.cluster.send_to_controller(shard, ControllerChannel::ProducerIds, &request, REQUEST_TIMEOUT).await;
+    let response = sent.map_err(|e| e.to_string())?;
+    if response.error_code != 0 {
+        return Err(ErrorCode::from_wire(response.error_code).to_string());
     }
+    let (start, len) = (response.producer_id_start, response.producer_id_len);
+    let end = start.checked_add(len.into()).filter(|_| start >= 0 && len > 0);
+    end.map(|end| start..end).ok_or_else(|| format!("it sent an invalid block of {len} ids from {start}"))
 }

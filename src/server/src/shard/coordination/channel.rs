@@ -4,6 +4,7 @@
 use super::batch_queue::{BatchQueue, Batched};
 use super::{CoordinationChannels, within};
 use crate::shard::Shard;
+use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_base::BrokerId;
 use corelog_base::local::{self, Event, Receiver, Sender};
 use corelog_cluster::peer::{Connection, Node, PeerError};
@@ -74,7 +75,7 @@ impl Shard {
 
     fn unfenced_node(&self, broker: BrokerId) -> Option<Node> {
         let unfenced = self.with_image(|image| image.broker(broker).is_some_and(|broker| !broker.fenced));
-        self.broker_node(broker).filter(|_| unfenced)
+        broker_node(self, broker).filter(|_| unfenced)
     }
 
     /// A frozen broker is fenced long before a request to it times out, and its partitions have new leaders by then.
@@ -92,7 +93,7 @@ impl Shard {
 impl<C: Call> Channel<C> {
     /// Sends requests until the channel has been idle for [`IDLE_TIME`].
     async fn run(&self, shard: &Rc<Shard>, node: &Node) {
-        let mut connection = shard.broker_connection(node.clone(), C::PURPOSE);
+        let mut connection = broker_connection(&shard.shared, node.clone(), C::PURPOSE);
         loop {
             let (calls, waiters) = self.queue.borrow_mut().take(Sender::is_abandoned);
             if calls.is_empty() {

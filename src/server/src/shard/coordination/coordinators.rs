@@ -280,7 +280,7 @@ impl Shard {
         now: Now,
     ) -> Receiver<M::Answer> {
         if let Some((_, coordinator)) = M::family(&self.coordinators).running.borrow().get(id)
-            && !(M::needs_current_leader(&request) && self.may_be_deposed(id, now.mono))
+            && !(M::needs_current_leader(&request) && self.cluster.may_be_deposed(self, id, now.mono))
         {
             return coordinator.ask(request, now);
         }

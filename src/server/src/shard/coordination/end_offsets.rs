@@ -40,7 +40,9 @@ impl Shard {
             }
         }
         let requests: Vec<_> = by_leader.iter().map(|(&leader, partitions)| (leader, request(partitions))).collect();
-        let sent = requests.iter().map(|(leader, request)| Box::pin(self.send_to_broker(*leader, request, timeout)));
+        let sent = requests
+            .iter()
+            .map(|(leader, request)| Box::pin(self.cluster.send_to_broker(self, *leader, request, timeout)));
         let responses = join_all(sent.collect()).await.into_iter().flatten();
         for topic in responses.flat_map(|response| response.topics) {
             for partition in topic.partitions.iter().filter(|p| p.error_code == 0 && p.offset >= 0) {

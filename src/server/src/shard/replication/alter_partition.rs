@@ -77,7 +77,7 @@ impl Shard {
     }
 
     async fn alter_partitions(self: &Rc<Self>, proposals: &[Proposal]) -> Result<AlterPartitionResponse, String> {
-        let (node, broker_epoch) = (self.shared.identity.node_id, self.broker_epoch());
+        let (node, broker_epoch) = (self.shared.identity.node_id, self.cluster.broker_epoch());
         let member = |&(id, epoch): &(BrokerId, i64)| BrokerState {
             broker_id: id.0,
             broker_epoch: if id == node { broker_epoch } else { epoch },
@@ -95,7 +95,8 @@ impl Shard {
             ..TopicData::default()
         });
         let request = AlterPartitionRequest { broker_id: node.0, broker_epoch, topics: topics.collect() };
-        let response = self.send_to_controller(ControllerChannel::AlterPartition, &request, TIMEOUT).await;
+        let response =
+            self.cluster.send_to_controller(self, ControllerChannel::AlterPartition, &request, TIMEOUT).await;
         let response = response.map_err(|error| error.to_string())?;
         match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None => Ok(response),

@@ -3,6 +3,7 @@
 use super::by_topic;
 use super::throttles::Side;
 use crate::shard::Shard;
+use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition, Uuid};
 use corelog_cluster::peer::Connection;
@@ -119,11 +120,10 @@ impl Shard {
     }
 
     async fn fetch_once(self: &Rc<Self>, fetcher: &Fetcher, connection: &mut Option<Connection>) -> Result<(), String> {
-        let node = self
-            .broker_node(fetcher.leader)
+        let node = broker_node(self, fetcher.leader)
             .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
         connection.take_if(|connection| *connection.node() != node);
-        let connection = connection.get_or_insert_with(|| self.broker_connection(node, "replica-fetcher"));
+        let connection = connection.get_or_insert_with(|| broker_connection(&self.shared, node, "replica-fetcher"));
         let live = self.live();
         let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
         let version = connection.version(ApiKey::Fetch, timeout).await.map_err(|error| error.to_string())?;
@@ -206,6 +206,9 @@ impl Shard {
         if version < WITH_REPLICA_STATE {
             return FetchRequest { replica_id, ..request };
         }
-        FetchRequest { replica_state: ReplicaState { replica_id, replica_epoch: self.broker_epoch() }, ..request }
+        FetchRequest {
+            replica_state: ReplicaState { replica_id, replica_epoch: self.cluster.broker_epoch() },
+            ..request
+        }
     }
 }
