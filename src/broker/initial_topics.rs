@@ -4,7 +4,7 @@ use super::Handle;
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::runtime;
-use corelog_server::shard::{Requester, Shard};
+use corelog_server::shard::{Requester, Shard, create_topics_for};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub fn create_when_ready(node: &Handle, topics: Vec<CreatableTopic>) {
 
 async fn create(shard: &Rc<Shard>, mut topics: Vec<CreatableTopic>) {
     for _ in 0..ATTEMPTS_MAX {
-        if let Ok(mut refused) = shard.create_topics_for(Requester::BROKER, topics.clone()).await {
+        if let Ok(mut refused) = create_topics_for(shard, Requester::BROKER, topics.clone()).await {
             refused.retain(|result| {
                 let lacks_brokers =
                     shard.is_member() && result.error_code == ErrorCode::InvalidReplicationFactor.code();

@@ -8,7 +8,7 @@ use corelog_log_dirs::{KnownDirs, MissingPartitions};
 use corelog_metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
 use corelog_metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
 use corelog_ring::{clock, runtime};
-use corelog_server::shard::{Ending, Shard, SharedServices};
+use corelog_server::shard::{Ending, Shard, SharedServices, change_metadata};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
     stop::stop_serving(shard).await;
     let clean = stop::close_logs(shard).await && !matches!(ending, Ending::Failed(_));
     let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);
-    let metadata_closed = match shard.release_metadata_log().await {
+    let metadata_closed = match shard.metadata_writer.release_log().await {
         Some(log) => close(shard, log, clean)
             .await
             .map_err(|e| tracing::error!(error = %e, "closing the metadata log failed"))
@@ -38,13 +38,13 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
     let log = log.map_err(|error| Failure(error.to_string()))?;
     let image = Arc::new(log.image().clone());
-    shard.take_metadata_log(log);
+    shard.metadata_writer.set_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
     if !startup::open_logs(shard, &image).await {
         return Ok(());
     }
     let delta = Arc::new(MetadataDelta::all_of(&image));
-    shard.publish(image, delta).await;
+    shard.metadata_writer.publish(shard, image, delta).await;
     let Some(registered) = register(shard).await else { return Ok(()) };
     registered.map_err(|error| Failure(format!("this broker cannot be registered in the metadata log: {error}")))?;
     shard.cordon_at_start();
@@ -81,10 +81,10 @@ async fn register(shard: &Rc<Shard>) -> Option<Result<(), ErrorCode>> {
     let fenced = async || {
         let (start, dirs) = (broker_start(&shard.shared), shard.shared.log_dirs.clone());
         // Before the directories are registered: where each log lies decides later which directory is missed.
-        shard.change_metadata(move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await?;
-        shard.change_metadata(move |image, now| register_broker(image, &start, now.next_offset)).await
+        change_metadata(shard, move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await?;
+        change_metadata(shard, move |image, now| register_broker(image, &start, now.next_offset)).await
     };
-    let unfence = async || shard.change_metadata(move |image, _| unfence_broker(image, node)).await;
+    let unfence = async || change_metadata(shard, move |image, _| unfence_broker(image, node)).await;
     // Any other failure of the metadata log has the same code, but also ends the broker.
     let lacks_space = |error: &ErrorCode| *error == ErrorCode::KafkaStorageError;
     let dir = &shard.shared.config.metadata_log_dir;

@@ -15,7 +15,7 @@ use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
 use corelog_server::shard::cluster::controller_connection;
-use corelog_server::shard::{Ending, Shard};
+use corelog_server::shard::{Ending, Shard, take_controller_image};
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Controller {
         let bootstrap = runtime::blocking(move || store::read_bootstrap_checkpoint(&dir)).await;
         let bootstrap = bootstrap.map_err(|error| Failure(error.to_string()))?;
         let bootstrap = bootstrap.unwrap_or_else(|| store::bootstrap_records(&[]));
-        shard.take_controller_image(Arc::new(image_at_start(startup.peeked.as_ref(), &bootstrap)?));
+        take_controller_image(shard, Arc::new(image_at_start(startup.peeked.as_ref(), &bootstrap)?));
         let endpoints = shared.endpoints.iter().map(|at| Endpoint {
             listener: at.listener.clone(),
             host: at.host.clone(),
@@ -72,7 +72,7 @@ impl Controller {
         let open = async |store, peeked| Quorum::open(config.clone(), store, peeked).await;
         let Some(quorum) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
         let quorum = quorum.map_err(|error| Failure(error.to_string()))?;
-        let _control = shard.start_control(quorum.clone(), bootstrap);
+        let _control = shard.control.start(shard, quorum.clone(), bootstrap);
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.
         if self.broker.is_none() {
@@ -120,7 +120,7 @@ impl QuorumHost for Controller {
             return;
         }
         let image = Arc::new(image.clone());
-        self.shard.take_controller_image(image.clone());
+        take_controller_image(&self.shard, image.clone());
         self.tell_broker(QuorumEvent::Committed(image));
     }
 

@@ -8,7 +8,7 @@ use corelog_log::dir::LogDir;
 use corelog_metadata::features::METADATA_VERSION_CORDONING;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
 use corelog_ring::{clock, runtime};
-use corelog_server::shard::{ControllerChannel, Ending};
+use corelog_server::shard::{ControllerChannel, Ending, local_controller_facts};
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl Sender {
         }
         let (shard, deadline) = (&self.member.shard, clock::mono().plus(self.timeout()));
         if shard.shared.controller.is_some() {
-            let facts = before(deadline, shard.controller_facts()).await;
+            let facts = before(deadline, local_controller_facts(&shard.shared)).await;
             self.member.is_metadata_stalled.set(facts.is_none());
             facts.ok_or(RequestError::OwnControllerStalled)?;
         }

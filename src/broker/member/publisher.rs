@@ -96,7 +96,7 @@ impl Member {
         let before = self.shard.image();
         if !image.shares_content_with(&before) {
             let delta = Arc::new(MetadataDelta::between(&before, &image));
-            self.shard.publish(image.clone(), delta.clone()).await;
+            self.shard.metadata_writer.publish(&self.shard, image.clone(), delta.clone()).await;
             self.follow_changes(&before, &image, &delta);
         }
         let mut facts = self.facts();

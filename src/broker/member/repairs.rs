@@ -67,7 +67,7 @@ impl Repairs {
 
     /// Performs the steps that are due.
     pub async fn perform_due(&mut self, shard: &Rc<Shard>) {
-        let _publishing = shard.publishing_lock().lock().await;
+        let _publishing = shard.metadata_writer.publishing_lock().lock().await;
         let (image, now, planned) = (shard.image(), clock::mono(), std::mem::take(&mut self.0));
         let mut due: BTreeMap<ShardIndex, Vec<_>> = BTreeMap::new();
         for (id, fault) in shard.shared.replica_faults.all() {

@@ -65,7 +65,7 @@ impl Metadata {
     /// Reads on to the highest high watermark of any controller.
     pub fn catch_up(&mut self, nodes: &[Node]) {
         for node in nodes.iter().filter(|node| !node.is_stranger.get()) {
-            let Some(quorum) = node.controller_shard().and_then(|shard| shard.quorum()) else { continue };
+            let Some(quorum) = node.controller_shard().and_then(|shard| shard.control.quorum()) else { continue };
             if let Some(epoch) = quorum.active_epoch() {
                 assert_eq!(*self.leaders.entry(epoch).or_insert(node.id), node.id, "two leaders in epoch {epoch}");
             }

@@ -219,7 +219,7 @@ fn expose(shard: &Rc<Shard>) {
 
 async fn watch_quorum(shard: Rc<Shard>) {
     loop {
-        match shard.quorum() {
+        match shard.control.quorum() {
             Some(quorum) => quorum.changed.listen().await,
             None => runtime::sleep(Duration::from_millis(20)).await,
         }

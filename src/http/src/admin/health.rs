@@ -8,7 +8,7 @@ use corelog_base::local::join_all;
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
 use corelog_server::shard::repair::FaultRecord;
-use corelog_server::shard::{ControllerFacts, Shard, ShardIndex};
+use corelog_server::shard::{ControllerFacts, Shard, ShardIndex, local_controller_facts};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ fn fault_json(record: &FaultRecord) -> serde_json::Value {
 
 /// `None` also where the controller does not answer in time.
 pub(super) async fn controller_facts(shard: &Shard) -> Option<ControllerFacts> {
-    within(CORE_TIME, shard.controller_facts()).await?
+    within(CORE_TIME, local_controller_facts(&shard.shared)).await?
 }
 
 /// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.

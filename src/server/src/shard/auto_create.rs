@@ -1,6 +1,7 @@
 //! Topics that come into being because somebody asked for them. Nobody waits: the first answer is "unknown, try again",
 //! and creation follows at the controller.
 
+use super::requester::create_topics_for;
 use super::{Requester, Shard};
 use corelog_base::topic::is_internal;
 use corelog_cluster::controller::{InternalTopics, creatable};
@@ -32,59 +33,56 @@ impl AutoCreate {
             self.asked.borrow_mut().remove(name);
         }
     }
-}
 
-impl Shard {
     /// Starts the creation of one internal topic.
-    pub fn create_internal_topic(self: &Rc<Self>, name: &str) {
-        self.create_on_demand(vec![name.into()], Requester::BROKER);
+    pub fn create_internal_topic(&self, shard: &Rc<Shard>, name: &str) {
+        self.create_topics(shard, vec![name.into()], Requester::BROKER);
     }
 
     /// Starts the creation of those of `names` that do not exist and may. Failures are logged, rate-limited.
     /// Internal topics, which have many partitions, hold the others up no longer than they must.
-    pub fn create_on_demand(self: &Rc<Self>, names: Vec<Str>, requester: Requester) {
+    pub fn create_topics(&self, shard: &Rc<Shard>, names: Vec<Str>, requester: Requester) {
         // Copies: a slice of the request would keep its frame.
-        let fresh = names.iter().map(Str::copied).filter(|name| self.auto_create.begin(name));
+        let fresh = names.iter().map(Str::copied).filter(|name| self.begin(name));
         let (internal, others): (Vec<_>, Vec<_>) = fresh.partition(|name| is_internal(name));
         let batches = [(others, requester), (internal, Requester::BROKER)];
         for (names, requester) in batches.into_iter().filter(|(names, _)| !names.is_empty()) {
-            let shard = self.clone();
+            let shard = shard.clone();
             runtime::spawn(async move {
-                shard.create_missing(&names, requester).await;
+                create_missing(&shard, &names, requester).await;
                 shard.auto_create.finish(&names);
             })
             .detach();
         }
     }
+}
 
-    fn topic_on_demand(&self, name: &str) -> Option<CreatableTopic> {
-        let config = &self.shared.config;
-        let internal =
-            InternalTopics { groups: &config.groups, transactions: &config.transactions, share: &config.share };
-        let mut topic = creatable(name, internal)?;
-        // As in Kafka, the controller's defaults apply unless this broker's file has the key.
-        let is_own = |key| self.is_member() && !is_internal(name) && config.settings.is_given(key);
-        if is_own("num.partitions") {
-            topic.num_partitions = config.topics.num_partitions;
-        }
-        if is_own("default.replication.factor") {
-            topic.replication_factor = config.topics.default_replication_factor;
-        }
-        Some(topic)
+fn topic_on_demand(shard: &Shard, name: &str) -> Option<CreatableTopic> {
+    let config = &shard.shared.config;
+    let internal = InternalTopics { groups: &config.groups, transactions: &config.transactions, share: &config.share };
+    let mut topic = creatable(name, internal)?;
+    // As in Kafka, the controller's defaults apply unless this broker's file has the key.
+    let is_own = |key| shard.is_member() && !is_internal(name) && config.settings.is_given(key);
+    if is_own("num.partitions") {
+        topic.num_partitions = config.topics.num_partitions;
     }
+    if is_own("default.replication.factor") {
+        topic.replication_factor = config.topics.default_replication_factor;
+    }
+    Some(topic)
+}
 
-    async fn create_missing(self: &Rc<Self>, names: &[Str], requester: Requester) {
-        let topics = names.iter().filter_map(|name| self.topic_on_demand(name)).collect();
-        match self.create_topics_for(requester, topics).await {
-            Ok(refused) => {
-                for result in refused {
-                    let why = result.error_message.as_deref().unwrap_or("refused");
-                    tracing::warn!(topic = %result.name, error = %why, "automatic topic creation failed");
-                }
+async fn create_missing(shard: &Rc<Shard>, names: &[Str], requester: Requester) {
+    let topics = names.iter().filter_map(|name| topic_on_demand(shard, name)).collect();
+    match create_topics_for(shard, requester, topics).await {
+        Ok(refused) => {
+            for result in refused {
+                let why = result.error_message.as_deref().unwrap_or("refused");
+                tracing::warn!(topic = %result.name, error = %why, "automatic topic creation failed");
             }
-            Err(error) => {
-                tracing::warn!(%error, "automatic topic creation failed");
-            }
+        }
+        Err(error) => {
+            tracing::warn!(%error, "automatic topic creation failed");
         }
     }
 }

@@ -10,7 +10,7 @@ use corelog_cluster::controller::Decision;
 use corelog_metadata::store::{MetadataLog, StoreError};
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::{process, runtime};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,13 +20,11 @@ pub const CONTROLLER: ShardIndex = ShardIndex(0);
 
 /// The writer's end of the metadata log; empty on all cores but the first.
 #[derive(Default)]
-pub struct Writer {
-    pub(super) turn: Lock,
+pub struct MetadataWriter {
+    turn: Lock,
     /// Held while the cores open or remove logs.
-    pub(super) publishing: Lock,
-    pub(super) log: RefCell<Option<MetadataLog>>,
-    /// A task waits for the time of the next snapshot.
-    pub(super) snapshot_awaited: Cell<bool>,
+    publishing: Lock,
+    log: RefCell<Option<MetadataLog>>,
 }
 
 /// What a decision may draw on beside the image.
@@ -45,60 +43,42 @@ impl Circumstances {
     }
 }
 
-impl Shard {
+impl MetadataWriter {
     /// Makes this core the writer.
-    pub fn take_metadata_log(&self, log: MetadataLog) {
-        *self.writer.log.borrow_mut() = Some(log);
+    pub fn set_log(&self, log: MetadataLog) {
+        *self.log.borrow_mut() = Some(log);
     }
 
     /// Ends writing; hands the log back to be closed.
-    pub async fn release_metadata_log(&self) -> Option<MetadataLog> {
-        let _turn = self.writer.turn.lock().await;
-        self.writer.log.borrow_mut().take()
+    pub async fn release_log(&self) -> Option<MetadataLog> {
+        let _turn = self.turn.lock().await;
+        self.log.borrow_mut().take()
     }
 
-    /// Lets the controller decide over the newest image, persists its records and answers when all
-    /// cores have taken them. NOT_CONTROLLER while the broker stops, KAFKA_STORAGE_ERROR when the
-    /// metadata log cannot be written (the process then ends).
-    pub fn change_metadata<R, F>(self: &Rc<Self>, decide: F) -> impl Future<Output = Result<R, ErrorCode>> + use<R, F>
-    where
-        R: Send + 'static,
-        F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R> + Send + 'static,
-    {
-        // A task of its own: a client that goes away takes its waiting future with it, and half a change would
-        // lose the log that is taken out meanwhile.
-        let deciding = self.call(CONTROLLER, move |controller| {
-            let (tx, rx) = local::oneshot();
-            runtime::spawn(async move { tx.send(controller.change_here(decide).await) }).detach();
-            rx
-        });
-        async move { deciding.await.ok().and_then(Result::ok).unwrap_or(Err(ErrorCode::NotController)) }
-    }
-
-    async fn change_here<R, F>(self: Rc<Self>, decide: F) -> Result<R, ErrorCode>
+    async fn change<R, F>(&self, shard: &Rc<Shard>, decide: F) -> Result<R, ErrorCode>
     where
         F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R>,
     {
-        if self.is_controller() {
-            return self.control(|_, image, at| decide(image, at)).await;
+        if shard.is_controller() {
+            return shard.control.decide(|_, image, at| decide(image, at)).await;
         }
-        let _turn = self.writer.turn.lock().await;
-        let log = self.writer.log.borrow_mut().take();
+        let _turn = self.turn.lock().await;
+        let log = self.log.borrow_mut().take();
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
-        let circumstances = Circumstances::new(self.now(), log.next_offset());
-        let decision = decide(&self.image(), &circumstances);
+        let circumstances = Circumstances::new(shard.now(), log.next_offset());
+        let decision = decide(&shard.image(), &circumstances);
         if decision.records.is_empty() {
-            *self.writer.log.borrow_mut() = Some(log);
+            *self.log.borrow_mut() = Some(log);
             return Ok(decision.response);
         }
-        let appended = log.append(decision.records, self.now()).await;
+        let appended = log.append(decision.records, shard.now()).await;
         if appended.is_ok() {
-            self.snapshot_when_due(&mut log);
+            shard.maintenance.metadata_snapshots.write_when_due(shard, &mut log);
         }
-        *self.writer.log.borrow_mut() = Some(log);
+        *self.log.borrow_mut() = Some(log);
         match appended {
             Ok((image, delta)) => {
-                self.publish(Arc::new(image), Arc::new(delta)).await;
+                self.publish(shard, Arc::new(image), Arc::new(delta)).await;
                 Ok(decision.response)
             }
             // Nothing of it was written.
@@ -108,32 +88,37 @@ impl Shard {
             }
             Err(e) if e.is_disk_full() => {
                 tracing::warn!(error = %e, "rejecting a metadata change: the disk is full");
-                self.metadata_dir_full();
+                shard.metadata_dir_full();
                 Err(ErrorCode::KafkaStorageError)
             }
             Err(e) => {
                 // The node is nothing without its metadata: stop rather than go on half blind.
-                self.end(Ending::Failed(format!("the metadata log cannot be written: {e}")));
+                shard.end(Ending::Failed(format!("the metadata log cannot be written: {e}")));
                 Err(ErrorCode::KafkaStorageError)
             }
         }
     }
 
+    /// On the first core: the metadata of a standalone node does not change while this is held.
+    pub(super) fn change_lock(&self) -> &Lock {
+        &self.turn
+    }
+
     /// On the first core: whoever opens or closes logs holds this, so that no core takes an image meanwhile.
     pub fn publishing_lock(&self) -> &Lock {
-        &self.writer.publishing
+        &self.publishing
     }
 
     /// Hands `image` to every core and waits until each has taken it: partitions it gained are
     /// open, those it lost are closed.
-    pub async fn publish(self: &Rc<Self>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
-        let _publishing = self.writer.publishing.lock().await;
-        let cores = (0..self.shard_count()).map(ShardIndex);
+    pub async fn publish(&self, shard: &Rc<Shard>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
+        let _publishing = self.publishing.lock().await;
+        let cores = (0..shard.shard_count()).map(ShardIndex);
         // A new topic takes the directory names of a deleted one, but its partitions are on other cores.
         if removal::replaced(&image, &delta).next().is_some() {
             let removals = cores.clone().map(|core| {
                 let (image, delta) = (image.clone(), delta.clone());
-                self.call(core, move |shard| async move {
+                shard.call(core, move |shard| async move {
                     removal::remove(&shard, removal::replaced(&image, &delta), ErrorCode::UnknownTopicOrPartition).await
                 })
             });
@@ -141,10 +126,37 @@ impl Shard {
         }
         let takes = cores.map(|core| {
             let (image, delta) = (image.clone(), delta.clone());
-            self.call(core, move |shard| async move { shard.take_image(image, &delta).await })
+            shard.call(core, move |shard| async move { shard.take_image(image, &delta).await })
         });
         join_all(takes.collect()).await;
     }
+
+    /// Does something with the metadata log between two changes; `None` on other cores, and while the broker stops.
+    pub(super) async fn with_log<R>(&self, act: impl FnOnce(&mut MetadataLog) -> R) -> Option<R> {
+        let _turn = self.turn.lock().await;
+        let mut log = self.log.borrow_mut().take()?;
+        let result = act(&mut log);
+        *self.log.borrow_mut() = Some(log);
+        Some(result)
+    }
+}
+
+/// Lets the controller decide over the newest image, persists its records and answers when all
+/// cores have taken them. NOT_CONTROLLER while the broker stops, KAFKA_STORAGE_ERROR when the
+/// metadata log cannot be written (the process then ends).
+pub fn change_metadata<R, F>(shard: &Rc<Shard>, decide: F) -> impl Future<Output = Result<R, ErrorCode>> + use<R, F>
+where
+    R: Send + 'static,
+    F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R> + Send + 'static,
+{
+    // A task of its own: a client that goes away takes its waiting future with it, and half a change would
+    // lose the log that is taken out meanwhile.
+    let deciding = shard.call(CONTROLLER, move |controller| {
+        let (tx, rx) = local::oneshot();
+        runtime::spawn(async move { tx.send(controller.metadata_writer.change(&controller, decide).await) }).detach();
+        rx
+    });
+    async move { deciding.await.ok().and_then(Result::ok).unwrap_or(Err(ErrorCode::NotController)) }
 }
 
 fn random() -> [u8; 16] {

@@ -5,12 +5,12 @@
 
 use super::security::certificates::configure_tls;
 use super::security::quotas::take_quotas;
-use super::{Circumstances, Shard};
+use super::{Circumstances, Shard, SharedServices};
 use corelog_base::{BrokerId, ErrorCode, Offset};
 use corelog_cluster::controller::{ActiveController, ControllerConfig, Decision};
 use corelog_cluster::raft::{Quorum, QuorumStatus};
 use corelog_metadata::{MetadataImage, MetadataRecord};
-use corelog_ring::{mailbox, runtime};
+use corelog_ring::{clock, mailbox, runtime};
 use futures_lite::future::or;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Empty on a broker's cores.
 #[derive(Default)]
-pub(super) struct Control {
+pub struct Control {
     quorum: OnceCell<Rc<Quorum>>,
     /// With the epoch in which this node became the active controller.
     active: RefCell<Option<(i32, ActiveController)>>,
@@ -40,31 +40,31 @@ pub struct ControllerFacts {
     pub awaited_brokers: Vec<(BrokerId, usize)>,
 }
 
-impl Shard {
+impl Control {
     /// `None` on a broker's cores.
     pub fn quorum(&self) -> Option<Rc<Quorum>> {
-        self.control.quorum.get().cloned()
+        self.quorum.get().cloned()
     }
 
     /// Whether this shard decides for the cluster now.
-    pub fn is_active_controller(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.active_epoch().is_some()
     }
 
     fn active_epoch(&self) -> Option<i32> {
-        let leading = self.control.quorum.get()?.active_epoch();
-        leading.filter(|epoch| self.control.active.borrow().as_ref().is_some_and(|(own, _)| own == epoch))
+        let leading = self.quorum.get()?.active_epoch();
+        leading.filter(|epoch| self.active.borrow().as_ref().is_some_and(|(own, _)| own == epoch))
     }
 
     /// Lets the active controller decide, and returns the response once it holds. NOT_CONTROLLER if this node does not lead,
     /// or stops leading first: the change may then still be committed by the next leader.
-    pub async fn control<R>(
+    pub async fn decide<R>(
         &self,
         decide: impl FnOnce(&mut ActiveController, &MetadataImage, &Circumstances) -> Decision<R>,
     ) -> Result<R, ErrorCode> {
         let (quorum, epoch) = self.quorum().zip(self.active_epoch()).ok_or(ErrorCode::NotController)?;
-        let circumstances = Circumstances::new(self.now(), quorum.end_offset());
-        let decision = match &mut *self.control.active.borrow_mut() {
+        let circumstances = Circumstances::new(clock::now(), quorum.end_offset());
+        let decision = match &mut *self.active.borrow_mut() {
             Some((_, active)) => decide(active, &quorum.latest_image(), &circumstances),
             None => return Err(ErrorCode::NotController),
         };
@@ -74,24 +74,24 @@ impl Shard {
     }
 
     /// Acts as the controller whenever this node leads `quorum`. A new cluster begins with the `bootstrap` records.
-    pub fn start_control(self: &Rc<Self>, quorum: Rc<Quorum>, bootstrap: Vec<MetadataRecord>) -> runtime::Task<()> {
-        let (shard, quorum) = (self.clone(), self.control.quorum.get_or_init(|| quorum).clone());
+    pub fn start(&self, shard: &Rc<Shard>, quorum: Rc<Quorum>, bootstrap: Vec<MetadataRecord>) -> runtime::Task<()> {
+        let (shard, quorum) = (shard.clone(), self.quorum.get_or_init(|| quorum).clone());
         runtime::spawn(async move {
             loop {
                 match quorum.active_epoch() {
-                    Some(epoch) => shard.lead(&quorum, epoch, bootstrap.clone()).await,
+                    Some(epoch) => shard.control.lead(&shard.shared, &quorum, epoch, bootstrap.clone()).await,
                     None => quorum.changed.listen().await,
                 }
             }
         })
     }
 
-    async fn lead(&self, quorum: &Quorum, epoch: i32, bootstrap: Vec<MetadataRecord>) {
-        let config = ControllerConfig::of(&self.shared.config, &self.shared.identity.cluster_id);
-        let activation = ActiveController::activate(config, &quorum.latest_image(), bootstrap, self.now());
+    async fn lead(&self, shared: &SharedServices, quorum: &Quorum, epoch: i32, bootstrap: Vec<MetadataRecord>) {
+        let config = ControllerConfig::of(&shared.config, &shared.identity.cluster_id);
+        let activation = ActiveController::activate(config, &quorum.latest_image(), bootstrap, clock::now());
         if append(quorum, epoch, activation.records).is_ok() {
             tracing::info!(epoch, "this node is the active controller");
-            self.control.active.replace(Some((epoch, activation.response)));
+            self.active.replace(Some((epoch, activation.response)));
         }
         let deposed = async {
             while quorum.active_epoch() == Some(epoch) {
@@ -103,45 +103,45 @@ impl Shard {
                 runtime::sleep(TICK).await;
                 // The error means that this node is deposed.
                 let _ = self
-                    .control(|active, image, at| Decision { records: active.tick(image, at.now), response: () })
+                    .decide(|active, image, at| Decision { records: active.tick(image, at.now), response: () })
                     .await;
             }
         };
         or(deposed, ticks).await;
-        self.control.active.take();
+        self.active.take();
     }
+}
 
-    /// Puts committed ACLs, credentials, quotas and settings in force on the controller listeners.
-    pub fn take_controller_image(self: &Rc<Self>, image: Arc<MetadataImage>) {
-        let node = self.shared.identity.node_id;
-        take_quotas(self, &image);
-        let before = self.image.replace(image.clone());
-        if before.broker_configs(node) != image.broker_configs(node) {
-            self.settle(&image);
-            configure_tls(self, &self.live());
-            let shard = self.clone();
-            runtime::spawn(async move { shard.limit_connections().await }).detach();
-        }
+/// Puts committed ACLs, credentials, quotas and settings in force on the controller listeners.
+pub fn take_controller_image(shard: &Rc<Shard>, image: Arc<MetadataImage>) {
+    let node = shard.shared.identity.node_id;
+    take_quotas(shard, &image);
+    let before = shard.image.replace(image.clone());
+    if before.broker_configs(node) != image.broker_configs(node) {
+        shard.settle(&image);
+        configure_tls(shard, &shard.live());
+        let shard = shard.clone();
+        runtime::spawn(async move { shard.limit_connections().await }).detach();
     }
+}
 
-    /// Asks this node's controller, from any core. `None` if there is none, or if it is starting or has stopped.
-    pub async fn controller_facts(&self) -> Option<ControllerFacts> {
-        let (answer, mut answered) = mailbox::channel();
-        let ask = move |controller: &Rc<Self>| {
-            let (is_active, image) = (controller.is_active_controller(), controller.image());
-            let active = controller.control.active.borrow();
-            let awaited_brokers = active.iter().flat_map(|(_, active)| active.awaited_brokers()).collect();
-            let facts = controller.quorum().map(|it| ControllerFacts {
-                is_active,
-                quorum: it.status(),
-                image,
-                awaited_brokers,
-            });
-            let _ = answer.send(facts);
-        };
-        self.shared.controller.as_ref()?.send(Box::new(ask)).ok()?;
-        answered.recv().await?
-    }
+/// Asks this node's controller, from any core. `None` if there is none, or if it is starting or has stopped.
+pub async fn local_controller_facts(shared: &SharedServices) -> Option<ControllerFacts> {
+    let (answer, mut answered) = mailbox::channel();
+    let ask = move |controller: &Rc<Shard>| {
+        let (is_active, image) = (controller.control.is_active(), controller.image());
+        let active = controller.control.active.borrow();
+        let awaited_brokers = active.iter().flat_map(|(_, active)| active.awaited_brokers()).collect();
+        let facts = controller.control.quorum().map(|it| ControllerFacts {
+            is_active,
+            quorum: it.status(),
+            image,
+            awaited_brokers,
+        });
+        let _ = answer.send(facts);
+    };
+    shared.controller.as_ref()?.send(Box::new(ask)).ok()?;
+    answered.recv().await?
 }
 
 /// Returns the end of the log. After an error the controller's sessions may not match the log, so it resigns.

@@ -1,5 +1,6 @@
 //! Handles log directory failures and fatal errors.
 
+use super::changes::change_metadata;
 use super::{CONTROLLER, Shard, ShardIndex};
 use crate::partition::Partition;
 use corelog_base::ErrorCode;
@@ -91,7 +92,7 @@ impl Shard {
             return self.membership.heartbeat_wanted.notify();
         }
         let (node, online) = (self.shared.identity.node_id, self.shared.log_dirs.online_ids());
-        let telling = self.change_metadata(move |image, _| change_log_dirs(image, node, online));
+        let telling = change_metadata(self, move |image, _| change_log_dirs(image, node, online));
         runtime::spawn(async move { _ = telling.await }).detach();
     }
 

@@ -32,16 +32,16 @@ mod stop;
 mod waits;
 
 pub use calls::{CallFuture, Job, ShardStopped};
-pub use changes::{CONTROLLER, Circumstances};
+pub use changes::{CONTROLLER, Circumstances, change_metadata};
 pub use cluster::ControllerChannel;
-pub use control::ControllerFacts;
+pub use control::{ControllerFacts, local_controller_facts, take_controller_image};
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
 pub use partitions::prefetch_partitions;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
-pub use requester::Requester;
+pub use requester::{Requester, create_topics_for};
 pub use security::quotas::quota_registry;
 pub use services::{Endpoint, Identity, SharedServices};
 pub use share::ShareFacts;
@@ -84,7 +84,8 @@ pub struct Shard {
     calls: calls::Calls,
     /// The broker epoch, the active controller, and connections to other nodes.
     pub cluster: cluster::Cluster,
-    control: control::Control,
+    /// The quorum and the active controller, on a controller's shard.
+    pub control: control::Control,
     /// Counters and limits of logins.
     pub authentication: security::authentication::Authentication,
     /// Reads the signing keys of OAUTHBEARER listeners.
@@ -108,10 +109,13 @@ pub struct Shard {
     pub telemetry: RefCell<Telemetry>,
     /// A member's standing in its cluster.
     pub membership: cluster::membership::Membership,
-    writer: changes::Writer,
-    auto_create: auto_create::AutoCreate,
+    /// Writes the metadata log of a standalone node, and publishes images to the cores.
+    pub metadata_writer: changes::MetadataWriter,
+    /// Creates topics that clients ask for.
+    pub auto_create: auto_create::AutoCreate,
     streams_topics: coordination::streams_topics::StreamsTopics,
-    producer_ids: producer_ids::ProducerIds,
+    /// Hands out producer ids.
+    pub producer_ids: producer_ids::ProducerIds,
     /// Charges the running request to its `request_percentage` quota.
     pub request_time: security::quotas::RequestTime,
     image_taken: Event,
@@ -159,7 +163,7 @@ impl Shard {
             fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions, fetch_budget)),
             telemetry: RefCell::new(Telemetry::new(telemetry, telemetry_budget)),
             membership: cluster::membership::Membership::default(),
-            writer: changes::Writer::default(),
+            metadata_writer: changes::MetadataWriter::default(),
             auto_create: auto_create::AutoCreate::default(),
             streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),

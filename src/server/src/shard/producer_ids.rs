@@ -2,6 +2,7 @@
 //! left of a block at the end of the process is never used: ids are unique, not dense.
 
 use super::Shard;
+use super::changes::change_metadata;
 use corelog_base::local::{Lock, oneshot};
 use corelog_base::{ErrorCode, ProducerId};
 use corelog_cluster::controller::{ProducerIdRange, allocate_producer_ids};
@@ -23,37 +24,35 @@ impl ProducerIds {
         self.block.set(block);
         id
     }
-}
 
-impl Shard {
     /// An id no producer ever had.
     ///
     /// # Errors
     /// The metadata log takes no change: the broker stops, or its disk failed. On a member: the controller is away.
-    pub async fn next_producer_id(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
-        if self.is_member() {
-            return self.cluster.producer_ids.next_id(self).await;
+    pub async fn next_id(&self, shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
+        if shard.is_member() {
+            return shard.cluster.producer_ids.next_id(shard).await;
         }
-        if let Some(id) = self.producer_ids.take() {
+        if let Some(id) = self.take() {
             return Ok(id);
         }
         // A task of its own: a handler behind another that waits is not looked after, and would keep the turn meanwhile.
         let (tell, told) = oneshot();
-        let shard = self.clone();
-        runtime::spawn(async move { tell.send(shard.producer_id_of_new_block().await) }).detach();
+        let shard = shard.clone();
+        runtime::spawn(async move { tell.send(shard.producer_ids.id_of_new_block(&shard).await) }).detach();
         told.await.unwrap_or(Err(ErrorCode::NotController))
     }
 
-    async fn producer_id_of_new_block(self: Rc<Self>) -> Result<ProducerId, ErrorCode> {
-        let _turn = self.producer_ids.turn.lock().await;
+    async fn id_of_new_block(&self, shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
+        let _turn = self.turn.lock().await;
         // Whoever had the turn before may have brought a block.
-        if let Some(id) = self.producer_ids.take() {
+        if let Some(id) = self.take() {
             return Ok(id);
         }
-        let node = self.shared.identity.node_id;
-        let mut block = self.change_metadata(move |image, _| allocate_producer_ids(image, node)).await??;
+        let node = shard.shared.identity.node_id;
+        let mut block = change_metadata(shard, move |image, _| allocate_producer_ids(image, node)).await??;
         let id = block.take().ok_or(ErrorCode::UnknownServerError);
-        self.producer_ids.block.set(block);
+        self.block.set(block);
         id
     }
 }

@@ -1,6 +1,7 @@
 //! On whose behalf topics are created in the background.
 
-use super::Shard;
+use super::changes::change_metadata;
+use super::{Shard, SharedServices};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{Mode, TopicContext, create_topics};
 use corelog_cluster::peer::envelope::Origin;
@@ -27,40 +28,38 @@ impl Requester {
     pub const BROKER: Self = Self { quota: MutationQuota::Unlimited, actor: None, origin: None };
 }
 
-impl Shard {
-    /// Has the controller create `topics`, and returns those that it refused.
-    pub async fn create_topics_for(
-        self: &Rc<Self>,
-        Requester { quota, actor, origin }: Requester,
-        topics: Vec<CreatableTopic>,
-    ) -> Result<Vec<CreatableTopicResult>, ErrorCode> {
-        let timeout_ms = self.shared.config.settings.number("request.timeout.ms");
-        let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
-        let mut results = if self.is_member() {
-            self.cluster.create_topics_at_controller(self, origin.as_ref(), &request).await?.topics
-        } else {
-            let shared = self.shared.clone();
-            let created = self.change_metadata(move |image, circumstances| {
-                let defaults = &shared.topic_defaults(image);
-                let context =
-                    TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode: Mode::Standalone };
-                create_topics(image, &request, context, &mut || (circumstances.random)())
-            });
-            created.await?
-        };
-        self.audit_created(actor.as_ref(), &results);
-        // Somebody else may have asked a moment ago.
-        results.retain(|result| result.error_code != 0 && result.error_code != ErrorCode::TopicAlreadyExists.code());
-        Ok(results)
-    }
+/// Has the controller create `topics`, and returns those that it refused.
+pub async fn create_topics_for(
+    shard: &Rc<Shard>,
+    Requester { quota, actor, origin }: Requester,
+    topics: Vec<CreatableTopic>,
+) -> Result<Vec<CreatableTopicResult>, ErrorCode> {
+    let timeout_ms = shard.shared.config.settings.number("request.timeout.ms");
+    let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
+    let mut results = if shard.is_member() {
+        shard.cluster.create_topics_at_controller(shard, origin.as_ref(), &request).await?.topics
+    } else {
+        let shared = shard.shared.clone();
+        let created = change_metadata(shard, move |image, circumstances| {
+            let defaults = &shared.topic_defaults(image);
+            let context =
+                TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode: Mode::Standalone };
+            create_topics(image, &request, context, &mut || (circumstances.random)())
+        });
+        created.await?
+    };
+    audit_created(&shard.shared, actor.as_ref(), &results);
+    // Somebody else may have asked a moment ago.
+    results.retain(|result| result.error_code != 0 && result.error_code != ErrorCode::TopicAlreadyExists.code());
+    Ok(results)
+}
 
-    /// Records the topics that were created.
-    fn audit_created(&self, actor: Option<&Actor>, results: &[CreatableTopicResult]) {
-        let (Some(log), Some(actor)) = (&self.shared.audit, actor) else { return };
-        for topic in results.iter().filter(|topic| topic.error_code == 0) {
-            let details = json!({ "auto_created": true, "partitions": topic.num_partitions });
-            let resource = Some(("TOPIC", &*topic.name));
-            log.record(actor, Entry { event: Event::Changed, resource, result: "OK", details });
-        }
+/// Records the topics that were created.
+fn audit_created(shared: &SharedServices, actor: Option<&Actor>, results: &[CreatableTopicResult]) {
+    let (Some(log), Some(actor)) = (&shared.audit, actor) else { return };
+    for topic in results.iter().filter(|topic| topic.error_code == 0) {
+        let details = json!({ "auto_created": true, "partitions": topic.num_partitions });
+        let resource = Some(("TOPIC", &*topic.name));
+        log.record(actor, Entry { event: Event::Changed, resource, result: "OK", details });
     }
 }

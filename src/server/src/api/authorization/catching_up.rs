@@ -11,7 +11,7 @@ pub(super) const NOT_READY: ErrorCode = ErrorCode::UnknownServerError;
 impl RequestContext {
     /// Whether the client is denied everything for now.
     pub(super) fn awaits_acls(&self) -> bool {
-        self.shard.quorum().is_some_and(|quorum| !quorum.has_caught_up()) && !self.is_super_user()
+        self.shard.control.quorum().is_some_and(|quorum| !quorum.has_caught_up()) && !self.is_super_user()
     }
 
     fn is_super_user(&self) -> bool {

@@ -62,7 +62,13 @@ fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
         finalized_features: image
             .features()
             .filter(|(name, _)| in_cluster || features::is_served(name))
-            .chain(ctx.shard.quorum().map(|quorum| ("kraft.version", quorum.kraft_version())).filter(|it| it.1 > 0))
+            .chain(
+                ctx.shard
+                    .control
+                    .quorum()
+                    .map(|quorum| ("kraft.version", quorum.kraft_version()))
+                    .filter(|it| it.1 > 0),
+            )
             .map(|(name, level)| FinalizedFeatureKey {
                 name: Str::from(name),
                 max_version_level: level,

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{ErrorCode, LeaderEpoch, Offset};
 use corelog_cluster::controller::Decision;
@@ -36,7 +37,8 @@ pub async fn handle(ctx: &RequestContext, request: DescribeQuorumRequest) -> Res
         return Ok(DescribeQuorumResponse { error_message: no_text(), topics: topics.collect(), ..Default::default() });
     }
     // The writer knows where the log ends; all of it is committed.
-    let log = ctx.shard.change_metadata(|image, now| Decision::unchanged((now.next_offset, image.provenance().epoch)));
+    let log =
+        change_metadata(&ctx.shard, |image, now| Decision::unchanged((now.next_offset, image.provenance().epoch)));
     let partition = match log.await {
         Ok((end, epoch)) => leading(ctx, end, epoch),
         Err(error) => PartitionData { error_code: error.code(), ..Default::default() },

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_base::BrokerId;
 use corelog_cluster::controller::unregister_broker;
 use corelog_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -10,7 +11,7 @@ use corelog_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerRespon
 pub async fn handle(ctx: &RequestContext, request: UnregisterBrokerRequest) -> Result<UnregisterBrokerResponse, Close> {
     let own = ctx.local_node();
     let forgotten =
-        ctx.shard.change_metadata(move |image, _| unregister_broker(image, BrokerId(request.broker_id), own));
+        change_metadata(&ctx.shard, move |image, _| unregister_broker(image, BrokerId(request.broker_id), own));
     let Err(refusal) = forgotten.await.unwrap_or_else(|error| Err(error.into())) else {
         return Ok(UnregisterBrokerResponse { error_message: Some("".into()), ..Default::default() });
     };

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{Decision, Refusal, update_features};
 use corelog_protocol::messages::update_features_request::UpdateFeaturesRequest;
@@ -34,11 +35,12 @@ pub async fn handle(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Res
 
 async fn update(ctx: &RequestContext, request: UpdateFeaturesRequest) -> Result<(), Refusal> {
     let (version, node, view) = (ctx.api_version, ctx.local_node(), ctx.quorum_view());
-    let Some(quorum) = ctx.shard.quorum() else {
-        let updated = ctx.shard.change_metadata(move |image, _| update_features(image, &request, version, node, None));
+    let Some(quorum) = ctx.shard.control.quorum() else {
+        let updated =
+            change_metadata(&ctx.shard, move |image, _| update_features(image, &request, version, node, None));
         return updated.await?.map(drop);
     };
-    let updated = ctx.shard.control(move |_, image, _| {
+    let updated = ctx.shard.control.decide(move |_, image, _| {
         let decision = update_features(image, &request, version, node, view.as_ref());
         if let Ok(Some(level)) = decision.response
             && let Err(reason) = quorum.upgrade_kraft_version(level, request.validate_only)

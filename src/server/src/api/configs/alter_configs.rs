@@ -3,6 +3,7 @@
 use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
@@ -129,7 +130,7 @@ async fn decide(
     if is_local {
         return decide(&ctx.shard.image()).response;
     }
-    let altered = ctx.shard.change_metadata(move |image, _| decide(image));
+    let altered = change_metadata(&ctx.shard, move |image, _| decide(image));
     altered.await.unwrap_or_else(|error| vec![Err(error.into()); count])
 }
 

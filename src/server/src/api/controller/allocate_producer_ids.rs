@@ -1,6 +1,7 @@
 //! AllocateProducerIds (key 67, v0): a block of producer ids for a broker (KIP-730).
 
 use crate::api::{Close, RequestContext};
+use crate::shard::change_metadata;
 use corelog_cluster::controller::{Decision, PRODUCER_ID_BLOCK, allocate_producer_ids, check_broker_epoch};
 use corelog_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
@@ -9,7 +10,7 @@ pub async fn handle(
     ctx: &RequestContext,
     request: AllocateProducerIdsRequest,
 ) -> Result<AllocateProducerIdsResponse, Close> {
-    let allocated = ctx.shard.change_metadata(move |image, _| {
+    let allocated = change_metadata(&ctx.shard, move |image, _| {
         match check_broker_epoch(image, request.broker_id, request.broker_epoch) {
             Ok(broker) => allocate_producer_ids(image, broker.id),
             Err(error) => Decision::unchanged(Err(error)),

@@ -5,7 +5,8 @@ use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbe
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: BrokerHeartbeatRequest) -> Result<BrokerHeartbeatResponse, Close> {
-    let decided = ctx.shard.control(move |controller, image, at| controller.heartbeat(image, &request, at.now)).await;
+    let decided =
+        ctx.shard.control.decide(move |controller, image, at| controller.heartbeat(image, &request, at.now)).await;
     Ok(decided
         .unwrap_or_else(Err)
         .unwrap_or_else(|error| BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() }))

@@ -9,8 +9,10 @@ pub async fn handle(
     request: BrokerRegistrationRequest,
 ) -> Result<BrokerRegistrationResponse, Close> {
     let (id, quorum) = (request.broker_id, ctx.quorum_view().unwrap_or_default());
-    let registered =
-        ctx.shard.control(move |controller, image, at| controller.register_broker(image, &request, &quorum, at.now));
+    let registered = ctx
+        .shard
+        .control
+        .decide(move |controller, image, at| controller.register_broker(image, &request, &quorum, at.now));
     Ok(match registered.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
         Err(refusal) => {

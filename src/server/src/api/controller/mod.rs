@@ -18,7 +18,7 @@ impl RequestContext {
 
     /// `None` except on the controller of a quorum.
     pub(super) fn quorum_view(&self) -> Option<QuorumView> {
-        let status = self.shard.quorum()?.status();
+        let status = self.shard.control.quorum()?.status();
         let voters = status.voters.iter().map(|voter| voter.key.id).collect();
         Some(QuorumView { voters, kraft_version: status.kraft_version })
     }

@@ -76,7 +76,7 @@ type Found = Result<(BrokerId, Str, u16), (ErrorCode, &'static str)>;
 fn find_keeper<M: Hosted>(ctx: &RequestContext, key: &str) -> Found {
     const NOT_AVAILABLE: (ErrorCode, &str) = (ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.");
     let Some(id) = partition_of::<M>(ctx, key) else {
-        ctx.shard.create_internal_topic(M::TOPIC);
+        ctx.shard.auto_create.create_internal_topic(&ctx.shard, M::TOPIC);
         return Err(NOT_AVAILABLE);
     };
     let image = ctx.shard.image();

@@ -22,7 +22,7 @@ async fn serve(ctx: &RequestContext, request: EnvelopeRequest) -> Result<Bytes, 
     if !table::find(key).is_some_and(|api| api.forwardable) {
         return Err(ErrorCode::InvalidRequest);
     }
-    if !ctx.shard.is_active_controller() {
+    if !ctx.shard.control.is_active() {
         return Err(ErrorCode::NotController);
     }
     let (broker, peer) = (&ctx.connection, (origin.address, 0).into());

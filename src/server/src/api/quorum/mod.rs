@@ -11,7 +11,7 @@ macro_rules! answered_by_quorum {
             use corelog_protocol::messages::{$request, $response};
 
             pub async fn handle(ctx: &RequestContext, request: $request) -> Result<$response, Close> {
-                let quorum = ctx.shard.quorum().ok_or(Close::Stopping)?;
+                let quorum = ctx.shard.control.quorum().ok_or(Close::Stopping)?;
                 Ok(quorum.$method(request, ctx.api_version, &ctx.connection.listener).await)
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{Refusal, create_acls};
 use corelog_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -18,7 +19,7 @@ pub async fn handle(ctx: &RequestContext, request: CreateAclsRequest) -> Result<
     let count = request.creations.len();
     let outcomes = if ctx.has_authorizer() {
         let wanted: Vec<Acl> = request.creations.iter().map(acl).collect();
-        let created = ctx.shard.change_metadata(move |image, circumstances| {
+        let created = change_metadata(&ctx.shard, move |image, circumstances| {
             create_acls(image.acls(), &wanted, &mut || (circumstances.random)())
         });
         created.await.unwrap_or_else(|error| vec![Err(error.into()); count])

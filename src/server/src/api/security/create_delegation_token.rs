@@ -3,6 +3,7 @@
 use super::token_requests::{self, REQUESTER_FROM};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Uuid};
 use corelog_cluster::controller::delegation_tokens::{self, NewToken};
@@ -56,7 +57,7 @@ pub async fn handle(
 async fn create(ctx: &RequestContext, new: NewToken) -> Result<(DelegationTokenRecord, Bytes), ErrorCode> {
     let config = token_requests::config(ctx)?;
     let for_controller = config.clone();
-    let created = ctx.shard.change_metadata(move |image, at| {
+    let created = change_metadata(&ctx.shard, move |image, at| {
         let id = loop {
             if let Some(id) = Uuid::from_random((at.random)()) {
                 break id;

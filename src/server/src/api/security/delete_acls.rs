@@ -3,6 +3,7 @@
 use super::create_acls::no_authorizer;
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_cluster::controller::{AclMatches, Refusal, delete_acls, find_acls_to_delete};
 use corelog_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use corelog_protocol::messages::delete_acls_response::{
@@ -33,7 +34,7 @@ async fn delete(ctx: &RequestContext, filters: Vec<AclFilter>) -> Result<Vec<Acl
     }
     let image = ctx.shard.image();
     let found = runtime::blocking(move || find_acls_to_delete(image.acls(), &filters)).await?;
-    Ok(ctx.shard.change_metadata(move |image, _| delete_acls(image.acls(), found)).await?)
+    Ok(change_metadata(&ctx.shard, move |image, _| delete_acls(image.acls(), found)).await?)
 }
 
 fn filter(filter: &DeleteAclsFilter) -> AclFilter {

@@ -1,6 +1,7 @@
 //! What the four delegation token APIs share.
 
 use crate::api::RequestContext;
+use crate::shard::change_metadata;
 use crate::shard::security::authentication::run_login_job;
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::delegation_tokens::{self, ExpiryChange};
@@ -41,7 +42,7 @@ async fn ask_controller(
     let (config, image, requester) = (config(ctx)?, ctx.shard.image(), ctx.connection.principal.borrow().clone());
     let found = run_login_job(&ctx.shard, move || (config.find(&image, &hmac), config));
     let (id, config) = found.await.map_err(|_| ErrorCode::NotController)?;
-    let changed = ctx.shard.change_metadata(move |image, at| {
+    let changed = change_metadata(&ctx.shard, move |image, at| {
         delegation_tokens::change_expiry(image, &config, id.as_deref(), &requester, change, at.now.wall)
     });
     changed.await?

@@ -2,6 +2,7 @@
 
 use crate::api::error_response::ErrorResponse;
 use crate::api::{Close, RequestContext};
+use crate::shard::change_metadata;
 use corelog_cluster::controller::alter_partition_reassignments;
 use corelog_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
@@ -15,6 +16,6 @@ pub async fn handle(
         return Ok(AlterPartitionReassignmentsResponse { error_message: Some("".into()), ..Default::default() });
     }
     let (node, asked) = (ctx.local_node(), request.clone());
-    let altered = ctx.shard.change_metadata(move |image, _| alter_partition_reassignments(image, &asked, node));
+    let altered = change_metadata(&ctx.shard, move |image, _| alter_partition_reassignments(image, &asked, node));
     Ok(altered.await.unwrap_or_else(|error| request.error_response(ctx.api_version, error, None)))
 }

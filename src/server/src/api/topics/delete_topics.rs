@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
 use corelog_cluster::controller::delete_topics;
 use corelog_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use corelog_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
@@ -14,7 +15,7 @@ pub async fn handle(ctx: &RequestContext, request: DeleteTopicsRequest) -> Resul
     let named: Vec<_> =
         named.chain(request.topic_names.iter().map(|name| (Some(name.clone()), Default::default()))).collect();
     let quota = ctx.mutation_quota();
-    let deleted = ctx.shard.change_metadata(move |image, _| delete_topics(image, &request, version, enabled, &quota));
+    let deleted = change_metadata(&ctx.shard, move |image, _| delete_topics(image, &request, version, enabled, &quota));
     let responses = deleted.await.unwrap_or_else(|error| {
         let failed =
             |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code: error.code(), ..Default::default() };

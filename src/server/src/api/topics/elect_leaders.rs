@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::error_response::ErrorResponse;
 use crate::api::reply::Close;
-use crate::shard::Shard;
+use crate::shard::{Shard, change_metadata};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{Decision, elect_leaders};
 use corelog_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -23,7 +23,7 @@ pub async fn handle(ctx: &RequestContext, request: ElectLeadersRequest) -> Resul
         // A task of its own, because a handler is not always polled.
         runtime::spawn(async move { elect_best_logs(&shard, &asked).await }).await
     } else {
-        ctx.shard.change_metadata(move |image, _| elect_leaders(image, &asked, node)).await
+        change_metadata(&ctx.shard, move |image, _| elect_leaders(image, &asked, node)).await
     };
     Ok(elected.unwrap_or_else(|error| request.error_response(ctx.api_version, error, None)))
 }
@@ -31,7 +31,7 @@ pub async fn handle(ctx: &RequestContext, request: ElectLeadersRequest) -> Resul
 async fn elect_best_logs(shard: &Shard, request: &ElectLeadersRequest) -> Result<ElectLeadersResponse, ErrorCode> {
     let deadline = shard.now().mono.plus(LOG_ENDS_WAIT_MAX);
     loop {
-        let elected = shard.control(|controller, image, at| {
+        let elected = shard.control.decide(|controller, image, at| {
             if at.now.mono < deadline && controller.expects_log_ends(image, at.now) {
                 return Decision::unchanged(None);
             }

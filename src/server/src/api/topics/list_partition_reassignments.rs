@@ -5,6 +5,7 @@ use crate::api::RequestContext;
 use crate::api::error_response::ErrorResponse;
 use crate::api::reply::Close;
 use crate::api::topics::topic_view::raw;
+use crate::shard::change_metadata;
 use corelog_cluster::controller::Decision;
 use corelog_metadata::{PartitionRegistration, TopicImage};
 use corelog_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
@@ -19,7 +20,7 @@ pub async fn handle(
     request: ListPartitionReassignmentsRequest,
 ) -> Result<ListPartitionReassignmentsResponse, Close> {
     // Only the active controller knows that a reassignment which it does not list is complete.
-    let image = match ctx.shard.change_metadata(|image, _| Decision::unchanged(image.clone())).await {
+    let image = match change_metadata(&ctx.shard, |image, _| Decision::unchanged(image.clone())).await {
         Ok(image) => image,
         Err(error) => return Ok(request.error_response(ctx.api_version, error, None)),
     };

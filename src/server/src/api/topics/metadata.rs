@@ -155,7 +155,7 @@ async fn asked<'a>(
         });
     }
     if !to_create.is_empty() {
-        ctx.shard.create_on_demand(to_create, ctx.requester());
+        ctx.shard.auto_create.create_topics(&ctx.shard, to_create, ctx.requester());
     }
     topics
 }

@@ -18,7 +18,7 @@ const FENCED_FROM: i16 = 2;
 pub async fn handle(ctx: &RequestContext, request: AddOffsetsToTxnRequest) -> Result<AddOffsetsToTxnResponse, Close> {
     let Some(id) = partition_of::<Groups>(ctx, &request.group_id) else {
         // Kafka knows the number of partitions before there are any; the client looks for the group next.
-        ctx.shard.create_internal_topic(GROUP_METADATA_TOPIC);
+        ctx.shard.auto_create.create_internal_topic(&ctx.shard, GROUP_METADATA_TOPIC);
         let error_code = ErrorCode::CoordinatorNotAvailable.code();
         return Ok(AddOffsetsToTxnResponse { error_code, ..Default::default() });
     };

@@ -18,7 +18,7 @@ const FENCED_FROM: i16 = 4;
 pub async fn handle(ctx: &RequestContext, request: InitProducerIdRequest) -> Result<InitProducerIdResponse, Close> {
     let outcome = match (expected(&request), &request.transactional_id) {
         (Err(error), _) => Err(error),
-        (Ok(_), None) => ctx.shard.next_producer_id().await.map(|id| (id, ProducerEpoch(0))),
+        (Ok(_), None) => ctx.shard.producer_ids.next_id(&ctx.shard).await.map(|id| (id, ProducerEpoch(0))),
         (Ok(_), Some(id)) if id.is_empty() => Err(ErrorCode::InvalidRequest),
         (Ok(expected), Some(id)) => transactional(ctx, &request, id, expected).await?,
     };

@@ -3,6 +3,7 @@
 //! (`AutoTopicCreationManager.createStreamsInternalTopics`).
 
 use crate::shard::auto_create::AutoCreate;
+use crate::shard::requester::create_topics_for;
 use crate::shard::{Requester, Shard};
 use corelog_base::{ErrorCode, Instant};
 use corelog_protocol::Str;
@@ -77,7 +78,7 @@ impl Shard {
         requester: Requester,
     ) {
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let failures: Vec<(Str, String)> = match self.create_topics_for(requester, topics).await {
+        let failures: Vec<(Str, String)> = match create_topics_for(&self, requester, topics).await {
             Ok(refused) => {
                 let why =
                     |code: i16| ErrorCode::from_code(code).map_or_else(|| code.to_string(), |c| c.name().to_owned());

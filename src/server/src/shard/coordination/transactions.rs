@@ -42,7 +42,7 @@ impl Hosted for Transactions {
         let shard = shard.clone();
         runtime::spawn(async move {
             let outcome = match work {
-                Work::ProducerId => Request::NextId(shard.next_producer_id().await),
+                Work::ProducerId => Request::NextId(shard.producer_ids.next_id(&shard).await),
                 Work::Markers(work) => {
                     let results = shard.write_transaction_markers(&work).await;
                     Request::Written(work, results)

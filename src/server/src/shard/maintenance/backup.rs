@@ -34,7 +34,7 @@ impl Shard {
     /// On the first core: fills the staging directories of backup `id` and returns the instant that they show.
     pub async fn stage_backup(self: &Rc<Self>, id: Uuid) -> Result<TimestampMs, String> {
         // On a standalone node this keeps the metadata, and each partition's core, as they are.
-        let _turn = self.writer.turn.lock().await;
+        let _turn = self.metadata_writer.change_lock().lock().await;
         let mut outcome = Ok(None);
         for attempt in 1..=ATTEMPTS_MAX {
             outcome = self.try_stage(id).await;

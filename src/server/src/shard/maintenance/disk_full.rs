@@ -49,8 +49,8 @@ impl Shard {
     /// Opens the logs that waited for space, on every core. True when none waits any more.
     async fn reopen_everywhere(self: Rc<Self>) -> bool {
         // No image is taken meanwhile: that opens and deletes logs as well.
-        let _turn = self.writer.turn.lock().await;
-        let _publishing = self.writer.publishing.lock().await;
+        let _turn = self.metadata_writer.change_lock().lock().await;
+        let _publishing = self.metadata_writer.publishing_lock().lock().await;
         let cores = (0..self.shard_count()).map(ShardIndex);
         let reopened = join_all(cores.map(|core| self.call(core, |shard| shard.reopen())).collect()).await;
         reopened.into_iter().all(|done| done.unwrap_or(false))

@@ -5,55 +5,57 @@ use crate::shard::Shard;
 use corelog_log::deleted::remove_after;
 use corelog_metadata::store::{MetadataLog, SnapshotJob};
 use corelog_ring::runtime;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long files stay after they are renamed (`ServerLogConfigs.LOG_DELETE_DELAY_MS_DEFAULT`).
 const DELETE_DELAY: Duration = Duration::from_secs(60);
 
-impl Shard {
+/// Schedules the snapshots of a standalone node.
+#[derive(Default)]
+pub(in crate::shard) struct MetadataSnapshots {
+    /// A task waits for the time of the next snapshot.
+    awaited: Cell<bool>,
+}
+
+impl MetadataSnapshots {
     /// Begins a snapshot where one is due after a change, else sees to it that it comes when its time is.
-    pub(in crate::shard) fn snapshot_when_due(self: &Rc<Self>, log: &mut MetadataLog) {
-        let now = self.now();
+    pub(in crate::shard) fn write_when_due(&self, shard: &Rc<Shard>, log: &mut MetadataLog) {
+        let now = shard.now();
         if let Some(job) = log.due_snapshot(now) {
-            runtime::spawn_background(self.clone().write_snapshot(job)).detach();
-        } else if let Some(wait) = log.until_snapshot(now).filter(|_| !self.writer.snapshot_awaited.replace(true)) {
-            let shard = self.clone();
+            runtime::spawn_background(write_snapshot(shard.clone(), job)).detach();
+        } else if let Some(wait) = log.until_snapshot(now).filter(|_| !self.awaited.replace(true)) {
+            let shard = shard.clone();
             runtime::spawn_background(async move {
                 runtime::sleep(wait).await;
-                shard.writer.snapshot_awaited.set(false);
+                shard.maintenance.metadata_snapshots.awaited.set(false);
                 let again = shard.clone();
-                shard.with_metadata_log(move |log| again.snapshot_when_due(log)).await;
+                shard
+                    .metadata_writer
+                    .with_log(move |log| again.maintenance.metadata_snapshots.write_when_due(&again, log))
+                    .await;
             })
             .detach();
         }
     }
+}
 
-    async fn write_snapshot(self: Rc<Self>, job: SnapshotJob) {
-        let outcome = runtime::blocking(move || job.run()).await;
-        self.with_metadata_log(|log| log.snapshot_ended(outcome)).await;
-        self.shorten_metadata_log().await;
-    }
+async fn write_snapshot(shard: Rc<Shard>, job: SnapshotJob) {
+    let outcome = runtime::blocking(move || job.run()).await;
+    shard.metadata_writer.with_log(|log| log.snapshot_ended(outcome)).await;
+    shorten_metadata_log(&shard).await;
+}
 
-    /// Deletes snapshots and segments of the metadata log that are past `metadata.max.retention.bytes` or `.ms`.
-    pub(in crate::shard) async fn shorten_metadata_log(self: &Rc<Self>) {
-        let now = self.now();
-        let Some(Some(shortening)) = self.with_metadata_log(|log| log.shorten(now)).await else { return };
-        match runtime::blocking(move || shortening.run()).await {
-            Ok(renamed) => remove_after(renamed, DELETE_DELAY),
-            Err(e) => tracing::warn!(
-                error = %e,
-                "cannot remove old files of the metadata log; they remain until the next start"
-            ),
-        }
-    }
-
-    /// Does something with the metadata log between two changes; `None` on other cores, and while the broker stops.
-    async fn with_metadata_log<R>(&self, act: impl FnOnce(&mut MetadataLog) -> R) -> Option<R> {
-        let _turn = self.writer.turn.lock().await;
-        let mut log = self.writer.log.borrow_mut().take()?;
-        let result = act(&mut log);
-        *self.writer.log.borrow_mut() = Some(log);
-        Some(result)
+/// Deletes snapshots and segments of the metadata log that are past `metadata.max.retention.bytes` or `.ms`.
+pub(in crate::shard) async fn shorten_metadata_log(shard: &Rc<Shard>) {
+    let now = shard.now();
+    let Some(Some(shortening)) = shard.metadata_writer.with_log(|log| log.shorten(now)).await else { return };
+    match runtime::blocking(move || shortening.run()).await {
+        Ok(renamed) => remove_after(renamed, DELETE_DELAY),
+        Err(e) => tracing::warn!(
+            error = %e,
+            "cannot remove old files of the metadata log; they remain until the next start"
+        ),
     }
 }

@@ -31,6 +31,7 @@ pub(super) struct Maintenance {
     pub(super) checkpointing: Cell<bool>,
     pub(super) open_files: open_files::OpenFiles,
     pub(super) cleaner: cleaner::Cleaner,
+    pub(super) metadata_snapshots: metadata_snapshots::MetadataSnapshots,
     /// Wakes throttled work on logs, whose end a removal waits for.
     pub(super) replicas_removed: Event,
     /// Of the offline partitions those for whose logs there was no space.

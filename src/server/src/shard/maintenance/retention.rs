@@ -2,6 +2,7 @@
 //! `.deleted` at once and removed after `file.delete.delay.ms`. Nothing is read on the core, and no partition is held
 //! up while another waits for its disk.
 
+use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use corelog_base::{Instant, TopicIdPartition};
@@ -27,7 +28,7 @@ impl Shard {
         runtime::sleep(millis(config.initial_task_delay_ms)).await;
         while !self.is_stopping() {
             self.clone().delete_all_old().await;
-            self.shorten_metadata_log().await;
+            shorten_metadata_log(&self).await;
             let next = self.now().mono.plus_ms(config.retention_check_interval_ms);
             self.shorten_compacted_until(next).await;
         }

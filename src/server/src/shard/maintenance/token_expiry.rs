@@ -1,6 +1,7 @@
 //! Removes expired delegation tokens from the metadata.
 
 use crate::shard::Shard;
+use crate::shard::changes::change_metadata;
 use corelog_cluster::controller::delegation_tokens;
 use corelog_ring::runtime;
 use std::rc::Rc;
@@ -13,7 +14,7 @@ impl Shard {
         loop {
             runtime::sleep(Duration::from_millis(config.sweep_interval_ms)).await;
             while let Ok(removed @ 1..) =
-                self.change_metadata(|image, at| delegation_tokens::sweep(image, at.now.wall)).await
+                change_metadata(&self, |image, at| delegation_tokens::sweep(image, at.now.wall)).await
             {
                 tracing::info!("removed {removed} expired delegation tokens");
             }

@@ -1,5 +1,6 @@
 //! Cordoned log directories (`cordoned.log.dirs`, KIP-1066): nothing new comes into them, what is there stays.
 
+use crate::shard::changes::change_metadata;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::Uuid;
 use corelog_cluster::controller::change_cordoned_dirs;
@@ -29,7 +30,7 @@ impl Shard {
             return self.membership.heartbeat_wanted.notify();
         }
         let node = self.shared.identity.node_id;
-        let telling = self.change_metadata(move |image, _| change_cordoned_dirs(image, node, cordoned));
+        let telling = change_metadata(self, move |image, _| change_cordoned_dirs(image, node, cordoned));
         runtime::spawn(async move { _ = telling.await }).detach();
     }
 

@@ -7,6 +7,7 @@
 //! owner's requests go first.
 
 use crate::partition::Partition;
+use crate::shard::changes::change_metadata;
 use crate::shard::placement::move_limits::MoveLimits;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::Event;
@@ -405,7 +406,7 @@ async fn record_directory(shard: &Rc<Shard>, id: TopicIdPartition, target: usize
         shard.post(crate::shard::CONTROLLER, move |first| first.membership.check_directories([id]));
     } else if let Some(directory) = directory {
         let node = shard.shared.identity.node_id;
-        let told = shard.change_metadata(move |image, _| assign_directory(image, id, node, directory));
+        let told = change_metadata(shard, move |image, _| assign_directory(image, id, node, directory));
         told.await.map_err(|e| Ended::Failed(format!("cannot record the new log directory in the metadata: {e}")))?;
     }
     Ok(())

@@ -83,7 +83,8 @@ pub(super) async fn perform(shard: &Rc<Shard>, moves: &[TopicMove]) -> Outcome {
     let mut outcome = Outcome::default();
     for assignments in assignments.chunks(PARTITIONS_PER_MOVE_MAX) {
         shard.locations().until_not_held().await;
-        let (_turn, _publishing) = (shard.writer.turn.lock().await, shard.writer.publishing.lock().await);
+        let (_turn, _publishing) =
+            (shard.metadata_writer.change_lock().lock().await, shard.metadata_writer.publishing_lock().lock().await);
         if shard.is_stopping() {
             break;
         }
@@ -253,5 +254,5 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
 
 /// Waits until no partition is between two cores. No further move begins once the broker is stopping.
 pub async fn until_finished(shard: &Shard) {
-    drop(shard.writer.turn.lock().await);
+    drop(shard.metadata_writer.change_lock().lock().await);
 }

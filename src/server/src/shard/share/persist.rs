@@ -40,7 +40,7 @@ impl Shard {
     pub(in crate::shard) fn share_state_partition(self: &Rc<Self>, key: &Key) -> Option<TopicIdPartition> {
         let image = self.image();
         let Some(topic) = image.topic_by_name(SHARE_GROUP_STATE_TOPIC) else {
-            self.create_internal_topic(SHARE_GROUP_STATE_TOPIC);
+            self.auto_create.create_internal_topic(self, SHARE_GROUP_STATE_TOPIC);
             return None;
         };
         let partition = java_hash::partition_for(&key.coordinator_key(), topic.partition_count());
