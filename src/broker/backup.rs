@@ -4,6 +4,7 @@ use super::Handle;
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGED;
 use corelog_ring::runtime;
+use corelog_server::shard::maintenance::stage_backup;
 use std::sync::mpsc;
 
 /// Stages the backup and returns the answer. `arguments` are its id and the number of directories that the command knows.
@@ -17,7 +18,7 @@ pub fn stage(node: &Handle, arguments: &str) -> String {
     let (sender, receiver) = mpsc::channel();
     let _ = node.first_core.send(Box::new(move |shard| {
         let shard = shard.clone();
-        runtime::spawn(async move { _ = sender.send(shard.stage_backup(id).await) }).detach();
+        runtime::spawn(async move { _ = sender.send(stage_backup(&shard, id).await) }).detach();
     }));
     match receiver.recv().unwrap_or_else(|_| Err("the node is shutting down".into())) {
         Ok(instant) => {

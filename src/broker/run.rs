@@ -17,6 +17,7 @@ use corelog_ring::process::quotas::Quotas;
 use corelog_ring::process::{Signals, limits};
 use corelog_ring::{clock, probe, process, runtime};
 use corelog_security::audit::{self, AuditLog};
+use corelog_server::shard::maintenance::{enforce_retention, expire_producers, flush_dirty};
 use corelog_server::shard::placement::balancer;
 use corelog_server::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, open_files_budget};
 use std::rc::Rc;
@@ -242,10 +243,10 @@ fn start_cores(
             let Some(Seat { mailbox, first }) = seat else { return Ok(Stopped::Exit) };
             let shard = Shard::new(ShardIndex(index), shared, senders, Arc::new(MetadataImage::default()));
             runtime::spawn(shard.clone().serve_mailbox(mailbox)).detach();
-            runtime::spawn(shard.clone().flush_dirty()).detach();
+            runtime::spawn(flush_dirty(shard.clone())).detach();
             balancer::start(&shard);
-            runtime::spawn_background(shard.clone().expire_producers()).detach();
-            runtime::spawn_background(shard.clone().enforce_retention()).detach();
+            runtime::spawn_background(expire_producers(shard.clone())).detach();
+            runtime::spawn_background(enforce_retention(shard.clone())).detach();
             match first {
                 Some((signals, startup)) => first_core(shard, signals, startup).await,
                 None => {

@@ -8,6 +8,7 @@ use corelog_log_dirs::{KnownDirs, MissingPartitions};
 use corelog_metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
 use corelog_metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
 use corelog_ring::{clock, runtime};
+use corelog_server::shard::maintenance::sweep_delegation_tokens;
 use corelog_server::shard::{Ending, Shard, SharedServices, change_metadata};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     shard.cordon_at_start();
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
-    runtime::spawn(shard.clone().sweep_delegation_tokens()).detach();
+    runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();
     startup.announce_ready(&admin);
     Ok(())
 }

@@ -10,6 +10,7 @@ use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
 use corelog_ring::mailbox::Receiver;
 use corelog_ring::{allocator, clock, runtime};
 use corelog_server::network::{self, BoundListener};
+use corelog_server::shard::maintenance::{hold_reserves, release_reserves};
 use corelog_server::shard::security::load_certificates;
 use corelog_server::shard::{Shard, ShardIndex};
 use futures_lite::future::or;
@@ -89,7 +90,7 @@ pub async fn begin(shard: &Rc<Shard>) -> Result<Rc<Admin>, Failure> {
         runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
         return Err(Failure(why));
     }
-    shard.release_reserves().await;
+    release_reserves(&shard.shared).await;
     Ok(admin)
 }
 
@@ -139,11 +140,11 @@ impl Startup {
     /// Accepts connections, and starts the background work on logs.
     pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
         self.accept(shard).await?;
-        runtime::spawn_background(shard.clone().hold_reserves()).detach();
+        runtime::spawn_background(hold_reserves(shard.clone())).detach();
         for core in (0..shard.shard_count()).map(ShardIndex) {
             shard.post(core, |shard| shard.resume_moves());
         }
-        shard.start_cleaners();
+        shard.maintenance.cleaner.start(shard);
         // Opening the logs has left free pages in the heaps of several threads.
         runtime::spawn_background(allocator::release_free_memory()).detach();
         Ok(())

@@ -4,6 +4,7 @@
 use corelog_base::local::join_all;
 use corelog_log::dirs::LogDirs;
 use corelog_ring::runtime;
+use corelog_server::shard::maintenance::release_reserves;
 use corelog_server::shard::placement::relocation;
 use corelog_server::shard::{Shard, ShardIndex};
 use std::rc::Rc;
@@ -24,7 +25,7 @@ pub async fn stop_serving(shard: &Rc<Shard>) {
 
 /// Flushes and closes the logs of all cores. False if a core did not hand its logs over.
 pub async fn close_logs(shard: &Rc<Shard>) -> bool {
-    shard.release_reserves().await;
+    release_reserves(&shard.shared).await;
     let releasing = cores(shard).map(|core| shard.call(core, |shard| async move { shard.release_logs().await }));
     let released: Vec<_> = join_all(releasing.collect()).await;
     let whole = released.iter().all(Result::is_ok);

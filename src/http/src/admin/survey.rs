@@ -174,7 +174,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             bytes: counts.cleaned.bytes.get(),
             bytes_freed: counts.cleaned.bytes_freed.get(),
             running: counts.cleaned.running.get(),
-            uncleanable: shard.uncleanable_logs(),
+            uncleanable: shard.maintenance.cleaner.uncleanable_logs(),
         },
         groups: groups.0,
         group_count: groups.1,

@@ -3,6 +3,7 @@
 //! decide (pure) -> append to `__cluster_metadata-0` -> fdatasync -> apply -> every core takes the
 //! image -> answer. So whoever was answered finds its change on every core.
 
+use super::maintenance::disk_full::metadata_dir_full;
 use super::{Ending, Shard, ShardIndex, removal};
 use corelog_base::local::{self, Lock, join_all};
 use corelog_base::{ErrorCode, Now, Offset};
@@ -88,7 +89,7 @@ impl MetadataWriter {
             }
             Err(e) if e.is_disk_full() => {
                 tracing::warn!(error = %e, "rejecting a metadata change: the disk is full");
-                shard.metadata_dir_full();
+                metadata_dir_full(shard);
                 Err(ErrorCode::KafkaStorageError)
             }
             Err(e) => {

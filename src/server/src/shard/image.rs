@@ -1,5 +1,6 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
+use super::maintenance::cleaner::wake_cleaner;
 use super::security::quotas::take_quotas;
 use super::{Shard, removal};
 use corelog_base::{ErrorCode, TopicPartition};
@@ -78,12 +79,12 @@ impl Shard {
             let topic = &partition.name.topic;
             let settings = known.entry(topic.clone()).or_insert_with(|| self.topic_config(&image, topic));
             partition.reconfigure(self.log_config(settings), settings.min_insync_replicas);
-            self.flush_as_asked(&partition);
+            self.maintenance.flusher.flush_as_asked(self, &partition);
             drop(partition);
             if done % RECONFIGURED_AT_ONCE == RECONFIGURED_AT_ONCE - 1 {
                 runtime::yield_now().await;
             }
         }
-        self.wake_cleaner();
+        wake_cleaner(self);
     }
 }

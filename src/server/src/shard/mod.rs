@@ -13,7 +13,7 @@ mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
-mod maintenance;
+pub mod maintenance;
 mod opening;
 mod partitions;
 pub mod placement;
@@ -96,7 +96,8 @@ pub struct Shard {
     offline: RefCell<HashSet<TopicIdPartition>>,
     /// Where partitions and logs are, and their moves.
     pub placement: placement::Placement,
-    maintenance: maintenance::Maintenance,
+    /// Flushing, compaction, checkpoints and open files.
+    pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
     waits: waits::Waits,

@@ -67,7 +67,7 @@ impl Shard {
 
     /// Opens what found no space before, now that there is some. True when nothing is left.
     pub(super) async fn reopen(self: Rc<Self>) -> bool {
-        let waiting = std::mem::take(&mut *self.maintenance.without_space.borrow_mut());
+        let waiting = self.maintenance.full_disks.take_waiting();
         if waiting.is_empty() {
             return true;
         }
@@ -84,7 +84,7 @@ impl Shard {
             }
         }
         self.follow_leadership();
-        self.maintenance.without_space.borrow().is_empty()
+        !self.maintenance.full_disks.has_waiting()
     }
 
     /// With each the settings of its topic, resolved once per topic: the partitions of one stand together.
@@ -119,7 +119,7 @@ impl Shard {
         self.apply_registration(&partition, registration);
         self.offline.borrow_mut().remove(&id);
         self.partitions.borrow_mut().insert(id, partition.clone());
-        self.maintenance.without_space.borrow_mut().remove(&id);
+        self.maintenance.full_disks.forget(&id);
         repair::note_opened(self, &partition);
     }
 }
@@ -140,7 +140,7 @@ fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, e
         dir.into_iter().for_each(LogDir::leave_unclean);
     }
     if let Some(dir) = full_dir {
-        shard.waits_for_space(id, dir);
+        shard.maintenance.full_disks.wait_for_space(shard, id, dir);
     }
     shard.offline.borrow_mut().insert(id);
 }

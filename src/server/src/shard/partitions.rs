@@ -69,7 +69,7 @@ impl Shard {
         let stats = &self.stats;
         if appending.is_accepted() {
             stats.batches_appended.set(stats.batches_appended.get() + 1);
-            self.mark_dirty(partition);
+            self.maintenance.flusher.mark_dirty(partition);
         } else if appending.is_queued() || appending.is_unsure() {
             // Counted when it has had its turn, or the transaction's coordinator has been asked.
             return;
@@ -126,7 +126,7 @@ impl Shard {
         let appending = partition.append_internal(batch, terms, deadline, self.now());
         self.count_append(&partition, &appending, bytes);
         if appending.is_accepted() {
-            self.mark_dirty(&partition);
+            self.maintenance.flusher.mark_dirty(&partition);
         }
         appending
     }

@@ -4,6 +4,7 @@
 //! more, so any core may create a log under it.
 
 use super::Shard;
+use super::maintenance::housekeeping::write_checkpoints;
 use super::stop::RELEASE_TRIES;
 use crate::partition::Partition;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
@@ -32,7 +33,7 @@ pub(super) async fn remove(
     let mut removed = Vec::new();
     for (id, name) in replicas {
         let was_offline = shard.offline.borrow_mut().remove(&id);
-        shard.maintenance.without_space.borrow_mut().remove(&id);
+        shard.maintenance.full_disks.forget(&id);
         let partition = shard.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &partition {
             shard.assign_fetcher(id);
@@ -59,7 +60,7 @@ pub(super) async fn remove(
         }
         delete(shard, id, name, was_open).await;
     }
-    shard.write_checkpoints().await;
+    write_checkpoints(shard).await;
 }
 
 /// A task that holds the partition is waited for a few seconds. A disk operation is always waited for: if it ran later,

@@ -61,7 +61,7 @@ impl Shard {
     pub async fn release_logs(self: &Rc<Self>) -> Vec<(Log, Offset)> {
         let partitions: Vec<Rc<Partition>> = self.partitions.borrow_mut().drain().map(|(_, p)| p).collect();
         // Their files were not looked at.
-        for id in self.maintenance.without_space.take() {
+        for id in self.maintenance.full_disks.take_waiting() {
             let image = self.image();
             let topic = image.topic_by_id(&id.topic_id);
             let name = topic.map(|topic| TopicPartition::new(topic.name.clone(), id.partition));

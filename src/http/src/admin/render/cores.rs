@@ -119,7 +119,7 @@ fn turns(cores: &[CoreFacts], out: &mut Text) {
     stalls.iter().for_each(|(task, (_, total))| family.sample(&[("task", task)], total.as_secs_f64()));
 }
 
-/// `corelog_server::shard::flush::<impl Shard>::flush_dirty::{{closure}}` to `shard::flush::flush_dirty`.
+/// `corelog_server::shard::calls::<impl Shard>::serve_mailbox::{{closure}}` to `shard::calls::serve_mailbox`.
 fn task_name(path: &str) -> String {
     let mut name = String::new();
     let mut depth = 0;

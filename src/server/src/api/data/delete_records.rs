@@ -56,7 +56,7 @@ async fn delete_here(shard: Rc<Shard>, items: Vec<Item<i64>>, deadline: Instant)
     let delete = |item: &Item<i64>| {
         let partition = shard.partition(&item.id).ok_or_else(|| shard.why_absent(&item.id))?;
         let required = partition.delete_records(item.ask)?;
-        shard.checkpoint_soon(&partition);
+        shard.maintenance.checkpoints.schedule(&shard, &partition);
         Ok(required)
     };
     let mut answers: Vec<(usize, Answer)> = items.iter().map(|item| (item.slot, delete(item))).collect();

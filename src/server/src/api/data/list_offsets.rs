@@ -7,6 +7,7 @@ use crate::api::reply::Close;
 use crate::partition::{DEBUGGING_REPLICA, OffsetAnswer, OffsetAsk, Reader};
 use crate::router::{self, Item};
 use crate::shard::Shard;
+use crate::shard::maintenance::repair_damaged_indexes;
 use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use corelog_protocol::messages::list_offsets_response::{
@@ -108,7 +109,7 @@ async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usi
         let answer = match partition {
             Some(partition) => {
                 let answer = partition.list_offset(item.ask).await;
-                shard.repair_damaged_indexes(&partition);
+                repair_damaged_indexes(&shard, &partition);
                 answer
             }
             None => OffsetAnswer::failed(shard.why_absent(&item.id)),

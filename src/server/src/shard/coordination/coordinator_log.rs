@@ -119,7 +119,7 @@ impl CoordinatorLog for PartitionLog {
                 reader: Reader::Consumer,
             };
             let fetched = partition.read(ask, true).await;
-            shard.upgrade().into_iter().for_each(|shard| shard.holds_files(&partition));
+            shard.upgrade().into_iter().for_each(|shard| shard.maintenance.open_files.track(&shard.shared, &partition));
             if fetched.error != ErrorCode::None {
                 return Err(fetched.error);
             }

@@ -117,7 +117,7 @@ impl Hosted for ShareStates {
         if let Some(partition) = id.and_then(|id| shard.partition(&id))
             && partition.delete_records(offset.0).is_ok()
         {
-            shard.checkpoint_soon(&partition);
+            shard.maintenance.checkpoints.schedule(shard, &partition);
         }
     }
 }

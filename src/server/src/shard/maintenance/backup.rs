@@ -4,6 +4,8 @@
 //! write that completed before that instant is captured, and none that started after it: a committed offset or a
 //! transaction marker is never captured without what it refers to. Segments stay until they are hard-linked.
 
+use super::cleaner::wake_cleaner;
+use crate::partition::Partition;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
@@ -14,6 +16,7 @@ use corelog_metadata::store::disk_marker::DISK_MARKER;
 use corelog_metadata::store::{METADATA_PARTITION_DIR, QUORUM_STATE, SnapshotId};
 use corelog_ring::copy::DirLock;
 use corelog_ring::{fs, runtime};
+use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::rc::Rc;
@@ -30,124 +33,130 @@ const STOPPING: &str = "the node is shutting down";
 /// A log's partition and generation, and its state.
 type Captured = (TopicIdPartition, u64, LogState);
 
-impl Shard {
-    /// On the first core: fills the staging directories of backup `id` and returns the instant that they show.
-    pub async fn stage_backup(self: &Rc<Self>, id: Uuid) -> Result<TimestampMs, String> {
-        // On a standalone node this keeps the metadata, and each partition's core, as they are.
-        let _turn = self.metadata_writer.change_lock().lock().await;
-        let mut outcome = Ok(None);
-        for attempt in 1..=ATTEMPTS_MAX {
-            outcome = self.try_stage(id).await;
-            if outcome != Ok(None) {
-                break;
-            }
-            runtime::sleep(RETRY_BACKOFF * attempt).await;
-        }
-        self.ask_each_core(Self::release_backup_holds).await?;
-        runtime::spawn(self.clone().remove_staging_after_command(id)).detach();
-        outcome?.ok_or_else(|| "partitions keep being truncated, moved or deleted; try again later".into())
-    }
+/// One core's part in a backup.
+#[derive(Default)]
+pub(super) struct Backup {
+    /// Partitions whose writes wait until all logs are captured.
+    paused: RefCell<Vec<Rc<Partition>>>,
+}
 
-    /// `None` if another attempt is needed.
-    async fn try_stage(self: &Rc<Self>, id: Uuid) -> Result<Option<TimestampMs>, String> {
-        let offline: usize = self.ask_each_core(|core| core.offline_partitions()).await?.iter().sum();
-        if offline > 0 || !self.shared.log_dirs.are_all_online() {
-            return Err("a log directory or partition is offline, so the backup would be incomplete".into());
-        }
-        // Whatever the first step returns, the second must run: it resumes the writes.
-        let paused = self.ask_each_core(Self::pause_writes).await;
-        let instant = self.now().wall;
-        let captured = paused.and(self.ask_each_core(Self::capture_and_resume).await)?;
-        let Some(captured) = captured.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
-        let logs: Arc<[Captured]> = captured.into_iter().flatten().collect();
-        for dir in all_dirs(&self.shared.config) {
-            let (path, logs, has_metadata) = (dir.clone(), logs.clone(), dir == self.shared.config.metadata_log_dir);
-            match runtime::blocking(move || stage(&path, id, &logs, has_metadata)).await {
-                Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-                Err(error) => return Err(format!("cannot create hard links in {}: {error}", dir.display())),
-            }
-        }
-        let total = logs.len();
-        let unchanged =
-            self.ask_each_core(move |core| logs.iter().filter(|log| core.is_unchanged(log)).count()).await?;
-        if self.is_stopping() {
-            return Err(STOPPING.into());
-        }
-        Ok((unchanged.iter().sum::<usize>() == total).then_some(instant))
-    }
-
-    async fn ask_each_core<R: Send + 'static>(
-        self: &Rc<Self>,
-        ask: impl Fn(&Rc<Self>) -> R + Clone + Send + 'static,
-    ) -> Result<Vec<R>, String> {
-        let calls = (0..self.shard_count()).map(|core| {
-            let ask = ask.clone();
-            self.call(ShardIndex(core), move |core| async move { ask(&core) })
-        });
-        join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| STOPPING.to_owned())).collect()
-    }
-
-    fn pause_writes(self: &Rc<Self>) {
-        let partitions = self.open_partitions();
+impl Backup {
+    fn pause_writes(&self, shard: &Rc<Shard>) {
+        let partitions = shard.open_partitions();
         for partition in &partitions {
             partition.with_log(|log| log.hold_for_backup(BackupHold::SegmentsAndWrites));
         }
-        self.maintenance.paused_for_backup.replace(partitions);
+        self.paused.replace(partitions);
     }
 
     /// `None` if a log was opened after the pause, or its files are being replaced.
-    fn capture_and_resume(self: &Rc<Self>) -> Option<Vec<Captured>> {
-        let captured = self.open_partitions().into_iter().map(|partition| {
+    fn capture_and_resume(&self, shard: &Rc<Shard>) -> Option<Vec<Captured>> {
+        let captured = shard.open_partitions().into_iter().map(|partition| {
             let high_watermark = partition.high_watermark();
             partition.with_log(|log| {
                 let was_paused = log.hold_for_backup(BackupHold::Segments) == BackupHold::SegmentsAndWrites;
-                let cleaned = self.shared.log_dirs.dir_of(log.dir())?.cleaned(&partition.name);
+                let cleaned = shard.shared.log_dirs.dir_of(log.dir())?.cleaned(&partition.name);
                 (was_paused && !log.is_replacing())
                     .then(|| (partition.id, log.generation(), log.state_for_backup(high_watermark, cleaned)))
             })
         });
         let captured = captured.collect();
         // This list also has the partitions that were closed meanwhile and wait for their last write.
-        for partition in self.maintenance.paused_for_backup.take() {
+        for partition in self.paused.take() {
             partition.with_log(|log| log.hold_for_backup(BackupHold::Segments));
             if !partition.with_log(|log| log.is_idle()) {
-                self.mark_dirty(&partition);
+                shard.maintenance.flusher.mark_dirty(&partition);
             }
         }
         captured
     }
+}
 
-    fn is_unchanged(&self, (id, generation, _): &Captured) -> bool {
-        self.partition(id).is_some_and(|partition| {
-            // A log without the hold is another one, after a move between log directories.
-            partition.with_log(|log| {
-                log.hold_for_backup(BackupHold::Segments) == BackupHold::Segments && log.generation() == *generation
-            })
-        })
-    }
-
-    fn release_backup_holds(self: &Rc<Self>) {
-        for partition in self.open_partitions() {
-            partition.with_log(|log| log.hold_for_backup(BackupHold::None));
+/// On the first core: fills the staging directories of backup `id` and returns the instant that they show.
+pub async fn stage_backup(shard: &Rc<Shard>, id: Uuid) -> Result<TimestampMs, String> {
+    // On a standalone node this keeps the metadata, and each partition's core, as they are.
+    let _turn = shard.metadata_writer.change_lock().lock().await;
+    let mut outcome = Ok(None);
+    for attempt in 1..=ATTEMPTS_MAX {
+        outcome = try_stage(shard, id).await;
+        if outcome != Ok(None) {
+            break;
         }
-        self.wake_cleaner();
+        runtime::sleep(RETRY_BACKOFF * attempt).await;
     }
+    ask_each_core(shard, release_backup_holds).await?;
+    runtime::spawn(remove_staging_after_command(shard.clone(), id)).detach();
+    outcome?.ok_or_else(|| "partitions keep being truncated, moved or deleted; try again later".into())
+}
 
-    /// The links keep deleted segments on disk, so they must not outlive a command that was killed.
-    async fn remove_staging_after_command(self: Rc<Self>, id: Uuid) {
-        loop {
-            runtime::sleep(COMMAND_POLL_INTERVAL).await;
-            let config = self.shared.config.clone();
-            let remove = move || {
-                drop(DirLock::try_acquire(&config.metadata_log_dir)?);
-                all_dirs(&config).iter().try_for_each(|dir| fs::remove_dir_all(&staging_dir(dir, id)))
-            };
-            match runtime::blocking(remove).await {
-                Ok(()) => return,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) => return tracing::warn!("a backup's hard links remain until the next start: {error}"),
-            }
+/// `None` if another attempt is needed.
+async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, String> {
+    let offline: usize = ask_each_core(shard, |core| core.offline_partitions()).await?.iter().sum();
+    if offline > 0 || !shard.shared.log_dirs.are_all_online() {
+        return Err("a log directory or partition is offline, so the backup would be incomplete".into());
+    }
+    // Whatever the first step returns, the second must run: it resumes the writes.
+    let paused = ask_each_core(shard, |core| core.maintenance.backup.pause_writes(core)).await;
+    let instant = shard.now().wall;
+    let captured = paused.and(ask_each_core(shard, |core| core.maintenance.backup.capture_and_resume(core)).await)?;
+    let Some(captured) = captured.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
+    let logs: Arc<[Captured]> = captured.into_iter().flatten().collect();
+    for dir in all_dirs(&shard.shared.config) {
+        let (path, logs, has_metadata) = (dir.clone(), logs.clone(), dir == shard.shared.config.metadata_log_dir);
+        match runtime::blocking(move || stage(&path, id, &logs, has_metadata)).await {
+            Ok(()) => {}
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(format!("cannot create hard links in {}: {error}", dir.display())),
+        }
+    }
+    let total = logs.len();
+    let unchanged = ask_each_core(shard, move |core| logs.iter().filter(|log| is_unchanged(core, log)).count()).await?;
+    if shard.is_stopping() {
+        return Err(STOPPING.into());
+    }
+    Ok((unchanged.iter().sum::<usize>() == total).then_some(instant))
+}
+
+async fn ask_each_core<R: Send + 'static>(
+    shard: &Rc<Shard>,
+    ask: impl Fn(&Rc<Shard>) -> R + Clone + Send + 'static,
+) -> Result<Vec<R>, String> {
+    let calls = (0..shard.shard_count()).map(|core| {
+        let ask = ask.clone();
+        shard.call(ShardIndex(core), move |core| async move { ask(&core) })
+    });
+    join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| STOPPING.to_owned())).collect()
+}
+
+fn is_unchanged(shard: &Shard, (id, generation, _): &Captured) -> bool {
+    shard.partition(id).is_some_and(|partition| {
+        // A log without the hold is another one, after a move between log directories.
+        partition.with_log(|log| {
+            log.hold_for_backup(BackupHold::Segments) == BackupHold::Segments && log.generation() == *generation
+        })
+    })
+}
+
+fn release_backup_holds(shard: &Rc<Shard>) {
+    for partition in shard.open_partitions() {
+        partition.with_log(|log| log.hold_for_backup(BackupHold::None));
+    }
+    wake_cleaner(shard);
+}
+
+/// The links keep deleted segments on disk, so they must not outlive a command that was killed.
+async fn remove_staging_after_command(shard: Rc<Shard>, id: Uuid) {
+    loop {
+        runtime::sleep(COMMAND_POLL_INTERVAL).await;
+        let config = shard.shared.config.clone();
+        let remove = move || {
+            drop(DirLock::try_acquire(&config.metadata_log_dir)?);
+            all_dirs(&config).iter().try_for_each(|dir| fs::remove_dir_all(&staging_dir(dir, id)))
+        };
+        match runtime::blocking(remove).await {
+            Ok(()) => return,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Err(error) => return tracing::warn!("a backup's hard links remain until the next start: {error}"),
         }
     }
 }

@@ -7,14 +7,14 @@
 
 use super::retention::ids_where;
 use crate::partition::Partition;
-use crate::shard::{CONTROLLER, Shard, ShardIndex};
+use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::local::{Event, join_all};
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
 use corelog_log::deleted::remove_after;
 use corelog_ring::process::limits;
-use corelog_ring::{errno, runtime};
+use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
@@ -53,280 +53,57 @@ impl Cleaner {
     pub(in crate::shard) fn forget(&self, id: &TopicIdPartition) {
         self.uncleanable.borrow_mut().remove(id);
     }
-}
-
-/// A core's most urgent log, and when it has to be asked again.
-struct Survey {
-    dirtiest: Option<(f64, TopicIdPartition)>,
-    look_again: Option<TimestampMs>,
-}
-
-impl Shard {
-    /// Something may have become cleanable: a compacted log closed a segment, or settings changed.
-    pub(in crate::shard) fn wake_cleaner(&self) {
-        if self.shared.config.cleaner.enable {
-            self.post(CONTROLLER, |first| {
-                first.maintenance.cleaner.pending.set(true);
-                first.maintenance.cleaner.woken.notify();
-                first.start_cleaners();
-            });
-        }
-    }
 
     /// On the first core, once the partitions are open and whenever settings may have changed: as many cleaning tasks
     /// as `log.cleaner.threads` says. What is too many ends by itself.
-    pub fn start_cleaners(self: &Rc<Self>) {
-        let wanted = self.live().cleaner.clone();
-        while wanted.enable && self.maintenance.cleaner.workers.get() < wanted.threads && !self.is_stopping() {
-            let worker = self.maintenance.cleaner.workers.get();
-            self.maintenance.cleaner.workers.set(worker + 1);
-            runtime::spawn_background(self.clone().clean_logs(worker)).detach();
-        }
-    }
-
-    /// Cleans the dirtiest log, and the next, until the broker stops or there are enough other tasks.
-    async fn clean_logs(self: Rc<Self>, worker: usize) {
-        while !self.is_stopping() {
-            let config = self.live().cleaner.clone();
-            if worker >= config.threads && worker + 1 == self.maintenance.cleaner.workers.get() {
-                self.maintenance.cleaner.workers.set(worker);
-                return;
-            }
-            self.maintenance.cleaner.pending.set(false);
-            let (dirtiest, look_again) = self.survey_all().await;
-            let cleaned = match dirtiest {
-                Some((core, id)) => self.call(core, move |owner| owner.clean(id)).await.unwrap_or(false),
-                None => false,
-            };
-            if !cleaned {
-                let backoff = Duration::from_millis(config.backoff_ms.unsigned_abs());
-                or(runtime::sleep(backoff), self.until_stopping()).await;
-                self.until_pending(look_again).await;
-            }
+    pub fn start(&self, shard: &Rc<Shard>) {
+        let wanted = shard.live().cleaner.clone();
+        while wanted.enable && self.workers.get() < wanted.threads && !shard.is_stopping() {
+            let worker = self.workers.get();
+            self.workers.set(worker + 1);
+            runtime::spawn_background(clean_logs(shard.clone(), worker)).detach();
         }
     }
 
     /// Waits for a reason to look again.
-    async fn until_pending(&self, look_again: Option<TimestampMs>) {
-        let woken = self.maintenance.cleaner.woken.listen();
-        if self.maintenance.cleaner.pending.get() || self.is_stopping() {
+    async fn until_pending(&self, shard: &Shard, look_again: Option<TimestampMs>) {
+        let woken = self.woken.listen();
+        if self.pending.get() || shard.is_stopping() {
             return;
         }
-        let wake = or(woken, self.until_stopping());
+        let wake = or(woken, shard.until_stopping());
         match look_again {
             Some(at) => {
-                let wait = Duration::from_millis(at.0.saturating_sub(self.now().wall.0).max(0).unsigned_abs());
+                let wait = Duration::from_millis(at.0.saturating_sub(shard.now().wall.0).max(0).unsigned_abs());
                 or(wake, runtime::sleep(wait.min(LOOK_AGAIN_MAX))).await;
             }
             None => wake.await,
         }
     }
 
-    /// The dirtiest log of all cores that is due.
-    async fn survey_all(self: &Rc<Self>) -> (Option<(ShardIndex, TopicIdPartition)>, Option<TimestampMs>) {
-        let cores = (0..self.shard_count()).map(ShardIndex);
-        let surveys = cores.map(|core| self.call(core, |shard| shard.survey()));
-        let surveys = join_all(surveys.collect()).await;
-        let mut dirtiest: Option<(f64, ShardIndex, TopicIdPartition)> = None;
-        let mut look_again: Option<TimestampMs> = None;
-        for (core, survey) in surveys.into_iter().enumerate().filter_map(|(i, s)| Some((ShardIndex(i), s.ok()?))) {
-            if let Some((ratio, id)) = survey.dirtiest.filter(|d| dirtiest.is_none_or(|(ratio, ..)| d.0 > ratio)) {
-                dirtiest = Some((ratio, core, id));
-            }
-            look_again = earlier(look_again, survey.look_again);
-        }
-        (dirtiest.map(|(_, core, id)| (core, id)), look_again)
-    }
-
-    /// Looks at this core's compacted logs.
-    async fn survey(self: Rc<Self>) -> Survey {
-        let mut survey = Survey { dirtiest: None, look_again: None };
-        for id in ids_where(&self, |config| config.compact) {
-            let Some(partition) = self.partition(&id).filter(|_| !self.is_cleaning_paused(&id)) else { continue };
-            let due = match self.cleanable(&partition).await {
-                Ok(Some(due)) => due,
-                Ok(None) => continue,
-                // Its files changed under the look: it will be looked at again.
-                Err(e) => {
-                    tracing::debug!(
-                        topic = %partition.name.topic, partition = %partition.name, error = %e,
-                        "the log cleaner cannot inspect the log; retrying later"
-                    );
-                    continue;
-                }
-            };
-            survey.look_again = earlier(survey.look_again, due.look_again);
-            let is_due = partition.with_log(|log| due.is_due(log.config()));
-            if is_due && survey.dirtiest.is_none_or(|(ratio, _)| due.ratio > ratio) {
-                survey.dirtiest = Some((due.ratio, id));
-            }
-        }
-        survey
-    }
-
     /// Keeps a log from being cleaned; false while it is being cleaned.
-    pub(in crate::shard) fn pause_cleaning(&self, id: TopicIdPartition) -> bool {
-        self.maintenance.cleaner.busy.borrow_mut().insert(id)
+    pub(in crate::shard) fn pause(&self, id: TopicIdPartition) -> bool {
+        self.busy.borrow_mut().insert(id)
     }
 
     /// Lets it be cleaned again.
-    pub(in crate::shard) fn resume_cleaning(&self, id: TopicIdPartition) {
-        self.maintenance.cleaner.busy.borrow_mut().remove(&id);
-        self.wake_cleaner();
+    pub(in crate::shard) fn resume(&self, shard: &Shard, id: TopicIdPartition) {
+        self.busy.borrow_mut().remove(&id);
+        wake_cleaner(shard);
     }
 
     /// How many logs cannot be cleaned until the next start (`uncleanable-partitions-count`).
     pub fn uncleanable_logs(&self) -> usize {
-        self.maintenance.cleaner.uncleanable.borrow().len()
+        self.uncleanable.borrow().len()
     }
 
-    pub(in crate::shard) fn is_cleaning_paused(&self, id: &TopicIdPartition) -> bool {
-        self.maintenance.cleaner.busy.borrow().contains(id)
-            || self.maintenance.cleaner.uncleanable.borrow().contains(id)
-    }
-
-    /// What may be cleaned of a log; `None` where it is not compacted or has no closed segments that are dirty.
-    async fn cleanable(&self, partition: &Partition) -> io::Result<Option<Cleanable>> {
-        let wanted = partition.with_log(|log| {
-            (log.config().compact && log.segment_count() > 1 && !log.is_offline())
-                .then(|| (log.config().clone(), log.shared_dir()))
-        });
-        let Some((config, dir)) = wanted else { return Ok(None) };
-        let cleaned = self.shared.log_dirs.dir_of(&dir).and_then(|d| d.cleaned(&partition.name));
-        let state = partition.cleaner_state(cleaned);
-        if state.cleaned.is_some_and(|at| at >= state.active_base && at <= state.end) {
-            return Ok(None);
-        }
-        let now = self.now().wall;
-        let by_time = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
-        let mut found = if by_time {
-            runtime::blocking(move || cleanable(&state, &config, &FileTimes(dir), now)).await?
-        } else {
-            cleanable(&state, &config, &FileTimes(dir), now)?
-        };
-        let blocked = partition.with_log(|log| found.end < log.active_base()) && found.look_again.is_none();
-        if blocked {
-            // An open transaction or a high watermark that lags: nothing tells when it is over.
-            found.look_again = Some(now);
-        }
-        Ok(Some(found))
-    }
-
-    /// Runs one round over a log of this core. True when it got somewhere.
-    async fn clean(self: Rc<Self>, id: TopicIdPartition) -> bool {
-        if !self.maintenance.cleaner.busy.borrow_mut().insert(id) {
-            return false;
-        }
-        let running = &self.stats.cleaned.running;
-        running.set(running.get() + 1);
-        let outcome = self.run_round(id).await;
-        running.set(running.get() - 1);
-        self.maintenance.cleaner.busy.borrow_mut().remove(&id);
-        match outcome {
-            Ok(done) => done,
-            Err(error) => {
-                self.round_failed(id, &error);
-                false
-            }
-        }
-    }
-
-    /// `None` where the log is not due.
-    async fn plan_round(&self, partition: &Partition) -> Result<Option<RoundPlan>, CleanError> {
-        let Some(range) = self.cleanable(partition).await.map_err(CleanError::Read)? else { return Ok(None) };
-        let config = self.live().cleaner.clone();
-        let state = partition.cleaner_state(None);
-        let (log_config, dir) = partition.with_log(|log| (log.config().clone(), log.shared_dir()));
-        Ok(range.is_due(&log_config).then(|| RoundPlan {
-            dir,
-            config: log_config,
-            closed: state.closed,
-            active_base: state.active_base,
-            range,
-            producers: partition.last_records(),
-            tombstones_needed_from: partition.tombstones_needed_from(self.now().mono),
-            now: self.now().wall,
-            // In a small memory the map is smaller, and a round takes fewer records.
-            map_bytes: config.map_bytes().min(limits::part_of_memory(8) / config.threads.max(1)),
-            load_factor: config.load_factor,
-            window_bytes: config.window_bytes(),
-            secret: [self.random_u64(), self.random_u64()],
-        }))
-    }
-
-    async fn run_round(self: &Rc<Self>, id: TopicIdPartition) -> Result<bool, CleanError> {
-        let Some(partition) = self.partition(&id) else { return Ok(false) };
-        let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
-        let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
-        let Some(plan) = self.plan_round(&partition).await? else { return Ok(false) };
-        let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), self.live().cleaner.clone());
-        let (delay, first) = (plan.config.file_delete_delay_ms, plan.range.first_dirty);
-        // A follower that begins to catch up during the round may need tombstones that the round removes.
-        let removes_below = plan.tombstones_needed_from.map_or(plan.range.end, |from| from.min(plan.range.end));
-        let is_outdated =
-            |now: &Partition| now.tombstones_needed_from(self.now().mono).is_some_and(|from| from < removes_below);
-        drop(partition);
-        let begun = self.now().mono;
-        let mut round = Round::new(plan);
-        let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);
-        let upto = loop {
-            let most = throttle.step_bytes(STEP_BYTES);
-            let (back, step) = runtime::blocking_in_background(move || {
-                let step = round.step(most);
-                (round, step)
-            })
-            .await;
-            round = back;
-            let mut partition = self.partition(&id).filter(|now| is_same_log(now) && !self.is_stopping());
-            if partition.take_if(|now| is_outdated(now)).is_some() {
-                self.wake_cleaner();
-            }
-            match (step, partition) {
-                (Ok(RoundStep::Worked(bytes)), Some(_)) => {
-                    self.stats.cleaned.bytes.set(self.stats.cleaned.bytes.get() + bytes);
-                    let pause = throttle.pause(bytes, self.now().mono);
-                    if !pause.is_zero() {
-                        let removed = self.maintenance.replicas_removed.listen();
-                        or(runtime::sleep(pause), or(self.until_stopping(), removed)).await;
-                    }
-                }
-                (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
-                    let swapped = partition.replace_segments(*replacement).await.map_err(CleanError::Write)?;
-                    let Some(removable) = swapped else { return abandon(round).await };
-                    remove_after(removable, Duration::from_millis(delay.unsigned_abs()));
-                }
-                (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
-                // Stopping, or the log is gone or truncated: the next start removes what is left, if this cannot.
-                (Ok(RoundStep::Swap(replacement)), None) => {
-                    runtime::blocking(move || drop(replacement.discard())).await;
-                    return Ok(false);
-                }
-                (_, None) => return abandon(round).await,
-                (Err(error), _) => return abandon(round).await.and(Err(error)),
-            }
-        };
-        self.checkpoint_cleaned(&name, &dir, upto).await?;
-        if let Some(truncated) = self.partition(&id).filter(|now| !is_same_log(now)) {
-            // The truncation may have lowered the checkpoint first.
-            self.checkpoint_cleaned(&name, &dir, truncated.start_offset().min(first)).await?;
-        }
-        let (cleaned, stats) = (&self.stats.cleaned, round.stats());
-        cleaned.rounds.set(cleaned.rounds.get() + 1);
-        let freed = stats.bytes_before.saturating_sub(stats.bytes_after);
-        cleaned.bytes_freed.set(cleaned.bytes_freed.get() + freed);
-        tell(&name, (first, upto), stats, self.now().mono.since(begun));
-        Ok(true)
-    }
-
-    async fn checkpoint_cleaned(&self, name: &TopicPartition, dir: &Arc<Path>, upto: Offset) -> Result<(), CleanError> {
-        let (dirs, name, dir) = (self.shared.log_dirs.clone(), name.clone(), dir.clone());
-        let written = runtime::blocking(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&name, upto)));
-        written.await.map_err(CleanError::Write)
+    pub(in crate::shard) fn is_paused(&self, id: &TopicIdPartition) -> bool {
+        self.busy.borrow().contains(id) || self.uncleanable.borrow().contains(id)
     }
 
     /// A round ended early: the log is left alone if it is the log's fault, its directory goes offline if that failed.
-    fn round_failed(self: &Rc<Self>, id: TopicIdPartition, error: &CleanError) {
-        let Some(partition) = self.partition(&id) else { return };
+    fn round_failed(&self, shard: &Rc<Shard>, id: TopicIdPartition, error: &CleanError) {
+        let Some(partition) = shard.partition(&id) else { return };
         match error {
             // Deleted or replaced meanwhile: the next round sees what is there.
             CleanError::Read(e) | CleanError::Write(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -341,9 +118,9 @@ impl Shard {
                     "compaction aborted; retrying later"
                 );
             }
-            CleanError::Write(e) => self.disk_failed(&partition, e),
+            CleanError::Write(e) => shard.disk_failed(&partition, e),
             CleanError::Read(_) | CleanError::Uncleanable { .. } => {
-                self.maintenance.cleaner.uncleanable.borrow_mut().insert(id);
+                self.uncleanable.borrow_mut().insert(id);
                 partition.suspect(partition.start_offset()..partition.written_offset());
                 tracing::error!(
                     topic = %partition.name.topic, partition = %partition.name, %error,
@@ -352,6 +129,235 @@ impl Shard {
             }
         }
     }
+}
+
+/// A core's most urgent log, and when it has to be asked again.
+struct Survey {
+    dirtiest: Option<(f64, TopicIdPartition)>,
+    look_again: Option<TimestampMs>,
+}
+
+/// Something may have become cleanable: a compacted log closed a segment, or settings changed.
+pub(in crate::shard) fn wake_cleaner(shard: &Shard) {
+    if shard.shared.config.cleaner.enable {
+        shard.post(CONTROLLER, |first| {
+            first.maintenance.cleaner.pending.set(true);
+            first.maintenance.cleaner.woken.notify();
+            first.maintenance.cleaner.start(first);
+        });
+    }
+}
+
+/// Cleans the dirtiest log, and the next, until the broker stops or there are enough other tasks.
+async fn clean_logs(shard: Rc<Shard>, worker: usize) {
+    while !shard.is_stopping() {
+        let config = shard.live().cleaner.clone();
+        if worker >= config.threads && worker + 1 == shard.maintenance.cleaner.workers.get() {
+            shard.maintenance.cleaner.workers.set(worker);
+            return;
+        }
+        shard.maintenance.cleaner.pending.set(false);
+        let (dirtiest, look_again) = survey_all(&shard).await;
+        let cleaned = match dirtiest {
+            Some((core, id)) => shard.call(core, move |owner| clean(owner, id)).await.unwrap_or(false),
+            None => false,
+        };
+        if !cleaned {
+            let backoff = Duration::from_millis(config.backoff_ms.unsigned_abs());
+            or(runtime::sleep(backoff), shard.until_stopping()).await;
+            shard.maintenance.cleaner.until_pending(&shard, look_again).await;
+        }
+    }
+}
+
+/// The dirtiest log of all cores that is due.
+async fn survey_all(shard: &Rc<Shard>) -> (Option<(ShardIndex, TopicIdPartition)>, Option<TimestampMs>) {
+    let cores = (0..shard.shard_count()).map(ShardIndex);
+    let surveys = cores.map(|core| shard.call(core, survey));
+    let surveys = join_all(surveys.collect()).await;
+    let mut dirtiest: Option<(f64, ShardIndex, TopicIdPartition)> = None;
+    let mut look_again: Option<TimestampMs> = None;
+    for (core, survey) in surveys.into_iter().enumerate().filter_map(|(i, s)| Some((ShardIndex(i), s.ok()?))) {
+        if let Some((ratio, id)) = survey.dirtiest.filter(|d| dirtiest.is_none_or(|(ratio, ..)| d.0 > ratio)) {
+            dirtiest = Some((ratio, core, id));
+        }
+        look_again = earlier(look_again, survey.look_again);
+    }
+    (dirtiest.map(|(_, core, id)| (core, id)), look_again)
+}
+
+/// Looks at this core's compacted logs.
+async fn survey(shard: Rc<Shard>) -> Survey {
+    let mut survey = Survey { dirtiest: None, look_again: None };
+    for id in ids_where(&shard, |config| config.compact) {
+        let Some(partition) = shard.partition(&id).filter(|_| !shard.maintenance.cleaner.is_paused(&id)) else {
+            continue;
+        };
+        let due = match cleanable_range(&shard.shared, &partition).await {
+            Ok(Some(due)) => due,
+            Ok(None) => continue,
+            // Its files changed under the look: it will be looked at again.
+            Err(e) => {
+                tracing::debug!(
+                    topic = %partition.name.topic, partition = %partition.name, error = %e,
+                    "the log cleaner cannot inspect the log; retrying later"
+                );
+                continue;
+            }
+        };
+        survey.look_again = earlier(survey.look_again, due.look_again);
+        let is_due = partition.with_log(|log| due.is_due(log.config()));
+        if is_due && survey.dirtiest.is_none_or(|(ratio, _)| due.ratio > ratio) {
+            survey.dirtiest = Some((due.ratio, id));
+        }
+    }
+    survey
+}
+
+/// What may be cleaned of a log; `None` where it is not compacted or has no closed segments that are dirty.
+async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::Result<Option<Cleanable>> {
+    let wanted = partition.with_log(|log| {
+        (log.config().compact && log.segment_count() > 1 && !log.is_offline())
+            .then(|| (log.config().clone(), log.shared_dir()))
+    });
+    let Some((config, dir)) = wanted else { return Ok(None) };
+    let cleaned = shared.log_dirs.dir_of(&dir).and_then(|d| d.cleaned(&partition.name));
+    let state = partition.cleaner_state(cleaned);
+    if state.cleaned.is_some_and(|at| at >= state.active_base && at <= state.end) {
+        return Ok(None);
+    }
+    let now = clock::now().wall;
+    let by_time = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
+    let mut found = if by_time {
+        runtime::blocking(move || cleanable(&state, &config, &FileTimes(dir), now)).await?
+    } else {
+        cleanable(&state, &config, &FileTimes(dir), now)?
+    };
+    let blocked = partition.with_log(|log| found.end < log.active_base()) && found.look_again.is_none();
+    if blocked {
+        // An open transaction or a high watermark that lags: nothing tells when it is over.
+        found.look_again = Some(now);
+    }
+    Ok(Some(found))
+}
+
+/// Runs one round over a log of this core. True when it got somewhere.
+async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
+    if !shard.maintenance.cleaner.busy.borrow_mut().insert(id) {
+        return false;
+    }
+    let running = &shard.stats.cleaned.running;
+    running.set(running.get() + 1);
+    let outcome = run_round(&shard, id).await;
+    running.set(running.get() - 1);
+    shard.maintenance.cleaner.busy.borrow_mut().remove(&id);
+    match outcome {
+        Ok(done) => done,
+        Err(error) => {
+            shard.maintenance.cleaner.round_failed(&shard, id, &error);
+            false
+        }
+    }
+}
+
+/// `None` where the log is not due.
+async fn plan_round(shard: &Shard, partition: &Partition) -> Result<Option<RoundPlan>, CleanError> {
+    let Some(range) = cleanable_range(&shard.shared, partition).await.map_err(CleanError::Read)? else {
+        return Ok(None);
+    };
+    let config = shard.live().cleaner.clone();
+    let state = partition.cleaner_state(None);
+    let (log_config, dir) = partition.with_log(|log| (log.config().clone(), log.shared_dir()));
+    Ok(range.is_due(&log_config).then(|| RoundPlan {
+        dir,
+        config: log_config,
+        closed: state.closed,
+        active_base: state.active_base,
+        range,
+        producers: partition.last_records(),
+        tombstones_needed_from: partition.tombstones_needed_from(shard.now().mono),
+        now: shard.now().wall,
+        // In a small memory the map is smaller, and a round takes fewer records.
+        map_bytes: config.map_bytes().min(limits::part_of_memory(8) / config.threads.max(1)),
+        load_factor: config.load_factor,
+        window_bytes: config.window_bytes(),
+        secret: [shard.random_u64(), shard.random_u64()],
+    }))
+}
+
+async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition) -> Result<bool, CleanError> {
+    let Some(partition) = shard.partition(&id) else { return Ok(false) };
+    let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
+    let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
+    let Some(plan) = plan_round(shard, &partition).await? else { return Ok(false) };
+    let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), shard.live().cleaner.clone());
+    let (delay, first) = (plan.config.file_delete_delay_ms, plan.range.first_dirty);
+    // A follower that begins to catch up during the round may need tombstones that the round removes.
+    let removes_below = plan.tombstones_needed_from.map_or(plan.range.end, |from| from.min(plan.range.end));
+    let is_outdated =
+        |now: &Partition| now.tombstones_needed_from(shard.now().mono).is_some_and(|from| from < removes_below);
+    drop(partition);
+    let begun = shard.now().mono;
+    let mut round = Round::new(plan);
+    let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);
+    let upto = loop {
+        let most = throttle.step_bytes(STEP_BYTES);
+        let (back, step) = runtime::blocking_in_background(move || {
+            let step = round.step(most);
+            (round, step)
+        })
+        .await;
+        round = back;
+        let mut partition = shard.partition(&id).filter(|now| is_same_log(now) && !shard.is_stopping());
+        if partition.take_if(|now| is_outdated(now)).is_some() {
+            wake_cleaner(shard);
+        }
+        match (step, partition) {
+            (Ok(RoundStep::Worked(bytes)), Some(_)) => {
+                shard.stats.cleaned.bytes.set(shard.stats.cleaned.bytes.get() + bytes);
+                let pause = throttle.pause(bytes, shard.now().mono);
+                if !pause.is_zero() {
+                    let removed = shard.maintenance.replicas_removed.listen();
+                    or(runtime::sleep(pause), or(shard.until_stopping(), removed)).await;
+                }
+            }
+            (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
+                let swapped = partition.replace_segments(*replacement).await.map_err(CleanError::Write)?;
+                let Some(removable) = swapped else { return abandon(round).await };
+                remove_after(removable, Duration::from_millis(delay.unsigned_abs()));
+            }
+            (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
+            // Stopping, or the log is gone or truncated: the next start removes what is left, if this cannot.
+            (Ok(RoundStep::Swap(replacement)), None) => {
+                runtime::blocking(move || drop(replacement.discard())).await;
+                return Ok(false);
+            }
+            (_, None) => return abandon(round).await,
+            (Err(error), _) => return abandon(round).await.and(Err(error)),
+        }
+    };
+    checkpoint_cleaned(&shard.shared, &name, &dir, upto).await?;
+    if let Some(truncated) = shard.partition(&id).filter(|now| !is_same_log(now)) {
+        // The truncation may have lowered the checkpoint first.
+        checkpoint_cleaned(&shard.shared, &name, &dir, truncated.start_offset().min(first)).await?;
+    }
+    let (cleaned, stats) = (&shard.stats.cleaned, round.stats());
+    cleaned.rounds.set(cleaned.rounds.get() + 1);
+    let freed = stats.bytes_before.saturating_sub(stats.bytes_after);
+    cleaned.bytes_freed.set(cleaned.bytes_freed.get() + freed);
+    tell(&name, (first, upto), stats, shard.now().mono.since(begun));
+    Ok(true)
+}
+
+async fn checkpoint_cleaned(
+    shared: &SharedServices,
+    name: &TopicPartition,
+    dir: &Arc<Path>,
+    upto: Offset,
+) -> Result<(), CleanError> {
+    let (dirs, name, dir) = (shared.log_dirs.clone(), name.clone(), dir.clone());
+    let written = runtime::blocking(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&name, upto)));
+    written.await.map_err(CleanError::Write)
 }
 
 /// The outcome of a round that got nowhere.

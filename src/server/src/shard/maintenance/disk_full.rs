@@ -1,13 +1,16 @@
 //! A full disk: writes are refused, reads go on, retention runs at once and as often as there is no space, and writes
 //! resume by themselves.
 
+use super::retention::delete_all_old;
 use crate::partition::Partition;
-use crate::shard::{CONTROLLER, Shard, ShardIndex};
+use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::TopicIdPartition;
 use corelog_base::local::join_all;
 use corelog_log::dir::LogDir;
 use corelog_log::reserve;
 use corelog_ring::{errno, runtime};
+use std::cell::RefCell;
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -16,111 +19,133 @@ use std::time::Duration;
 /// How often a full directory is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-impl Shard {
-    /// After a write: sees to the directory, if the write found no space in it.
-    pub(in crate::shard) fn handle_disk_full(self: &Rc<Self>, partition: &Partition) {
-        let full = partition.with_log(|log| log.health().takes_care().then(|| log.shared_dir()));
-        if let Some(dir) = full.as_deref().and_then(Path::parent) {
-            self.recover_space(dir);
-        }
+/// The logs of one core that wait for disk space.
+#[derive(Default)]
+pub(in crate::shard) struct FullDisks {
+    /// The offline partitions whose logs could not be opened for lack of space.
+    waiting: RefCell<HashSet<TopicIdPartition>>,
+}
+
+impl FullDisks {
+    /// Removes and returns all partitions that wait.
+    pub(in crate::shard) fn take_waiting(&self) -> HashSet<TopicIdPartition> {
+        self.waiting.take()
     }
 
-    /// The metadata log found no space: what it may need is given up for it.
-    pub(in crate::shard) fn metadata_dir_full(self: &Rc<Self>) {
-        let dir = &self.shared.config.metadata_log_dir;
-        let known = self.shared.log_dirs.dirs().iter().find(|one| one.path() == dir);
-        if let Some(health) = known.map(|one| one.health()) {
-            health.set_full();
-            if health.takes_care() {
-                self.recover_space(dir);
-            }
-        }
+    /// Whether a partition waits.
+    pub(in crate::shard) fn has_waiting(&self) -> bool {
+        !self.waiting.borrow().is_empty()
+    }
+
+    /// The partition was opened or removed.
+    pub(in crate::shard) fn forget(&self, id: &TopicIdPartition) {
+        self.waiting.borrow_mut().remove(id);
     }
 
     /// A log could not be made or opened for want of space: it is as soon as there is some.
-    pub(in crate::shard) fn waits_for_space(self: &Rc<Self>, id: TopicIdPartition, dir: &LogDir) {
-        self.maintenance.without_space.borrow_mut().insert(id);
+    pub(in crate::shard) fn wait_for_space(&self, shard: &Rc<Shard>, id: TopicIdPartition, dir: &LogDir) {
+        self.waiting.borrow_mut().insert(id);
         dir.health().set_full();
         if dir.health().takes_care() {
-            self.recover_space(dir.path());
+            recover_space(shard, dir.path());
         }
     }
+}
 
-    /// Opens the logs that waited for space, on every core. True when none waits any more.
-    async fn reopen_everywhere(self: Rc<Self>) -> bool {
-        // No image is taken meanwhile: that opens and deletes logs as well.
-        let _turn = self.metadata_writer.change_lock().lock().await;
-        let _publishing = self.metadata_writer.publishing_lock().lock().await;
-        let cores = (0..self.shard_count()).map(ShardIndex);
-        let reopened = join_all(cores.map(|core| self.call(core, |shard| shard.reopen())).collect()).await;
-        reopened.into_iter().all(|done| done.unwrap_or(false))
+/// After a write: sees to the directory, if the write found no space in it.
+pub(in crate::shard) fn handle_disk_full(shard: &Rc<Shard>, partition: &Partition) {
+    let full = partition.with_log(|log| log.health().takes_care().then(|| log.shared_dir()));
+    if let Some(dir) = full.as_deref().and_then(Path::parent) {
+        recover_space(shard, dir);
     }
+}
 
-    fn recover_space(self: &Rc<Self>, dir: &Path) {
-        tracing::error!(
-            dir = %dir.display(),
-            "log dir is full: writes are refused until there is space; lower retention, delete topics or enlarge \
-             the disk"
-        );
-        self.post(CONTROLLER, |first| first.membership.log_dir_full.notify());
-        let (shard, dir) = (self.clone(), dir.to_path_buf());
-        runtime::spawn_background(async move {
+/// The metadata log found no space: what it may need is given up for it.
+pub(in crate::shard) fn metadata_dir_full(shard: &Rc<Shard>) {
+    let dir = &shard.shared.config.metadata_log_dir;
+    let known = shard.shared.log_dirs.dirs().iter().find(|one| one.path() == dir);
+    if let Some(health) = known.map(|one| one.health()) {
+        health.set_full();
+        if health.takes_care() {
+            recover_space(shard, dir);
+        }
+    }
+}
+
+/// Opens the logs that waited for space, on every core. True when none waits any more.
+async fn reopen_everywhere(shard: Rc<Shard>) -> bool {
+    // No image is taken meanwhile: that opens and deletes logs as well.
+    let _turn = shard.metadata_writer.change_lock().lock().await;
+    let _publishing = shard.metadata_writer.publishing_lock().lock().await;
+    let cores = (0..shard.shard_count()).map(ShardIndex);
+    let reopened = join_all(cores.map(|core| shard.call(core, |shard| shard.reopen())).collect()).await;
+    reopened.into_iter().all(|done| done.unwrap_or(false))
+}
+
+fn recover_space(shard: &Rc<Shard>, dir: &Path) {
+    tracing::error!(
+        dir = %dir.display(),
+        "log dir is full: writes are refused until there is space; lower retention, delete topics or enlarge \
+         the disk"
+    );
+    shard.post(CONTROLLER, |first| first.membership.log_dir_full.notify());
+    let (shard, dir) = (shard.clone(), dir.to_path_buf());
+    runtime::spawn_background(async move {
+        let path = dir.clone();
+        let mut released = runtime::blocking(move || reserve::release(&path)).await;
+        while released.is_ok() && !shard.is_stopping() {
+            for core in (0..shard.shard_count()).map(ShardIndex) {
+                let delete = |shard: &Rc<Shard>| runtime::spawn_background(delete_all_old(shard.clone())).detach();
+                shard.post(core, delete);
+            }
+            runtime::sleep(LOOK_EVERY).await;
             let path = dir.clone();
-            let mut released = runtime::blocking(move || reserve::release(&path)).await;
-            while released.is_ok() && !shard.is_stopping() {
-                for core in (0..shard.shard_count()).map(ShardIndex) {
-                    let delete = |shard: &Rc<Self>| runtime::spawn_background(shard.clone().delete_all_old()).detach();
-                    shard.post(core, delete);
+            match runtime::blocking(move || reserve::hold_proved(&path)).await {
+                Ok(()) if shard.call(CONTROLLER, reopen_everywhere).await.unwrap_or(true) => {
+                    return has_space(&shard.shared, &dir);
                 }
-                runtime::sleep(LOOK_EVERY).await;
-                let path = dir.clone();
-                match runtime::blocking(move || reserve::hold_proved(&path)).await {
-                    Ok(()) if shard.call(CONTROLLER, |first| first.reopen_everywhere()).await.unwrap_or(true) => {
-                        return shard.has_space(&dir);
-                    }
-                    // Inodes may be what is wanting.
-                    Ok(()) => {}
-                    Err(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {}
-                    Err(e) => released = Err(e),
-                }
+                // Inodes may be what is wanting.
+                Ok(()) => {}
+                Err(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {}
+                Err(e) => released = Err(e),
             }
-            if let Err(e) = released {
-                shard.dir_failed(&dir, "writing the reserve file", &e);
-            }
-        })
-        .detach();
-    }
-
-    fn has_space(&self, dir: &Path) {
-        if let Some(known) = self.shared.log_dirs.dirs().iter().find(|one| one.path() == dir) {
-            known.health().set_space();
-            tracing::info!(dir = %dir.display(), "log dir has space again; accepting writes");
         }
-    }
-
-    /// At the start: holds a small reserve in each log dir, for the time when it is full.
-    pub async fn hold_reserves(self: Rc<Self>) {
-        let dirs = self.shared.log_dirs.clone();
-        let hold = move || {
-            for dir in dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
-                if let Err(e) = reserve::hold(dir.path()) {
-                    tracing::warn!(
-                        dir = %dir.path().display(), error = %e,
-                        "cannot create the reserve file that keeps space for recovering from a full disk"
-                    );
-                }
-            }
-        };
-        runtime::blocking(hold).await;
-    }
-
-    /// Gives the reserves up: for a start or a stop on a full disk, and for who takes the directories over.
-    pub async fn release_reserves(&self) {
-        let dirs = self.shared.log_dirs.clone();
-        let release = move || dirs.dirs().iter().try_for_each(|dir| reserve::release(dir.path()));
-        let released: io::Result<()> = runtime::blocking(release).await;
         if let Err(e) = released {
-            tracing::warn!(error = %e, "cannot remove the reserve file of a log dir");
+            shard.dir_failed(&dir, "writing the reserve file", &e);
         }
+    })
+    .detach();
+}
+
+fn has_space(shared: &SharedServices, dir: &Path) {
+    if let Some(known) = shared.log_dirs.dirs().iter().find(|one| one.path() == dir) {
+        known.health().set_space();
+        tracing::info!(dir = %dir.display(), "log dir has space again; accepting writes");
+    }
+}
+
+/// At the start: holds a small reserve in each log dir, for the time when it is full.
+pub async fn hold_reserves(shard: Rc<Shard>) {
+    let dirs = shard.shared.log_dirs.clone();
+    let hold = move || {
+        for dir in dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+            if let Err(e) = reserve::hold(dir.path()) {
+                tracing::warn!(
+                    dir = %dir.path().display(), error = %e,
+                    "cannot create the reserve file that keeps space for recovering from a full disk"
+                );
+            }
+        }
+    };
+    runtime::blocking(hold).await;
+}
+
+/// Gives the reserves up: for a start or a stop on a full disk, and for who takes the directories over.
+pub async fn release_reserves(shared: &SharedServices) {
+    let dirs = shared.log_dirs.clone();
+    let release = move || dirs.dirs().iter().try_for_each(|dir| reserve::release(dir.path()));
+    let released: io::Result<()> = runtime::blocking(release).await;
+    if let Err(e) = released {
+        tracing::warn!(error = %e, "cannot remove the reserve file of a log dir");
     }
 }

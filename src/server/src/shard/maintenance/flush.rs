@@ -5,10 +5,14 @@
 //! vectored write. Where the write completes at once (a plain write into the page cache) nothing is
 //! spawned; where it waits, the flusher goes on with the next partition.
 
+use super::cleaner::wake_cleaner;
+use super::disk_full::handle_disk_full;
 use crate::partition::{Partition, prefetch_all};
 use crate::shard::Shard;
-use corelog_base::Instant;
+use corelog_base::local::Event;
+use corelog_base::{Instant, TopicIdPartition};
 use corelog_ring::{prefetch, runtime};
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
@@ -19,134 +23,89 @@ const ACK_SWEEP: Duration = Duration::from_millis(200);
 /// Few at a time, because the kernel's part of a write fills the CPU's caches.
 const PREFETCHED_WRITES: usize = 8;
 
-impl Shard {
+/// Writes and flushes the partitions of one core.
+#[derive(Default)]
+pub(in crate::shard) struct Flusher {
+    /// Partitions that accepted something which is not written yet.
+    dirty: RefCell<Vec<Rc<Partition>>>,
+    dirty_event: Event,
+    /// Partitions in which producers may be waiting.
+    swept: RefCell<Vec<TopicIdPartition>>,
+}
+
+impl Flusher {
     /// `partition` accepted something: it is written once what is runnable now has run.
     pub(in crate::shard) fn mark_dirty(&self, partition: &Rc<Partition>) {
         if partition.set_dirty(true) {
             return;
         }
-        let mut dirty = self.maintenance.dirty.borrow_mut();
+        let mut dirty = self.dirty.borrow_mut();
         dirty.push(partition.clone());
         if dirty.len() == 1 {
-            self.maintenance.dirty_event.notify();
+            self.dirty_event.notify();
         }
     }
 
-    /// Writes what partitions accept, for as long as the core lives.
-    pub async fn flush_dirty(self: Rc<Self>) {
-        loop {
-            let listener = self.maintenance.dirty_event.listen();
-            if self.maintenance.dirty.borrow().is_empty() {
-                listener.await;
-                continue;
-            }
-            // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
-            runtime::let_others_run().await;
-            let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, None)));
-            for partition in prefetch::in_groups(self.maintenance.dirty.take(), PREFETCHED_WRITES, load) {
-                self.write_begins().await;
-                partition.set_dirty(false);
-                self.write(partition).await;
-            }
-        }
-    }
-
-    /// Writes what `partition` accepted, after [`Self::write_begins`]. A write that has to wait goes on in its own task.
-    pub(in crate::shard) async fn write(self: &Rc<Self>, partition: Rc<Partition>) {
-        let (shard, id) = (self.clone(), partition.id);
+    /// Writes what `partition` accepted, after `OpenFiles::begin_write`.
+    /// A write that has to wait goes on in its own task.
+    pub(in crate::shard) async fn write(&self, shard: &Rc<Shard>, partition: Rc<Partition>) {
+        let (owner, id) = (shard.clone(), partition.id);
         let mut writing = Box::pin(async move {
-            shard.stats.writes.set(shard.stats.writes.get() + 1);
+            owner.stats.writes.set(owner.stats.writes.get() + 1);
             let written = partition.clone().write_accepted().await;
-            shard.holds_files(&partition);
-            shard.write_ended();
+            owner.maintenance.open_files.track(&owner.shared, &partition);
+            owner.maintenance.open_files.end_write();
             if let Err(e) = written {
-                shard.disk_failed(&partition, &e);
+                owner.disk_failed(&partition, &e);
             } else {
-                shard.flush_as_asked(&partition);
-                shard.handle_disk_full(&partition);
+                owner.maintenance.flusher.flush_as_asked(&owner, &partition);
+                handle_disk_full(&owner, &partition);
                 if partition.has_waiting_acks() {
-                    shard.sweep_acks(&partition);
+                    owner.maintenance.flusher.sweep_acks(&owner, &partition);
                 }
             }
         });
         let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;
         if !done {
             runtime::spawn(writing).detach();
-            self.partition(&id).inspect(|partition| self.sweep_acks(partition));
+            shard.partition(&id).inspect(|partition| self.sweep_acks(shard, partition));
         }
     }
 
     /// After a write: a flush where acknowledgements wait for it (`flush.messages`), one in the background where a
     /// segment was closed, one planned where `flush.ms` ask for it.
-    pub(in crate::shard) fn flush_as_asked(self: &Rc<Self>, partition: &Rc<Partition>) {
+    pub(in crate::shard) fn flush_as_asked(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) {
         let rolled = partition.take_flush_due();
         if rolled && partition.with_log(|log| log.config().compact) {
-            self.wake_cleaner();
+            wake_cleaner(shard);
         }
         if partition.must_flush() {
-            runtime::spawn(self.clone().flush(partition.clone())).detach();
-            self.sweep_acks(partition);
+            runtime::spawn(flush(shard.clone(), partition.clone())).detach();
+            self.sweep_acks(shard, partition);
         } else if rolled {
-            runtime::spawn_background(self.clone().flush(partition.clone())).detach();
+            runtime::spawn_background(flush(shard.clone(), partition.clone())).detach();
         } else {
-            self.plan_flush(partition);
+            plan_flush(shard, partition);
         }
-    }
-
-    async fn flush(self: Rc<Self>, partition: Rc<Partition>) {
-        let count = || self.stats.flushes.set(self.stats.flushes.get() + 1);
-        match partition.clone().flush_written(count).await {
-            Ok(true) => self.checkpoint_soon(&partition),
-            Ok(false) => {}
-            Err(e) => self.disk_failed(&partition, &e),
-        }
-    }
-
-    /// What is written now is flushed in `flush.ms`, if it was not before. A log that is idle has no timer.
-    fn plan_flush(self: &Rc<Self>, partition: &Rc<Partition>) {
-        let after = partition.with_log(|log| {
-            let unflushed = log.flushed_offset() < log.written_offset();
-            Some(log.config().flush_ms).filter(|ms| unflushed && *ms < i64::MAX)
-        });
-        if let Some(ms) = after {
-            self.flush_at(partition, self.now().mono.plus_ms(ms));
-        }
-    }
-
-    /// Plans a flush for `due`, unless one is planned.
-    pub(in crate::shard) fn flush_at(self: &Rc<Self>, partition: &Rc<Partition>, due: Instant) {
-        if !partition.plan_timed_flush(due) {
-            return;
-        }
-        // Whoever closes or deletes the partition does not wait for the timer.
-        let (shard, partition) = (self.clone(), Rc::downgrade(partition));
-        runtime::spawn_background(async move {
-            runtime::sleep_until(due).await;
-            if let Some(partition) = Weak::upgrade(&partition) {
-                partition.flush_timer_fired();
-                shard.flush(partition).await;
-            }
-        })
-        .detach();
     }
 
     /// Checks the deadlines of the partition's producers until none waits. An idle broker has no timer for it.
-    pub(in crate::shard) fn sweep_acks(self: &Rc<Self>, partition: &Partition) {
+    pub(in crate::shard) fn sweep_acks(&self, shard: &Rc<Shard>, partition: &Partition) {
         if partition.is_swept.replace(true) {
             return;
         }
-        let mut swept = self.maintenance.swept.borrow_mut();
+        let mut swept = self.swept.borrow_mut();
         swept.push(partition.id);
         if swept.len() > 1 {
             return;
         }
         drop(swept);
-        let shard = self.clone();
+        let shard = shard.clone();
         runtime::spawn(async move {
-            while !shard.maintenance.swept.borrow().is_empty() {
+            while !shard.maintenance.flusher.swept.borrow().is_empty() {
                 runtime::sleep(ACK_SWEEP).await;
                 let now = shard.now().mono;
-                shard.maintenance.swept.borrow_mut().retain(|id| {
+                shard.maintenance.flusher.swept.borrow_mut().retain(|id| {
                     shard.partition(id).is_some_and(|partition| {
                         partition.expire_acks(now);
                         partition.is_swept.set(partition.has_waiting_acks());
@@ -157,4 +116,60 @@ impl Shard {
         })
         .detach();
     }
+}
+
+/// Writes what partitions accept, for as long as the core lives.
+pub async fn flush_dirty(shard: Rc<Shard>) {
+    loop {
+        let listener = shard.maintenance.flusher.dirty_event.listen();
+        if shard.maintenance.flusher.dirty.borrow().is_empty() {
+            listener.await;
+            continue;
+        }
+        // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
+        runtime::let_others_run().await;
+        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, None)));
+        for partition in prefetch::in_groups(shard.maintenance.flusher.dirty.take(), PREFETCHED_WRITES, load) {
+            shard.maintenance.open_files.begin_write(&shard).await;
+            partition.set_dirty(false);
+            shard.maintenance.flusher.write(&shard, partition).await;
+        }
+    }
+}
+
+async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) {
+    let count = || shard.stats.flushes.set(shard.stats.flushes.get() + 1);
+    match partition.clone().flush_written(count).await {
+        Ok(true) => shard.maintenance.checkpoints.schedule(&shard, &partition),
+        Ok(false) => {}
+        Err(e) => shard.disk_failed(&partition, &e),
+    }
+}
+
+/// What is written now is flushed in `flush.ms`, if it was not before. A log that is idle has no timer.
+fn plan_flush(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    let after = partition.with_log(|log| {
+        let unflushed = log.flushed_offset() < log.written_offset();
+        Some(log.config().flush_ms).filter(|ms| unflushed && *ms < i64::MAX)
+    });
+    if let Some(ms) = after {
+        plan_flush_at(shard, partition, shard.now().mono.plus_ms(ms));
+    }
+}
+
+/// Plans a flush for `due`, unless one is planned.
+pub(in crate::shard) fn plan_flush_at(shard: &Rc<Shard>, partition: &Rc<Partition>, due: Instant) {
+    if !partition.plan_timed_flush(due) {
+        return;
+    }
+    // Whoever closes or deletes the partition does not wait for the timer.
+    let (shard, partition) = (shard.clone(), Rc::downgrade(partition));
+    runtime::spawn_background(async move {
+        runtime::sleep_until(due).await;
+        if let Some(partition) = Weak::upgrade(&partition) {
+            partition.flush_timer_fired();
+            flush(shard, partition).await;
+        }
+    })
+    .detach();
 }

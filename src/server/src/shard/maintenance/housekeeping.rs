@@ -2,8 +2,9 @@
 //! stays idle.
 
 use crate::partition::Partition;
-use crate::shard::Shard;
+use crate::shard::{Shard, SharedServices};
 use corelog_ring::{errno, runtime};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,66 +13,72 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(1);
 /// `producer.id.expiration.check.interval.ms`.
 const EXPIRY_EVERY: Duration = Duration::from_secs(600);
 
-impl Shard {
+/// Schedules one core's writes of the checkpoint files.
+#[derive(Default)]
+pub struct Checkpoints {
+    is_scheduled: Cell<bool>,
+}
+
+impl Checkpoints {
     /// The log's recovery point or start offset moved: it stands in the checkpoint files soon, at the latest after
     /// `log.flush.offset.checkpoint.interval.ms` and `log.flush.start.offset.checkpoint.interval.ms`.
-    pub fn checkpoint_soon(self: &Rc<Self>, partition: &Rc<Partition>) {
-        self.set_checkpoint(partition);
-        if self.maintenance.checkpointing.replace(true) {
+    pub fn schedule(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) {
+        set_checkpoint(&shard.shared, partition);
+        if self.is_scheduled.replace(true) {
             return;
         }
-        let log = &self.shared.config.log;
+        let log = &shard.shared.config.log;
         let interval = log.recovery_point_checkpoint_interval_ms.min(log.log_start_checkpoint_interval_ms);
         let after = CHECKPOINT_AFTER.min(Duration::from_millis(interval.unsigned_abs()));
-        let shard = self.clone();
+        let shard = shard.clone();
         runtime::spawn_background(async move {
             runtime::sleep(after).await;
-            shard.maintenance.checkpointing.set(false);
-            shard.write_checkpoints().await;
+            shard.maintenance.checkpoints.is_scheduled.set(false);
+            write_checkpoints(&shard).await;
         })
         .detach();
     }
+}
 
-    /// Notes the partition's offsets for the next writing of the checkpoint files.
-    pub(in crate::shard) fn set_checkpoint(&self, partition: &Partition) {
-        let high_watermark = partition.high_watermark();
-        partition.with_log(|log| {
-            // The name of a deleted log may belong to another one by now.
-            if !log.is_offline() {
-                self.shared.log_dirs.set_checkpoint(log, high_watermark);
-            }
-        });
-    }
+/// Notes the partition's offsets for the next writing of the checkpoint files.
+pub(in crate::shard) fn set_checkpoint(shared: &SharedServices, partition: &Partition) {
+    let high_watermark = partition.high_watermark();
+    partition.with_log(|log| {
+        // The name of a deleted log may belong to another one by now.
+        if !log.is_offline() {
+            shared.log_dirs.set_checkpoint(log, high_watermark);
+        }
+    });
+}
 
-    /// Writes the checkpoint files of all log dirs, as far as they changed.
-    pub(in crate::shard) async fn write_checkpoints(&self) {
-        let dirs = self.shared.log_dirs.clone();
-        let write = runtime::blocking(move || {
-            let written = dirs.dirs().iter().map(|dir| (dir.path().to_path_buf(), dir.write_checkpoints()));
-            written.filter_map(|(path, written)| written.err().map(|e| (path, e))).collect::<Vec<_>>()
-        });
-        for (dir, e) in write.await {
-            if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) {
-                // Until there is space the next start only reads more than it had to.
-                tracing::warn!(
-                    dir = %dir.display(), error = %e,
-                    "cannot write the checkpoint files; recovery after a crash may take longer"
-                );
-            } else {
-                self.dir_failed(&dir, "writing checkpoints", &e);
-            }
+/// Writes the checkpoint files of all log dirs, as far as they changed.
+pub(in crate::shard) async fn write_checkpoints(shard: &Shard) {
+    let dirs = shard.shared.log_dirs.clone();
+    let write = runtime::blocking(move || {
+        let written = dirs.dirs().iter().map(|dir| (dir.path().to_path_buf(), dir.write_checkpoints()));
+        written.filter_map(|(path, written)| written.err().map(|e| (path, e))).collect::<Vec<_>>()
+    });
+    for (dir, e) in write.await {
+        if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) {
+            // Until there is space the next start only reads more than it had to.
+            tracing::warn!(
+                dir = %dir.display(), error = %e,
+                "cannot write the checkpoint files; recovery after a crash may take longer"
+            );
+        } else {
+            shard.dir_failed(&dir, "writing checkpoints", &e);
         }
     }
+}
 
-    /// Forgets producers that have been silent for `producer.id.expiration.ms`, and silent client instances, for ever.
-    pub async fn expire_producers(self: Rc<Self>) {
-        loop {
-            runtime::sleep(EXPIRY_EVERY).await;
-            let now = self.now();
-            self.telemetry.borrow_mut().expire(now.mono);
-            for partition in self.open_partitions() {
-                partition.with_log(|log| log.expire_producers(now));
-            }
+/// Forgets producers that have been silent for `producer.id.expiration.ms`, and silent client instances, for ever.
+pub async fn expire_producers(shard: Rc<Shard>) {
+    loop {
+        runtime::sleep(EXPIRY_EVERY).await;
+        let now = shard.now();
+        shard.telemetry.borrow_mut().expire(now.mono);
+        for partition in shard.open_partitions() {
+            partition.with_log(|log| log.expire_producers(now));
         }
     }
 }

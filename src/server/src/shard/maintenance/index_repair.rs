@@ -7,65 +7,63 @@ use corelog_ring::{errno, runtime};
 use std::io;
 use std::rc::Rc;
 
-impl Shard {
-    /// After a look-up: sees to indexes that it found wrong.
-    pub fn repair_damaged_indexes(self: &Rc<Self>, partition: &Rc<Partition>) {
-        if partition.with_log(|log| log.has_suspects()) && self.pause_cleaning(partition.id) {
-            runtime::spawn_background(self.clone().repair_indexes(partition.id)).detach();
-        }
+/// After a look-up: sees to indexes that it found wrong.
+pub fn repair_damaged_indexes(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    if partition.with_log(|log| log.has_suspects()) && shard.maintenance.cleaner.pause(partition.id) {
+        runtime::spawn_background(repair_indexes(shard.clone(), partition.id)).detach();
     }
+}
 
-    async fn repair_indexes(self: Rc<Self>, id: TopicIdPartition) {
-        while self.repair_segment(id).await {}
-        self.resume_cleaning(id);
-    }
+async fn repair_indexes(shard: Rc<Shard>, id: TopicIdPartition) {
+    while repair_segment(&shard, id).await {}
+    shard.maintenance.cleaner.resume(&shard, id);
+}
 
-    /// Writes one segment's indexes anew. True when there may be more to do.
-    async fn repair_segment(self: &Rc<Self>, id: TopicIdPartition) -> bool {
-        let open = || self.partition(&id).filter(|_| !self.is_stopping());
-        let Some(job) = open().and_then(|partition| partition.with_log(|log| log.begin_mend())) else { return false };
-        // The partition is not held meanwhile: it may be closed or deleted.
-        let (job, done) = runtime::blocking_in_background(move || {
-            let done = job.run();
-            (job, done)
-        })
-        .await;
-        let Some(partition) = open() else { return false };
-        let (name, base) = (partition.name.clone(), job.base());
-        let (mended, failed) = match done {
-            Ok(mended) => (Some(mended), None),
-            Err(e) => (None, Some(e)),
-        };
-        let void = partition.with_log(|log| log.complete_mend(job, mended));
-        match failed {
-            None if void.is_none() => tracing::info!(
-                topic = %name.topic, partition = %name,
-                "rebuilt the indexes of segment {base}"
-            ),
-            None => {}
-            Some(e) if e.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(
-                    topic = %name.topic, partition = %name, error = %e,
-                    "cannot rebuild the indexes of segment {base}; check the log with `corelog verify`"
-                );
-            }
-            Some(e) if e.kind() == io::ErrorKind::NotFound => {}
-            Some(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {
-                tracing::warn!(
-                    topic = %name.topic, partition = %name, error = %e,
-                    "cannot write the rebuilt indexes of segment {base}"
-                );
-            }
-            Some(e) => self.disk_failed(&partition, &e),
-        }
-        if let Some(job) = void
-            && let Err(e) = runtime::blocking(move || job.remove()).await
-        {
-            tracing::debug!(
+/// Writes one segment's indexes anew. True when there may be more to do.
+async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
+    let open = || shard.partition(&id).filter(|_| !shard.is_stopping());
+    let Some(job) = open().and_then(|partition| partition.with_log(|log| log.begin_mend())) else { return false };
+    // The partition is not held meanwhile: it may be closed or deleted.
+    let (job, done) = runtime::blocking_in_background(move || {
+        let done = job.run();
+        (job, done)
+    })
+    .await;
+    let Some(partition) = open() else { return false };
+    let (name, base) = (partition.name.clone(), job.base());
+    let (mended, failed) = match done {
+        Ok(mended) => (Some(mended), None),
+        Err(e) => (None, Some(e)),
+    };
+    let void = partition.with_log(|log| log.complete_mend(job, mended));
+    match failed {
+        None if void.is_none() => tracing::info!(
+            topic = %name.topic, partition = %name,
+            "rebuilt the indexes of segment {base}"
+        ),
+        None => {}
+        Some(e) if e.kind() == io::ErrorKind::InvalidData => {
+            tracing::error!(
                 topic = %name.topic, partition = %name, error = %e,
-                "cannot remove the indexes of a deleted segment; the next start removes them"
+                "cannot rebuild the indexes of segment {base}; check the log with `corelog verify`"
             );
         }
-        true
+        Some(e) if e.kind() == io::ErrorKind::NotFound => {}
+        Some(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {
+            tracing::warn!(
+                topic = %name.topic, partition = %name, error = %e,
+                "cannot write the rebuilt indexes of segment {base}"
+            );
+        }
+        Some(e) => shard.disk_failed(&partition, &e),
     }
+    if let Some(job) = void
+        && let Err(e) = runtime::blocking(move || job.remove()).await
+    {
+        tracing::debug!(
+            topic = %name.topic, partition = %name, error = %e,
+            "cannot remove the indexes of a deleted segment; the next start removes them"
+        );
+    }
+    true
 }

@@ -11,29 +11,30 @@ pub(super) mod open_files;
 pub(super) mod retention;
 mod token_expiry;
 
-use crate::partition::Partition;
-use corelog_base::TopicIdPartition;
-use corelog_base::local::Event;
-use std::cell::{Cell, RefCell};
-use std::collections::HashSet;
-use std::rc::Rc;
+pub use backup::stage_backup;
+pub use disk_full::{hold_reserves, release_reserves};
+pub use flush::flush_dirty;
+pub use housekeeping::expire_producers;
+pub use index_repair::repair_damaged_indexes;
+pub use open_files::files_are_scarce;
+pub use retention::enforce_retention;
+pub use token_expiry::sweep_delegation_tokens;
 
-/// The state of it on one core.
+use corelog_base::local::Event;
+
+/// The parts of it on one core.
 #[derive(Default)]
-pub(super) struct Maintenance {
-    /// Partitions that accepted something which is not written yet.
-    pub(super) dirty: RefCell<Vec<Rc<Partition>>>,
-    pub(super) dirty_event: Event,
-    /// Partitions whose writes wait until a backup has captured all logs.
-    paused_for_backup: RefCell<Vec<Rc<Partition>>>,
-    /// Partitions in which producers may be waiting.
-    swept: RefCell<Vec<TopicIdPartition>>,
-    pub(super) checkpointing: Cell<bool>,
-    pub(super) open_files: open_files::OpenFiles,
-    pub(super) cleaner: cleaner::Cleaner,
+pub struct Maintenance {
+    pub(super) flusher: flush::Flusher,
+    /// Writes the checkpoint files.
+    pub checkpoints: housekeeping::Checkpoints,
+    /// Keeps the logs within the budget for open files.
+    pub open_files: open_files::OpenFiles,
+    /// Compacts logs.
+    pub cleaner: cleaner::Cleaner,
+    pub(super) full_disks: disk_full::FullDisks,
     pub(super) metadata_snapshots: metadata_snapshots::MetadataSnapshots,
+    backup: backup::Backup,
     /// Wakes throttled work on logs, whose end a removal waits for.
     pub(super) replicas_removed: Event,
-    /// Of the offline partitions those for whose logs there was no space.
-    pub(super) without_space: RefCell<HashSet<TopicIdPartition>>,
 }

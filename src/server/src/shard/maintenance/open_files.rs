@@ -2,7 +2,7 @@
 //! closes those that were not used lately (the clock algorithm). A log opens its files again when it needs them.
 
 use crate::partition::Partition;
-use crate::shard::Shard;
+use crate::shard::{Shard, SharedServices};
 use corelog_base::local::Event;
 use corelog_ring::file;
 use std::cell::{Cell, RefCell};
@@ -24,7 +24,7 @@ pub fn budget(nofile: u64, shards: usize) -> usize {
 
 /// What one core's logs hold open.
 #[derive(Default)]
-pub(in crate::shard) struct OpenFiles {
+pub struct OpenFiles {
     /// The partitions that hold files, in the order in which the clock's hand comes to them. Each is in it once, so it
     /// never has more entries than the core has partitions, and those that were closed meanwhile.
     holders: RefCell<VecDeque<Weak<Partition>>>,
@@ -66,43 +66,39 @@ impl OpenFiles {
             }
         }
     }
-}
 
-impl Shard {
     /// `partition` may have opened files: they count, and idle ones are closed where there are too many.
-    pub fn holds_files(&self, partition: &Rc<Partition>) {
+    pub fn track(&self, shared: &SharedServices, partition: &Rc<Partition>) {
         if partition.with_log(|log| log.holds_files()) {
-            self.maintenance.open_files.add(partition);
+            self.add(partition);
         }
-        let max = self.shared.open_files_max;
+        let max = shared.open_files_max;
         if file::open_count() > max {
             // Not for the next one alone: an eighth at a time, so that the hand rests in between.
-            self.maintenance.open_files.close_idle(|| file::open_count() <= max - max / 8);
+            self.close_idle(|| file::open_count() <= max - max / 8);
         }
     }
 
-    /// Waits until there is a descriptor for one more write, which then counts until [`Self::write_ended`]. When
+    /// Waits until there is a descriptor for one more write, which then counts until [`Self::end_write`]. When
     /// thousands of partitions are written in one turn, most of them have their files to open first.
-    pub(in crate::shard) async fn write_begins(&self) {
-        let files = &self.maintenance.open_files;
-        while files.writing.get() >= writes_max(self.shared.open_files_max, file::open_count(), self.shard_count()) {
-            files.write_ended.listen().await;
+    pub(in crate::shard) async fn begin_write(&self, shard: &Shard) {
+        while self.writing.get() >= writes_max(shard.shared.open_files_max, file::open_count(), shard.shard_count()) {
+            self.write_ended.listen().await;
         }
-        files.writing.set(files.writing.get() + 1);
+        self.writing.set(self.writing.get() + 1);
     }
 
-    /// A write that began with [`Self::write_begins`] has ended.
-    pub(in crate::shard) fn write_ended(&self) {
-        let files = &self.maintenance.open_files;
-        files.writing.set(files.writing.get() - 1);
-        files.write_ended.notify();
+    /// A write that began with [`Self::begin_write`] has ended.
+    pub(in crate::shard) fn end_write(&self) {
+        self.writing.set(self.writing.get() - 1);
+        self.write_ended.notify();
     }
+}
 
-    /// True while closing idle files is not enough: they are held by what is under way.
-    pub fn files_are_scarce(&self) -> bool {
-        let max = self.shared.open_files_max;
-        file::open_count() > scarce_from(max)
-    }
+/// True while closing idle files is not enough: they are held by what is under way.
+pub fn files_are_scarce(shared: &SharedServices) -> bool {
+    let max = shared.open_files_max;
+    file::open_count() > scarce_from(max)
 }
 
 /// Above the budget by this much, what is under way has to end before more begins.

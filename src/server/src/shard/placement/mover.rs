@@ -8,6 +8,7 @@
 
 use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
+use crate::shard::maintenance::housekeeping::set_checkpoint;
 use crate::shard::placement::move_limits::MoveLimits;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::Event;
@@ -136,12 +137,12 @@ impl Shard {
         if !self.acquire_move_slot(&one).await {
             return self.finish_move(id, &partition, &one);
         }
-        while !self.pause_cleaning(id) && !self.is_stopping() {
+        while !self.maintenance.cleaner.pause(id) && !self.is_stopping() {
             runtime::sleep(CLEANER_PAUSE).await;
         }
         let mut ended = self.copy_and_swap(&partition, &one).await;
         // Before the metadata change, which may have to wait for this log's removal.
-        self.resume_cleaning(id);
+        self.maintenance.cleaner.resume(&self, id);
         if ended.is_ok() {
             ended = record_directory(&self, id, one.target).await;
         }
@@ -194,7 +195,7 @@ impl Shard {
         drop(moves);
         if let Some(partition) = partition.upgrade() {
             partition.hold_writes(false);
-            self.mark_dirty(&partition);
+            self.maintenance.flusher.mark_dirty(&partition);
         }
     }
 
@@ -334,7 +335,7 @@ impl Shard {
                 Ok(Ok(old)) => {
                     self.shared.log_dirs.set_place(&held.name, one.target);
                     held.hold_writes(false);
-                    self.mark_dirty(&held);
+                    self.maintenance.flusher.mark_dirty(&held);
                     return Ok(Some(old));
                 }
                 Ok(Err(log)) => *copy = Some(log),
@@ -345,7 +346,7 @@ impl Shard {
         }
         let partition = partition.upgrade().ok_or(Ended::ShardStopped)?;
         partition.hold_writes(false);
-        self.mark_dirty(&partition);
+        self.maintenance.flusher.mark_dirty(&partition);
         Ok(None)
     }
 
@@ -354,7 +355,7 @@ impl Shard {
         let delay = old.config().file_delete_delay_ms.max(0).unsigned_abs();
         if let Some(partition) = partition.upgrade() {
             partition.clone().flush_written(|| {}).await.map_err(Ended::Target)?;
-            self.set_checkpoint(&partition);
+            set_checkpoint(&self.shared, &partition);
         }
         let dirs = self.shared.log_dirs.clone();
         let target = one.target;

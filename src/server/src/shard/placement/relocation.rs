@@ -11,6 +11,8 @@ use super::locations::Moving;
 use super::planner::TopicMove;
 use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
 use crate::shard::failure::dir_of;
+use crate::shard::maintenance::cleaner::wake_cleaner;
+use crate::shard::maintenance::flush::plan_flush_at;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::{Sender, join_all};
 use corelog_base::topic::is_internal;
@@ -55,7 +57,7 @@ impl<'a> Pins<'a> {
         let (shard, id) = (self.shard, &partition.id);
         let is_alive = |broker| shard.borrow_image().broker(broker).is_some_and(|it| !it.fenced);
         self.is_permanent(partition)
-            || shard.is_cleaning_paused(id)
+            || shard.maintenance.cleaner.is_paused(id)
             || shard.move_of(id).is_some()
             || shard.replication.suspect_logs.contains(id)
             || shard.shared.replica_faults.get(id).is_some()
@@ -215,7 +217,8 @@ fn take_if_unused(shard: &Shard, id: TopicIdPartition) -> Option<Partition> {
 /// The wait begins when the job arrives, so before the new core can take metadata that ends the leader epoch.
 fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, producer: Sender<AckResult>) {
     let result = shard.call(to, move |owner| {
-        let partition = owner.partition(&id).inspect(|partition| owner.sweep_acks(partition));
+        let partition =
+            owner.partition(&id).inspect(|partition| owner.maintenance.flusher.sweep_acks(&owner, partition));
         let waiting = partition.map(|it| it.resume_ack(ack)).ok_or_else(|| owner.why_absent(&id));
         async move {
             let Some(result) = waiting? else { return Ok(()) };
@@ -238,11 +241,11 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
             shard.replication.adopt(shard, &partition);
         }
         shard.stats.partitions_moved.update(|n| n + 1);
-        shard.holds_files(&partition);
-        flush_at.into_iter().for_each(|due| shard.flush_at(&partition, due));
-        shard.flush_as_asked(&partition);
+        shard.maintenance.open_files.track(&shard.shared, &partition);
+        flush_at.into_iter().for_each(|due| plan_flush_at(shard, &partition, due));
+        shard.maintenance.flusher.flush_as_asked(shard, &partition);
         if partition.with_log(|log| log.config().compact) {
-            shard.wake_cleaner();
+            wake_cleaner(shard);
         }
         if partition.with_log(|log| log.health().has_failed()) {
             failed_dirs.extend(dir_of(&partition));

@@ -71,11 +71,11 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
     let (shard, partition, error) = (shard.clone(), partition.clone(), io::Error::new(error.kind(), error.to_string()));
     runtime::spawn(async move {
         // Whoever opens or removes the log next waits for this pause to end.
-        while !shard.pause_cleaning(id) {
+        while !shard.maintenance.cleaner.pause(id) {
             runtime::sleep(removal::POLL_INTERVAL).await;
         }
         removal::until_unused(partition).await;
-        shard.resume_cleaning(id);
+        shard.maintenance.cleaner.resume(&shard, id);
         let path = dir.clone();
         if !matches!(runtime::blocking(move || state_of(&path)).await, Ok(DirState::Formatted)) {
             shard.dir_failed(&dir, &name.to_string(), &error);

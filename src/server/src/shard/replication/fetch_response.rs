@@ -65,8 +65,8 @@ impl Shard {
                 if appended > 0 {
                     bytes += appended;
                     self.placement.meter.record(&partition, appended);
-                    self.write_begins().await;
-                    self.write(partition.clone()).await;
+                    self.maintenance.open_files.begin_write(self).await;
+                    self.maintenance.flusher.write(self, partition.clone()).await;
                     writing.extend(partition.fetch_position().is_none().then_some(id));
                 }
             }

@@ -6,6 +6,8 @@
 use super::may_join_isr;
 use super::throttles::Side;
 use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
+use crate::shard::maintenance::index_repair::repair_damaged_indexes;
+use crate::shard::maintenance::open_files::files_are_scarce;
 use crate::shard::placement::locations::Owners;
 use crate::shard::{Shard, ShardIndex, prefetch_partitions};
 use corelog_base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
@@ -246,7 +248,7 @@ impl Shard {
                 self.absent_for_follower(&entry.id)
             };
             if !fetched.is_empty() {
-                left = if self.files_are_scarce() { 0 } else { left.saturating_sub(fetched.len()) };
+                left = if files_are_scarce(&self.shared) { 0 } else { left.saturating_sub(fetched.len()) };
                 served.push(slot);
             } else if entry.pending {
                 entries.pending.push(slot);
@@ -288,8 +290,8 @@ impl Shard {
         if fetched.records.is_some() {
             self.record_replicated(Side::Leader, &entry.id, fetched.len() as usize);
             self.placement.meter.record(partition, fetched.len() as usize);
-            self.holds_files(partition);
-            self.repair_damaged_indexes(partition);
+            self.maintenance.open_files.track(&self.shared, partition);
+            repair_damaged_indexes(self, partition);
         }
         let is_complete = offset == partition.written_offset() && offset.0 == fetched.high_watermark;
         entry.pending = !in_sync || !is_complete || fetched.is_urgent();

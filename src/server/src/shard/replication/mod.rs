@@ -14,6 +14,7 @@ pub use admission::has_session_expired;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
 
+use super::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use super::{CONTROLLER, Shard};
 use crate::partition::{Partition, SuspectLogs};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
@@ -174,11 +175,11 @@ impl Shard {
         let interval = self.live().replication.checkpoint_interval.max(INTERVAL_MIN);
         while !self.is_stopping() {
             for partition in self.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
-                self.set_checkpoint(partition);
+                set_checkpoint(&self.shared, partition);
             }
             // The files are shared, so one core writes for all.
             if self.index == CONTROLLER {
-                self.write_checkpoints().await;
+                write_checkpoints(&self).await;
             }
             runtime::sleep(interval).await;
         }

@@ -2,6 +2,7 @@
 
 use crate::partition::{LeaderOffsets, Partition};
 use crate::shard::Shard;
+use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use bytes::Bytes;
 use corelog_log::Truncation;
 use corelog_ring::runtime;
@@ -29,7 +30,7 @@ impl Shard {
             // Where this fails, the next fetch is out of range and starts over.
             if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok())
             {
-                shard.mark_dirty(&partition);
+                shard.maintenance.flusher.mark_dirty(&partition);
             }
             if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
                 shard.apply_registration(&partition, registration);
@@ -50,13 +51,13 @@ impl Shard {
 
     async fn truncate(&self, partition: &Rc<Partition>, truncation: Truncation) -> io::Result<()> {
         partition.truncate(truncation).await?;
-        self.holds_files(partition);
+        self.maintenance.open_files.track(&self.shared, partition);
         // Before the next append: the old checkpoints would call new records flushed, committed and compacted.
-        self.set_checkpoint(partition);
+        set_checkpoint(&self.shared, partition);
         if let Some(dir) = self.shared.log_dirs.of_partition(&partition.name) {
             dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
         }
-        self.write_checkpoints().await;
+        write_checkpoints(self).await;
         Ok(())
     }
 }

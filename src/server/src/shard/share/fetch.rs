@@ -182,7 +182,7 @@ impl Shard {
         let unknown = LeaderEpoch::UNKNOWN;
         let ask = ReadAsk { offset, max_bytes, current_leader_epoch: unknown, last_fetched_epoch: unknown, reader };
         let fetched = partition.read(ask, true).await;
-        self.holds_files(partition);
+        self.maintenance.open_files.track(&self.shared, partition);
         fetched
     }
 

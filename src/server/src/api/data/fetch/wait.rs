@@ -8,6 +8,7 @@ use crate::api::pace::Pace;
 use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
+use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
 use corelog_base::local::join_all;
@@ -158,9 +159,9 @@ async fn read_here(
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.placement.meter.record(&partition, fetched.len() as usize);
-        shard.holds_files(&partition);
-        shard.repair_damaged_indexes(&partition);
-        if shard.files_are_scarce() {
+        shard.maintenance.open_files.track(&shard.shared, &partition);
+        repair_damaged_indexes(shard, &partition);
+        if files_are_scarce(&shard.shared) {
             // Ranges hold their files until they are sent: what comes behind waits for the client's next fetch.
             left = 0;
         }
