@@ -9,6 +9,7 @@ use corelog_metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
 use corelog_metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
 use corelog_ring::{clock, runtime};
 use corelog_server::shard::maintenance::sweep_delegation_tokens;
+use corelog_server::shard::placement::cordon_at_start;
 use corelog_server::shard::{Ending, Shard, SharedServices, change_metadata};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     shard.metadata_writer.publish(shard, image, delta).await;
     let Some(registered) = register(shard).await else { return Ok(()) };
     registered.map_err(|error| Failure(format!("this broker cannot be registered in the metadata log: {error}")))?;
-    shard.cordon_at_start();
+    cordon_at_start(shard);
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
     runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();

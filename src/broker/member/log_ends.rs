@@ -88,10 +88,10 @@ fn id_of(question: &WantedLogEnd) -> TopicIdPartition {
 
 async fn ask_cores(shard: &Rc<Shard>, questions: Vec<WantedLogEnd>) -> Vec<ReplicaLogEnd> {
     // A partition between two cores would be reported as having no log.
-    let _held = shard.locations().hold().await;
+    let _held = shard.placement.locations.hold().await;
     let mut by_core: BTreeMap<usize, Vec<WantedLogEnd>> = BTreeMap::new();
     for question in questions {
-        by_core.entry(shard.owner_of(&id_of(&question)).0).or_default().push(question);
+        by_core.entry(shard.placement.owner_of(&id_of(&question)).0).or_default().push(question);
     }
     let calls = by_core.into_iter().map(|(core, questions)| {
         shard.call(ShardIndex(core), move |shard| async move {

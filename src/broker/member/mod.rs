@@ -26,6 +26,7 @@ use corelog_metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
 use corelog_ring::runtime::{self, Task};
 use corelog_ring::{clock, errno};
 use corelog_server::shard::cluster::membership::{BrokerState, MembershipFacts};
+use corelog_server::shard::placement::cordon_at_start;
 use corelog_server::shard::{Ending, Shard, ShardIndex, repair};
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};
@@ -136,7 +137,7 @@ impl Member {
         if !startup::open_logs(shard, &image).await {
             return Ok(());
         }
-        shard.cordon_at_start();
+        cordon_at_start(shard);
         self.publish(image).await;
         tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
         let mut repairs = repairs::Repairs::default();

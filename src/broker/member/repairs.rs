@@ -74,7 +74,7 @@ impl Repairs {
             let Some((repair, epoch)) = next_repair(shard, &image, id, fault) else { continue };
             let mut plan = Plan::next(planned.get(&id).copied(), repair, epoch, now);
             if plan.take_due(now) {
-                due.entry(shard.owner_of(&id)).or_default().push((id, repair));
+                due.entry(shard.placement.owner_of(&id)).or_default().push((id, repair));
             }
             self.0.insert(id, plan);
         }

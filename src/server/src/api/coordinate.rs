@@ -36,7 +36,7 @@ pub fn ask<T: TryFrom<Answer>>(
     let refused = nameless.then_some(ErrorCode::InvalidGroupId);
     let partition = partition_of::<Groups>(ctx, group);
     if let Some(id) = partition.filter(|_| is_from_member(&request)) {
-        ctx.connection.traffic.member_request(ctx.shard.index, ctx.shard.owner_of(&id));
+        ctx.connection.traffic.member_request(ctx.shard.index, ctx.shard.placement.owner_of(&id));
     }
     let asked = ask_partition::<Groups>(ctx, partition, request, refused);
     async move { T::try_from(asked.await?).map_err(|_| Close::Stopping) }
@@ -71,7 +71,7 @@ fn ask_partition<M: Hosted>(
     let asked = match (refused, partition) {
         (Some(error), _) => Err(M::refuse(&request, error)),
         (None, None) => Err(M::refuse(&request, ErrorCode::NotCoordinator)),
-        (None, Some(id)) => Ok(ctx.shard.call(ctx.shard.owner_of(&id), move |owner| {
+        (None, Some(id)) => Ok(ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| {
             let answer = owner.ask_coordinator::<M>(&id, request, now);
             async move { answer.await.ok() }
         })),

@@ -47,7 +47,7 @@ impl Traffic {
 
     fn uses_partitions<T>(&self, shard: &Shard, items: &[Item<T>]) {
         if shard.shard_count() > 1 && !items.is_empty() {
-            self.uses(shard.index, items.iter().map(|item| shard.owner_of(&item.id)));
+            self.uses(shard.index, items.iter().map(|item| shard.placement.owner_of(&item.id)));
         }
     }
 

@@ -30,7 +30,7 @@ pub struct Share<T> {
 pub fn split<T>(shard: &Shard, items: impl IntoIterator<Item = Item<T>>) -> Vec<Share<T>> {
     let mut shares: Vec<Share<T>> = Vec::new();
     for item in items {
-        let owner = shard.owner_of(&item.id);
+        let owner = shard.placement.owner_of(&item.id);
         match shares.iter_mut().find(|share| share.owner == owner) {
             Some(share) => share.items.push(item),
             None => shares.push(Share { owner, items: vec![item] }),
@@ -71,8 +71,8 @@ where
             *place = Some(answer);
         }
     };
-    shard.locations().until_settled(items.iter().map(|item| item.id)).await;
-    if items.iter().all(|item| shard.owner_of(&item.id) == shard.index) {
+    shard.placement.locations.until_settled(items.iter().map(|item| item.id)).await;
+    if items.iter().all(|item| shard.placement.owner_of(&item.id) == shard.index) {
         return work(shard.clone(), items).await.into_iter().for_each(|(slot, answer)| put(slot, answer));
     }
     // All at once: the owners' ordered steps happen in the order of the requests, not of the answers.

@@ -27,7 +27,7 @@ impl Shard {
         let resettled = self.take_settings(&image, delta).await;
         let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
         // By id first: all cores would contend for the reference counts of names and registrations.
-        for id in delta.changed_partition_ids().filter(|id| self.owner_of(id) == self.index) {
+        for id in delta.changed_partition_ids().filter(|id| self.placement.owner_of(id) == self.index) {
             let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else {
                 continue;
             };

@@ -1,5 +1,6 @@
 //! The effective broker, topic and log configurations.
 
+use super::placement::cordon::cordon_log_dirs;
 use super::security::certificates::configure_tls;
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
@@ -33,7 +34,7 @@ impl Shard {
             self.limit_connections().await;
         }
         if before.log_dirs.cordoned != self.live().log_dirs.cordoned {
-            self.cordon();
+            cordon_log_dirs(self);
         }
         true
     }

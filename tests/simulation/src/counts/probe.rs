@@ -57,7 +57,8 @@ impl Probe {
     /// How many cores own a partition of the topic.
     pub fn cores_in_use(&self) -> usize {
         let id = |partition| TopicIdPartition { topic_id: self.topic_id, partition };
-        BTreeSet::from_iter((0..PARTITIONS as i32).map(|partition| self.shards[0].owner_of(&id(partition)))).len()
+        BTreeSet::from_iter((0..PARTITIONS as i32).map(|partition| self.shards[0].placement.owner_of(&id(partition))))
+            .len()
     }
 
     pub fn cores_with_connections(&self) -> usize {

@@ -59,7 +59,7 @@ impl Survey {
         let (ids, requests) = caller.console.compute(plan).await;
         let remote = requests.iter().map(|(leader, requests)| Box::pin(ask_leader(caller, *leader, requests)));
         let remote = join_all(remote.collect()).await;
-        let held = shard.locations().hold().await;
+        let held = shard.placement.locations.hold().await;
         let local = (0..shard.shard_count()).map(|core| {
             let ids = ids.clone();
             shard.call(ShardIndex(core), move |shard| ask_core(shard, ids))

@@ -231,7 +231,7 @@ pub(super) async fn append(
     mut outcomes: Vec<Option<AppendOutcome>>,
 ) -> Vec<AppendOutcome> {
     ctx.connection.traffic.produces(&ctx.shard, &items);
-    if ctx.shard.locations().is_any_moving(items.iter().map(|item| item.id)) {
+    if ctx.shard.placement.locations.is_any_moving(items.iter().map(|item| item.id)) {
         // The router waits for the move, and later requests must not overtake this one.
         ctx.connection.holds_up.set(true);
     }

@@ -152,8 +152,8 @@ fn lag(summary: Summary, end: Option<i64>) -> i64 {
 }
 
 async fn local_end(ctx: &RequestContext, id: TopicIdPartition) -> Option<i64> {
-    ctx.shard.locations().until_settled([id].into_iter()).await;
-    let end = ctx.shard.call(ctx.shard.owner_of(&id), move |owner| async move {
+    ctx.shard.placement.locations.until_settled([id].into_iter()).await;
+    let end = ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| async move {
         let partition: Rc<_> = owner.partition(&id)?;
         let ask = OffsetAsk { timestamp: LATEST, current_leader_epoch: LeaderEpoch::UNKNOWN, reader: Reader::Consumer };
         let answer = partition.list_offset(ask).await;

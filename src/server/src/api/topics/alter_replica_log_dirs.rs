@@ -6,6 +6,7 @@ use crate::api::by_topic::merge_topics;
 use crate::api::reply::Close;
 use crate::router::{self, Item};
 use crate::shard::Shard;
+use crate::shard::placement::is_cordoned;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_log::names;
 use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
@@ -63,7 +64,7 @@ fn target(shard: &Shard, path: &Path) -> Result<usize, ErrorCode> {
     let configured = shard.shared.config.log_dirs.iter().any(|dir| corelog_ring::fs::absolute(dir) == path);
     let found = shard.shared.log_dirs.number_of(path);
     let at = found.ok_or(if configured { ErrorCode::KafkaStorageError } else { ErrorCode::LogDirNotFound })?;
-    let cordoned = shard.shared.log_dirs.dirs().get(at).is_some_and(|dir| shard.is_cordoned(dir.path()));
+    let cordoned = shard.shared.log_dirs.dirs().get(at).is_some_and(|dir| is_cordoned(&shard.live(), dir.path()));
     if cordoned { Err(ErrorCode::InvalidReplicaAssignment) } else { Ok(at) }
 }
 
@@ -75,6 +76,8 @@ fn is_too_long(topic: &str, partition: i32) -> bool {
 }
 
 async fn move_here(shard: Rc<Shard>, items: Vec<Item<usize>>) -> Vec<(usize, ErrorCode)> {
-    let moved = |item: Item<usize>| (item.slot, shard.move_log(item.id, item.ask).err().unwrap_or(ErrorCode::None));
+    let moved = |item: Item<usize>| {
+        (item.slot, shard.placement.mover.start(&shard, item.id, item.ask).err().unwrap_or(ErrorCode::None))
+    };
     items.into_iter().map(moved).collect()
 }

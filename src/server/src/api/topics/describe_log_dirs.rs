@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::placement::{is_cordoned, logs_in_dirs};
 use crate::shard::{LogInDir, ShardIndex};
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;
@@ -28,9 +29,9 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         let of_topic = wanted.get_or_insert_default().entry(topic.topic.to_string()).or_default();
         of_topic.extend(&topic.partitions);
     }
-    let held = shard.locations().hold().await;
+    let held = shard.placement.locations.hold().await;
     let cores = (0..shard.shard_count()).map(ShardIndex);
-    let asked = cores.map(|core| shard.call(core, |owner| async move { owner.logs_in_dirs() }));
+    let asked = cores.map(|core| shard.call(core, |owner| async move { logs_in_dirs(&owner) }));
     let logs: Vec<LogInDir> = join_all(asked.collect()).await.into_iter().flatten().flatten().collect();
     drop(held);
     let dirs = &shard.shared.log_dirs;
@@ -41,7 +42,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         let online = dirs.dirs().iter().any(|dir| dir.path() == path && !dir.health().has_failed());
         let described = match online {
             true => space_of(path).await.map(|space| DescribeLogDirsResult {
-                is_cordoned: knows_cordons && shard.is_cordoned(path),
+                is_cordoned: knows_cordons && is_cordoned(&shard.live(), path),
                 ..described(path, space, &logs, &wanted)
             }),
             false => Err(io::Error::other("the log directory is offline")),

@@ -94,9 +94,9 @@ async fn make_sure(
     }
     let who = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let raises_epochs = kind == AddKind::Implicit;
-    let begun = ctx
-        .shard
-        .call(ctx.shard.owner_of(&id), move |owner| async move { owner.begin_verification(&id, who, raises_epochs) });
+    let begun = ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| async move {
+        owner.begin_verification(&id, who, raises_epochs)
+    });
     let guard = match begun.await.map_err(|_| Close::Stopping)? {
         Ok(None) => return Ok(Ok(Verification::Given(None))),
         Ok(Some(guard)) => guard,

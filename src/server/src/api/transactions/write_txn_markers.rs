@@ -20,7 +20,7 @@ use std::collections::HashMap;
 pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Result<WriteTxnMarkersResponse, Close> {
     let image = ctx.shard.image();
     let ends: Vec<_> = request.markers.iter().map(|marker| (end_of(marker), known(&image, marker))).collect();
-    ctx.shard.locations().until_settled(ends.iter().flat_map(|(_, known)| known).map(|(_, id)| *id)).await;
+    ctx.shard.placement.locations.until_settled(ends.iter().flat_map(|(_, known)| known).map(|(_, id)| *id)).await;
     let asked: Vec<_> =
         ends.into_iter().map(|(end, known)| Box::pin(ctx.shard.end_transaction_in(end, known))).collect();
     // All at once: each core has its part before any has answered.

@@ -47,7 +47,7 @@ impl Shard {
             return self.call_broker(coordinator, add).await.map_err(|_| ErrorCode::NetworkException);
         }
         let ask = move |owner: Rc<Shard>| owner.ask_coordinator::<Transactions>(&id, Request::Add(add), owner.now());
-        match self.call(self.owner_of(&id), ask).await {
+        match self.call(self.placement.owner_of(&id), ask).await {
             Ok(Ok(Answer::Added(errors))) => Ok(errors),
             _ => Err(ErrorCode::NotCoordinator),
         }

@@ -111,7 +111,7 @@ impl Shard {
             raised: bumps_epochs(work.version),
         };
         let sent = self.send_markers(work, remote);
-        self.locations().until_settled(asked.iter().map(|(_, id)| *id)).await;
+        self.placement.locations.until_settled(asked.iter().map(|(_, id)| *id)).await;
         results.extend(self.end_transaction_in(end, asked).await);
         results.extend(sent.await);
         results
@@ -126,7 +126,7 @@ impl Shard {
     ) -> impl Future<Output = Vec<(T, ErrorCode)>> + use<T> {
         let mut shares: BTreeMap<ShardIndex, Vec<(T, TopicIdPartition)>> = BTreeMap::new();
         for (slot, id) in partitions {
-            shares.entry(self.owner_of(&id)).or_default().push((slot, id));
+            shares.entry(self.placement.owner_of(&id)).or_default().push((slot, id));
         }
         let calls = shares.into_iter().map(|(owner, share)| {
             self.call(owner, move |shard| async move {

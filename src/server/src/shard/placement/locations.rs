@@ -1,5 +1,6 @@
 //! Which core owns a partition, and which partitions are moving.
 
+use super::Placement;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::Event;
 use corelog_base::{IdMap, TopicIdPartition, Uuid};
@@ -136,24 +137,19 @@ impl PartitionLocations {
     }
 }
 
-impl Shard {
-    /// Where partitions are.
-    pub fn locations(&self) -> &PartitionLocations {
-        &self.placement.locations
-    }
-
+impl Placement {
     /// The core that owns `partition`. Unless it is of an internal topic, wait [until it is settled] before calling that core.
     ///
     /// [until it is settled]: PartitionLocations::until_settled
     pub fn owner_of(&self, partition: &TopicIdPartition) -> ShardIndex {
-        self.placement.locations.owners.borrow().of(partition)
+        self.locations.owners.borrow().of(partition)
     }
 
     /// For a partition that is not open here: true if a move is the reason.
-    pub fn has_moved_away(&self, partition: &TopicIdPartition) -> bool {
+    pub fn has_moved_away(&self, shard: &Shard, partition: &TopicIdPartition) -> bool {
         let is_elsewhere =
-            self.locations().is_any_moving([*partition].into_iter()) || self.owner_of(partition) != self.index;
-        is_elsewhere && self.borrow_image().partition(partition).is_some()
+            self.locations.is_any_moving([*partition].into_iter()) || self.owner_of(partition) != shard.index;
+        is_elsewhere && shard.borrow_image().partition(partition).is_some()
     }
 }
 

@@ -11,11 +11,15 @@ pub(super) mod mover;
 mod planner;
 pub mod relocation;
 
+pub use cordon::{cordon_at_start, is_cordoned};
+pub use log_dirs::logs_in_dirs;
+
 /// One core's part.
 pub struct Placement {
     /// Moves of logs between directories.
-    pub(super) mover: mover::Mover,
-    locations: locations::PartitionLocations,
+    pub mover: mover::Mover,
+    /// Which core owns a partition.
+    pub locations: locations::PartitionLocations,
     /// Counts the traffic of this core's partitions.
     pub meter: load_meter::LoadMeter,
     balancer: balancer::Balancer,

@@ -10,14 +10,14 @@ use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
 use crate::shard::maintenance::housekeeping::set_checkpoint;
 use crate::shard::placement::move_limits::MoveLimits;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, SharedServices};
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::controller::assign_directory;
 use corelog_log::close::delete_dir;
 use corelog_log::future::FutureOf;
 use corelog_log::{Log, Read, ReadError, WriteError};
-use corelog_ring::{errno, runtime};
+use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -68,10 +68,10 @@ enum Ended {
     Target(io::Error),
 }
 
-impl Shard {
+impl Mover {
     /// The move of a partition that is under way.
     pub fn move_of(&self, id: &TopicIdPartition) -> Option<Rc<Move>> {
-        self.placement.mover.moves.borrow().get(id).cloned()
+        self.moves.borrow().get(id).cloned()
     }
 
     /// Begins to move the log of a partition of this core to the directory with the number `target`; a move to another
@@ -79,16 +79,16 @@ impl Shard {
     ///
     /// # Errors
     /// As `ReplicaManager.alterReplicaLogDirs`: 56 when a directory is offline, 9 when the partition is not here.
-    pub fn move_log(self: &Rc<Self>, id: TopicIdPartition, target: usize) -> Result<(), ErrorCode> {
-        let dirs = &self.shared.log_dirs;
-        let Some(partition) = self.partition(&id) else {
-            let offline = self.why_absent(&id) == ErrorCode::KafkaStorageError;
+    pub fn start(&self, shard: &Rc<Shard>, id: TopicIdPartition, target: usize) -> Result<(), ErrorCode> {
+        let dirs = &shard.shared.log_dirs;
+        let Some(partition) = shard.partition(&id) else {
+            let offline = shard.why_absent(&id) == ErrorCode::KafkaStorageError;
             return Err(if offline { ErrorCode::KafkaStorageError } else { ErrorCode::ReplicaNotAvailable });
         };
         if self.move_of(&id).is_some_and(|running| running.target == target) {
             return Ok(());
         }
-        self.cancel_move(&id);
+        self.cancel(&id);
         if dirs.number_of_partition(&partition.name) == Some(target) {
             return Ok(());
         }
@@ -102,28 +102,28 @@ impl Shard {
             copied: Cell::new(0),
             cancelled: Cell::new(false),
         });
-        self.placement.mover.moves.borrow_mut().insert(id, one.clone());
+        self.moves.borrow_mut().insert(id, one.clone());
         let partition = Rc::downgrade(&partition);
-        runtime::spawn_background(self.clone().run_move(id, partition, one)).detach();
+        runtime::spawn_background(run_move(shard.clone(), id, partition, one)).detach();
         Ok(())
     }
 
     /// Gives up a partition's move, if there is one, and returns its target.
-    pub(in crate::shard) fn cancel_move(&self, id: &TopicIdPartition) -> Option<usize> {
-        let running = self.placement.mover.moves.borrow_mut().remove(id)?;
+    pub(in crate::shard) fn cancel(&self, id: &TopicIdPartition) -> Option<usize> {
+        let running = self.moves.borrow_mut().remove(id)?;
         running.cancelled.set(true);
         Some(running.target)
     }
 
     /// Goes on with the moves that the last end of the process cut off.
-    pub fn resume_moves(self: &Rc<Self>) {
-        for (name, target) in self.shared.log_dirs.unfinished_moves() {
-            let image = self.image();
+    pub fn resume(&self, shard: &Rc<Shard>) {
+        for (name, target) in shard.shared.log_dirs.unfinished_moves() {
+            let image = shard.image();
             let Some(topic) = image.topic_by_name(&name.topic) else { continue };
             let id = TopicIdPartition { topic_id: topic.id, partition: name.partition };
-            if self.owner_of(&id) == self.index && self.partition(&id).is_some() {
+            if shard.placement.owner_of(&id) == shard.index && shard.partition(&id).is_some() {
                 tracing::info!(topic = %name.topic, partition = %name, "resuming the move to another log dir");
-                if let Err(e) = self.move_log(id, target) {
+                if let Err(e) = self.start(shard, id, target) {
                     tracing::warn!(
                         topic = %name.topic, partition = %name, error = %e,
                         "cannot resume the move to another log dir"
@@ -133,79 +133,41 @@ impl Shard {
         }
     }
 
-    async fn run_move(self: Rc<Self>, id: TopicIdPartition, partition: Weak<Partition>, one: Rc<Move>) {
-        if !self.acquire_move_slot(&one).await {
-            return self.finish_move(id, &partition, &one);
-        }
-        while !self.maintenance.cleaner.pause(id) && !self.is_stopping() {
-            runtime::sleep(CLEANER_PAUSE).await;
-        }
-        let mut ended = self.copy_and_swap(&partition, &one).await;
-        // Before the metadata change, which may have to wait for this log's removal.
-        self.maintenance.cleaner.resume(&self, id);
-        if ended.is_ok() {
-            ended = record_directory(&self, id, one.target).await;
-        }
-        self.release_move_slot();
-        self.finish_move(id, &partition, &one);
-        let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
-        match ended {
-            Ok(()) => tracing::info!(partition = %name, "the partition was moved to another log dir"),
-            Err(Ended::ShardStopped | Ended::Cancelled) => {}
-            Err(Ended::Failed(why)) => tracing::error!(
-                partition = %name, error = %why,
-                "the partition cannot be moved to another log dir"
-            ),
-            Err(Ended::Target(e)) => match self.shared.log_dirs.dirs().get(one.target) {
-                Some(dir) => self.dir_failed(dir.path(), &format!("moving {name}"), &e),
-                None => tracing::error!(
-                    partition = %name, error = %e,
-                    "the partition cannot be moved to another log dir"
-                ),
-            },
-        }
-    }
-
     /// Waits until fewer moves run than may. False: it is not to run any more.
-    async fn acquire_move_slot(&self, one: &Move) -> bool {
+    async fn acquire_slot(&self, shard: &Shard, one: &Move) -> bool {
         loop {
-            let freed = self.placement.mover.freed.listen();
-            if one.cancelled.get() || self.is_stopping() {
+            let freed = self.freed.listen();
+            if one.cancelled.get() || shard.is_stopping() {
                 return false;
             }
-            if self.shared.moves.begin(self.live().log_dirs.moves_max) {
+            if shard.shared.moves.begin(shard.live().log_dirs.moves_max) {
                 return true;
             }
-            or(freed, self.until_stopping()).await;
+            or(freed, shard.until_stopping()).await;
         }
     }
 
-    fn release_move_slot(&self) {
-        self.shared.moves.end();
-        for core in (0..self.shard_count()).map(ShardIndex) {
-            self.post(core, |shard| shard.placement.mover.freed.notify());
-        }
-    }
-
-    fn finish_move(self: &Rc<Self>, id: TopicIdPartition, partition: &Weak<Partition>, one: &Rc<Move>) {
-        let mut moves = self.placement.mover.moves.borrow_mut();
+    fn finish(&self, shard: &Rc<Shard>, id: TopicIdPartition, partition: &Weak<Partition>, one: &Rc<Move>) {
+        let mut moves = self.moves.borrow_mut();
         if moves.get(&id).is_some_and(|current| Rc::ptr_eq(current, one)) {
             moves.remove(&id);
         }
         drop(moves);
         if let Some(partition) = partition.upgrade() {
             partition.hold_writes(false);
-            self.maintenance.flusher.mark_dirty(&partition);
+            shard.maintenance.flusher.mark_dirty(&partition);
         }
     }
+}
 
-    async fn copy_and_swap(self: &Rc<Self>, partition: &Weak<Partition>, one: &Move) -> Result<(), Ended> {
-        let mut copy = self.open_copy(partition, one).await?;
+impl Move {
+    async fn copy_and_swap(&self, shard: &Rc<Shard>, partition: &Weak<Partition>) -> Result<(), Ended> {
+        let mut copy = self.open_copy(&shard.shared, partition).await?;
         let mut promoted = false;
         let outcome = async {
-            while self.copy_throttled(partition, one, &mut copy).await? > NEARLY {}
+            while self.copy_throttled(shard, partition, &mut copy).await? > NEARLY {}
             flush(&mut copy).await?;
-            let dirs = self.shared.log_dirs.clone();
+            let dirs = shard.shared.log_dirs.clone();
             let mut log = copy.take().ok_or(Ended::ShardStopped)?;
             let (log, renamed) = runtime::blocking(move || {
                 let renamed = dirs.promote(&mut log);
@@ -216,24 +178,24 @@ impl Shard {
             renamed.map_err(Ended::Target)?;
             promoted = true;
             loop {
-                while self.copy_throttled(partition, one, &mut copy).await? > 0 {}
-                if let Some(old) = self.swap_held(partition, one, &mut copy).await? {
+                while self.copy_throttled(shard, partition, &mut copy).await? > 0 {}
+                if let Some(old) = self.swap_held(shard, partition, &mut copy).await? {
                     return Ok(old);
                 }
             }
         }
         .await;
         match outcome {
-            Ok(old) => self.retire(partition, one, old).await,
+            Ok(old) => self.retire(&shard.shared, partition, old).await,
             Err(ended) => {
-                self.give_up(copy, promoted, matches!(ended, Ended::ShardStopped)).await;
+                give_up(shard, copy, promoted, matches!(ended, Ended::ShardStopped)).await;
                 Err(ended)
             }
         }
     }
 
-    async fn open_copy(&self, partition: &Weak<Partition>, one: &Move) -> Result<Option<Log>, Ended> {
-        let (dirs, now, target) = (self.shared.log_dirs.clone(), self.now(), one.target);
+    async fn open_copy(&self, shared: &SharedServices, partition: &Weak<Partition>) -> Result<Option<Log>, Ended> {
+        let (dirs, now, target) = (shared.log_dirs.clone(), clock::now(), self.target);
         let of = partition.upgrade().ok_or(Ended::ShardStopped)?;
         let of = of.with_log(|log| FutureOf {
             name: log.partition().clone(),
@@ -250,44 +212,44 @@ impl Shard {
     /// Copies one chunk when the rate allows it. How many offsets were left before it.
     async fn copy_throttled(
         &self,
+        shard: &Shard,
         partition: &Weak<Partition>,
-        one: &Move,
         copy: &mut Option<Log>,
     ) -> Result<i64, Ended> {
-        let rate = || self.live().log_dirs.move_bytes_per_second;
+        let rate = || shard.live().log_dirs.move_bytes_per_second;
         loop {
-            let pause = self.shared.moves.pause(rate(), self.now().mono);
+            let pause = shard.shared.moves.pause(rate(), shard.now().mono);
             if pause.is_zero() {
                 break;
             }
-            if one.cancelled.get() {
+            if self.cancelled.get() {
                 return Err(Ended::Cancelled);
             }
-            if self.is_stopping() || partition.strong_count() == 0 {
+            if shard.is_stopping() || partition.strong_count() == 0 {
                 return Err(Ended::ShardStopped);
             }
-            or(runtime::sleep(pause), or(self.until_stopping(), self.maintenance.replicas_removed.listen())).await;
+            or(runtime::sleep(pause), or(shard.until_stopping(), shard.maintenance.replicas_removed.listen())).await;
         }
-        let before = one.copied.get();
-        let left = self.copy_some(partition, one, copy, MoveLimits::chunk(rate(), CHUNK_BYTES)).await?;
-        self.shared.moves.copied(one.copied.get() - before, rate(), self.now().mono);
+        let before = self.copied.get();
+        let left = self.copy_some(shard, partition, copy, MoveLimits::chunk(rate(), CHUNK_BYTES)).await?;
+        shard.shared.moves.copied(self.copied.get() - before, rate(), shard.now().mono);
         Ok(left)
     }
 
     /// Copies one chunk of `most` bytes, one batch at least. How many offsets were left before it.
     async fn copy_some(
         &self,
+        shard: &Shard,
         partition: &Weak<Partition>,
-        one: &Move,
         copy: &mut Option<Log>,
         most: u32,
     ) -> Result<i64, Ended> {
-        if one.cancelled.get() {
+        if self.cancelled.get() {
             return Err(Ended::Cancelled);
         }
         let from = copy.as_ref().ok_or(Ended::ShardStopped)?.end_offset();
         let (read, start, end) = {
-            let partition = partition.upgrade().filter(|_| !self.is_stopping()).ok_or(Ended::ShardStopped)?;
+            let partition = partition.upgrade().filter(|_| !shard.is_stopping()).ok_or(Ended::ShardStopped)?;
             partition.with_log(|log| {
                 let end = log.written_offset();
                 (log.read(from, most, end, true), log.start_offset(), end)
@@ -306,36 +268,36 @@ impl Shard {
         let Some(range) = plan.range else { return Ok(0) };
         let read = range.file.read(range.position, range.len as usize).await;
         let bytes = read.map_err(|e| Ended::Failed(e.to_string()))?;
-        one.copied.set(one.copied.get() + bytes.len() as u64);
+        self.copied.set(self.copied.get() + bytes.len() as u64);
         let log = copy.as_mut().ok_or(Ended::ShardStopped)?;
-        log.append_as_follower(bytes, self.now())
+        log.append_as_follower(bytes, shard.now())
             .map_err(|e| Ended::Failed(format!("cannot append to the future log: {e}")))?;
         write(log).await?;
-        one.end.set(log.end_offset());
-        one.bytes.set(log.size_bytes());
+        self.end.set(log.end_offset());
+        self.bytes.set(log.size_bytes());
         runtime::yield_now().await;
         Ok(end.since(from))
     }
 
     /// Holds writes until the copy is complete, and swaps. `None`: it took too long, writes go on.
     async fn swap_held(
-        self: &Rc<Self>,
+        &self,
+        shard: &Rc<Shard>,
         partition: &Weak<Partition>,
-        one: &Move,
         copy: &mut Option<Log>,
     ) -> Result<Option<Log>, Ended> {
         for _ in 0..HOLD_TRIES {
             partition.upgrade().ok_or(Ended::ShardStopped)?.hold_writes(true);
-            if self.copy_some(partition, one, copy, CHUNK_BYTES).await? > 0 {
+            if self.copy_some(shard, partition, copy, CHUNK_BYTES).await? > 0 {
                 continue;
             }
             let held = partition.upgrade().ok_or(Ended::ShardStopped)?;
             let log = copy.take().ok_or(Ended::ShardStopped)?;
-            match held.swap_log(log, self.now()) {
+            match held.swap_log(log, shard.now()) {
                 Ok(Ok(old)) => {
-                    self.shared.log_dirs.set_place(&held.name, one.target);
+                    shard.shared.log_dirs.set_place(&held.name, self.target);
                     held.hold_writes(false);
-                    self.maintenance.flusher.mark_dirty(&held);
+                    shard.maintenance.flusher.mark_dirty(&held);
                     return Ok(Some(old));
                 }
                 Ok(Err(log)) => *copy = Some(log),
@@ -346,19 +308,19 @@ impl Shard {
         }
         let partition = partition.upgrade().ok_or(Ended::ShardStopped)?;
         partition.hold_writes(false);
-        self.maintenance.flusher.mark_dirty(&partition);
+        shard.maintenance.flusher.mark_dirty(&partition);
         Ok(None)
     }
 
     /// The copy serves. Once it is on the device the old log goes.
-    async fn retire(self: &Rc<Self>, partition: &Weak<Partition>, one: &Move, old: Log) -> Result<(), Ended> {
+    async fn retire(&self, shared: &SharedServices, partition: &Weak<Partition>, old: Log) -> Result<(), Ended> {
         let delay = old.config().file_delete_delay_ms.max(0).unsigned_abs();
         if let Some(partition) = partition.upgrade() {
             partition.clone().flush_written(|| {}).await.map_err(Ended::Target)?;
-            set_checkpoint(&self.shared, &partition);
+            set_checkpoint(shared, &partition);
         }
-        let dirs = self.shared.log_dirs.clone();
-        let target = one.target;
+        let dirs = shared.log_dirs.clone();
+        let target = self.target;
         let retired = runtime::blocking(move || {
             if let Some(dir) = dirs.dirs().get(target) {
                 // What is clean stays so (`LogCleanerManager.alterCheckpointDir`).
@@ -380,23 +342,63 @@ impl Shard {
         .detach();
         Ok(())
     }
+}
 
-    /// The move is over before its time: the copy is kept under its `-future` name, or goes.
-    async fn give_up(&self, copy: Option<Log>, promoted: bool, keep: bool) {
-        let Some(mut log) = copy else { return };
-        let dirs = self.shared.log_dirs.clone();
-        let gone = self.is_stopping();
-        let undone = runtime::blocking(move || {
-            if promoted {
-                dirs.demote(&mut log)?;
-            }
-            let path = log.dir().to_owned();
-            drop(log);
-            if keep && gone { Ok(()) } else { delete_dir(&path) }
-        });
-        if let Err(e) = undone.await {
-            tracing::warn!(error = %e, "cannot remove the future log of an aborted move between log dirs");
+async fn run_move(shard: Rc<Shard>, id: TopicIdPartition, partition: Weak<Partition>, one: Rc<Move>) {
+    if !shard.placement.mover.acquire_slot(&shard, &one).await {
+        return shard.placement.mover.finish(&shard, id, &partition, &one);
+    }
+    while !shard.maintenance.cleaner.pause(id) && !shard.is_stopping() {
+        runtime::sleep(CLEANER_PAUSE).await;
+    }
+    let mut ended = one.copy_and_swap(&shard, &partition).await;
+    // Before the metadata change, which may have to wait for this log's removal.
+    shard.maintenance.cleaner.resume(&shard, id);
+    if ended.is_ok() {
+        ended = record_directory(&shard, id, one.target).await;
+    }
+    release_move_slot(&shard);
+    shard.placement.mover.finish(&shard, id, &partition, &one);
+    let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
+    match ended {
+        Ok(()) => tracing::info!(partition = %name, "the partition was moved to another log dir"),
+        Err(Ended::ShardStopped | Ended::Cancelled) => {}
+        Err(Ended::Failed(why)) => tracing::error!(
+            partition = %name, error = %why,
+            "the partition cannot be moved to another log dir"
+        ),
+        Err(Ended::Target(e)) => match shard.shared.log_dirs.dirs().get(one.target) {
+            Some(dir) => shard.dir_failed(dir.path(), &format!("moving {name}"), &e),
+            None => tracing::error!(
+                partition = %name, error = %e,
+                "the partition cannot be moved to another log dir"
+            ),
+        },
+    }
+}
+
+fn release_move_slot(shard: &Shard) {
+    shard.shared.moves.end();
+    for core in (0..shard.shard_count()).map(ShardIndex) {
+        shard.post(core, |shard| shard.placement.mover.freed.notify());
+    }
+}
+
+/// The move is over before its time: the copy is kept under its `-future` name, or goes.
+async fn give_up(shard: &Shard, copy: Option<Log>, promoted: bool, keep: bool) {
+    let Some(mut log) = copy else { return };
+    let dirs = shard.shared.log_dirs.clone();
+    let gone = shard.is_stopping();
+    let undone = runtime::blocking(move || {
+        if promoted {
+            dirs.demote(&mut log)?;
         }
+        let path = log.dir().to_owned();
+        drop(log);
+        if keep && gone { Ok(()) } else { delete_dir(&path) }
+    });
+    if let Err(e) = undone.await {
+        tracing::warn!(error = %e, "cannot remove the future log of an aborted move between log dirs");
     }
 }
 

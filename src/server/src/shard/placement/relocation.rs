@@ -58,7 +58,7 @@ impl<'a> Pins<'a> {
         let is_alive = |broker| shard.borrow_image().broker(broker).is_some_and(|it| !it.fenced);
         self.is_permanent(partition)
             || shard.maintenance.cleaner.is_paused(id)
-            || shard.move_of(id).is_some()
+            || shard.placement.mover.move_of(id).is_some()
             || shard.replication.suspect_logs.contains(id)
             || shard.shared.replica_faults.get(id).is_some()
             || partition.low_watermark(is_alive).is_ok_and(|low| low < partition.start_offset())
@@ -84,7 +84,7 @@ pub(super) async fn perform(shard: &Rc<Shard>, moves: &[TopicMove]) -> Outcome {
     assignments.sort_unstable();
     let mut outcome = Outcome::default();
     for assignments in assignments.chunks(PARTITIONS_PER_MOVE_MAX) {
-        shard.locations().until_not_held().await;
+        shard.placement.locations.until_not_held().await;
         let (_turn, _publishing) =
             (shard.metadata_writer.change_lock().lock().await, shard.metadata_writer.publishing_lock().lock().await);
         if shard.is_stopping() {
@@ -123,7 +123,7 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     let pause_max = shard.shared.config.move_pause_max;
     let deadline = shard.now().mono.plus(pause_max);
     let moving = Arc::new(assignments.iter().copied().collect::<Moving>());
-    let paused = on_all_cores(shard, move |core| core.locations().begin_move(moving.clone()));
+    let paused = on_all_cores(shard, move |core| core.placement.locations.begin_move(moving.clone()));
     let timeout = async {
         runtime::sleep_until(deadline).await;
         false
@@ -132,16 +132,16 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     if or(paused, timeout).await {
         let until = deadline.min(shard.now().mono.plus(pause_max / IN_USE_WAIT_DIVISOR));
         let mut by_owner: BTreeMap<ShardIndex, Vec<Assignment>> = BTreeMap::new();
-        assignments.iter().for_each(|it| by_owner.entry(shard.owner_of(&it.0)).or_default().push(*it));
+        assignments.iter().for_each(|it| by_owner.entry(shard.placement.owner_of(&it.0)).or_default().push(*it));
         let sends = by_owner.into_iter().map(|(core, own)| shard.call(core, move |owner| send_all(owner, own, until)));
         moved.extend(join_all(sends.collect()).await.into_iter().flatten().flatten());
     }
-    let mut owners = shard.locations().owners();
+    let mut owners = shard.placement.locations.owners();
     if !moved.is_empty() {
         owners = Arc::new(owners.after(&mut moved, |topic_id| shard.borrow_image().topic_by_id(topic_id).is_some()));
     }
     let resume = move |core: &Shard| {
-        core.locations().end_move(owners.clone());
+        core.placement.locations.end_move(owners.clone());
         true
     };
     on_all_cores(shard, resume).await;

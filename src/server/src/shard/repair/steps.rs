@@ -82,7 +82,7 @@ pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc
     let partition = shard.partitions.borrow_mut().remove(&id)?;
     shard.offline.borrow_mut().insert(id);
     shard.assign_fetcher(id);
-    shard.cancel_move(&id);
+    shard.placement.mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);
     shard.maintenance.replicas_removed.notify();
     shard.follow_leadership();

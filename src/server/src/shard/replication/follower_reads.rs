@@ -191,7 +191,7 @@ impl Shard {
             let entries_max = self.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
             for update in updates {
                 let id = update.id;
-                let is_known = || self.partition(&id).is_some() || self.has_moved_away(&id);
+                let is_known = || self.partition(&id).is_some() || self.placement.has_moved_away(&self, &id);
                 if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || is_known() {
                     entries.update(update);
                 } else if update.fetch.is_some() {
@@ -240,7 +240,7 @@ impl Shard {
                     partition.watches.add(watch, slot * 2 + 1);
                 }
                 self.read_entry(&partition, entry, position, (max_bytes.min(left), served.is_empty()), round).await
-            } else if self.has_moved_away(&entry.id) {
+            } else if self.placement.has_moved_away(self, &entry.id) {
                 // The session's core takes it to the new owner when the move ends.
                 entries.pending.push(slot);
                 continue;

@@ -48,7 +48,7 @@ impl FollowerSession {
     pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
         let (number, wait) = shard.begin_wait();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
-        let placed_by = shard.locations().owners();
+        let placed_by = shard.placement.locations.owners();
         Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
     }
 
@@ -67,7 +67,7 @@ impl FollowerSession {
 
     /// Gives the partitions that have changed their core to their new owners.
     async fn follow_moves(&mut self) {
-        self.placed_by = self.shard.locations().owners();
+        self.placed_by = self.shard.placement.locations.owners();
         let calls = self.owners.keys().map(|core| {
             let (key, placed_by) = (self.key, self.placed_by.clone());
             self.shard.call(*core, move |owner| {
@@ -112,8 +112,8 @@ impl FollowerSession {
         let mut expired = request.deadline <= request.received;
         let shard = self.shard.clone();
         loop {
-            let moved = shard.locations().next_change();
-            if !shard.locations().is_current(&self.placed_by) {
+            let moved = shard.placement.locations.next_change();
+            if !shard.placement.locations.is_current(&self.placed_by) {
                 Box::pin(self.follow_moves()).await;
             }
             self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));

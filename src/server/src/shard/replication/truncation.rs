@@ -21,7 +21,7 @@ impl Shard {
         self.replication.stats.truncations.update(|n| n + 1);
         partition.begin_truncation();
         // Its copy may hold what is removed now.
-        let moving_to = self.cancel_move(&partition.id);
+        let moving_to = self.placement.mover.cancel(&partition.id);
         let shard = self.clone();
         runtime::spawn(async move {
             if let Err(error) = shard.truncate(&partition, truncation).await {
@@ -37,8 +37,8 @@ impl Shard {
                 shard.assign_fetcher(partition.id);
                 shard.follow_leadership();
             }
-            if let Some(target) = shard.cancel_move(&partition.id).or(moving_to)
-                && let Err(error) = shard.move_log(partition.id, target)
+            if let Some(target) = shard.placement.mover.cancel(&partition.id).or(moving_to)
+                && let Err(error) = shard.placement.mover.start(&shard, partition.id, target)
             {
                 tracing::warn!(
                     topic = %partition.name.topic, partition = %partition.name, %error,

@@ -51,7 +51,7 @@ impl Shard {
     pub fn ask_share_state(self: &Rc<Self>, key: &Key, request: Request) -> impl Future<Output = Answer> + use<> {
         let now = self.now();
         let asked = self.share_state_partition(key).map(|id| {
-            self.call(self.owner_of(&id), move |owner| {
+            self.call(self.placement.owner_of(&id), move |owner| {
                 let answer = owner.ask_coordinator::<ShareStates>(&id, request, now);
                 async move { answer.await.ok() }
             })

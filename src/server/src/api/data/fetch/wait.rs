@@ -86,7 +86,7 @@ async fn read(
     let shard = &ctx.shard;
     loop {
         let items = plan.reads(due.as_deref(), watch.as_deref_mut());
-        shard.locations().until_settled(items.iter().map(|item| item.id)).await;
+        shard.placement.locations.until_settled(items.iter().map(|item| item.id)).await;
         if items.iter().any(|item| item.ask.is_first) {
             plan.note_traffic(ctx, &items);
         }
@@ -110,7 +110,7 @@ async fn round(
     max_bytes: u32,
 ) -> Vec<(usize, Option<Fetched>)> {
     let (home, local) = (shard.index, watch.as_ref().map(|watch| watch.local().clone()));
-    if items.iter().all(|item| shard.owner_of(&item.id) == home) {
+    if items.iter().all(|item| shard.placement.owner_of(&item.id) == home) {
         return read_here(shard, items, local, max_bytes).await;
     }
     let call = |Share { owner, items }: Share<PartitionRead>| {
@@ -149,7 +149,7 @@ async fn read_here(
                 let error = shard.why_absent(&id);
                 Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) }
             };
-            answers.push((index, (!shard.has_moved_away(&id)).then(absent)));
+            answers.push((index, (!shard.placement.has_moved_away(shard, &id)).then(absent)));
             continue;
         };
         if let Some((watch, slot)) = watch.as_ref().zip(read.watch_as) {

@@ -79,8 +79,8 @@ async fn round(
             break;
         }
         // While the owners before were asked a partition may have moved.
-        shard.locations().until_settled(share.items.iter().map(|item| item.id)).await;
-        if share.items.iter().any(|item| shard.owner_of(&item.id) != share.owner) {
+        shard.placement.locations.until_settled(share.items.iter().map(|item| item.id)).await;
+        if share.items.iter().any(|item| shard.placement.owner_of(&item.id) != share.owner) {
             return Round { answers, is_whole: false };
         }
         let items = share.items.iter().map(|item| (item.slot, item.id)).collect();
