@@ -149,7 +149,7 @@ impl Member {
         let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
         tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, Shard::start_replication);
+            shard.post(core, |shard| shard.replication.start(shard));
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         }
         startup.listen(shard).await?;

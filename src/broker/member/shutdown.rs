@@ -5,6 +5,7 @@ use crate::broker::stop;
 use corelog_base::local::join_all;
 use corelog_ring::{clock, runtime};
 use corelog_server::shard::cluster::membership::BrokerState;
+use corelog_server::shard::replication::has_unrecorded_isr_changes;
 use corelog_server::shard::{Ending, ShardIndex};
 use futures_lite::future::or;
 use std::time::Duration;
@@ -68,7 +69,7 @@ impl Member {
     /// The next process would not know of such a change, and could commit records without a replica that the controller adds.
     async fn has_unrecorded_isr_changes(&self) -> bool {
         let cores = (0..self.shard.shard_count()).map(ShardIndex);
-        let calls = cores.map(|core| self.shard.call(core, |shard| async move { shard.has_unrecorded_isr_changes() }));
+        let calls = cores.map(|core| self.shard.call(core, |shard| async move { has_unrecorded_isr_changes(&shard) }));
         join_all(calls.collect()).await.into_iter().any(|pending| pending.unwrap_or(true))
     }
 

@@ -104,7 +104,7 @@ impl Shard {
                 self.partitions.borrow_mut().remove(&partition.id);
                 self.offline.borrow_mut().insert(partition.id);
                 partition.close(ErrorCode::KafkaStorageError);
-                self.assign_fetcher(partition.id);
+                self.replication.fetchers.assign(self, partition.id);
             }
         }
         self.follow_leadership();

@@ -35,7 +35,7 @@ impl Shard {
             let is_replica = registration.replicas.contains(&node);
             reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
-                Some(partition) => self.apply_registration(&partition, registration),
+                Some(partition) => self.replication.apply_registration(self, &partition, registration),
                 None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
                 None => gained.push((id, name, registration)),
             }
@@ -51,7 +51,7 @@ impl Shard {
             self.configure_groups();
         }
         if self.is_member() {
-            self.update_replication(delta, resettled);
+            self.replication.take_image(self, delta, resettled);
         }
         self.reconfigure(delta, resettled).await;
         removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;

@@ -79,8 +79,8 @@ impl Shard {
         for id in waiting {
             // Newer metadata may have come while the log was opened.
             if let Some((partition, registration)) = self.partition(&id).zip(self.image().partition(&id)) {
-                self.apply_registration(&partition, registration.clone());
-                self.assign_fetcher(id);
+                self.replication.apply_registration(&self, &partition, registration.clone());
+                self.replication.fetchers.assign(&self, id);
             }
         }
         self.follow_leadership();
@@ -116,7 +116,7 @@ impl Shard {
                 dir.map(|dir| dir.checkpoint(&partition.name).high_watermark).unwrap_or_default(),
             );
         }
-        self.apply_registration(&partition, registration);
+        self.replication.apply_registration(self, &partition, registration);
         self.offline.borrow_mut().remove(&id);
         self.partitions.borrow_mut().insert(id, partition.clone());
         self.maintenance.full_disks.forget(&id);

@@ -36,7 +36,7 @@ pub(super) async fn remove(
         shard.maintenance.full_disks.forget(&id);
         let partition = shard.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &partition {
-            shard.assign_fetcher(id);
+            shard.replication.fetchers.assign(shard, id);
             shard.placement.mover.cancel(&id);
             partition.close(error);
         }

@@ -10,6 +10,7 @@ use crate::api::reply::{Close, Reply, Response};
 use crate::api::request_log;
 use crate::partition::{AppendAsk, AppendOutcome, PREFETCHED_MAX, RequiredAcks, append_code};
 use crate::router::{self, Item};
+use crate::shard::replication::current_leader;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::topic::is_internal;
@@ -291,7 +292,7 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {
         let mut outcome = appending.finish().await;
-        outcome.current_leader = outcome.current_leader.or_else(|| shard.current_leader(&id, outcome.error));
+        outcome.current_leader = outcome.current_leader.or_else(|| current_leader(&shard, &id, outcome.error));
         outcomes.push((slot, outcome));
     }
     outcomes

@@ -196,12 +196,12 @@ fn send_unused(shard: &Rc<Shard>, waiting: &mut Vec<Assignment>) -> Vec<Assignme
         let ((detached, acks), transfer) = (partition.detach(), transfers.entry(to).or_default());
         transfer.partitions.push(detached);
         transfer.acks.extend(acks.into_iter().map(|(ack, producer)| (id, ack, producer)));
-        shard.assign_fetcher(id);
+        shard.replication.fetchers.assign(shard, id);
         moved.insert(id, to);
         false
     });
     for (to, Transfer { partitions, acks }) in transfers {
-        let refused = shard.replication.refused_batches.borrow_mut().split_off(|id| moved.get(id) == Some(&to));
+        let refused = shard.replication.take_refused(|id| moved.get(id) == Some(&to));
         shard.post(to, move |owner| receive(owner, partitions, refused));
         acks.into_iter().for_each(|(id, ack, producer)| forward_ack(shard, (id, to), ack, producer));
     }
@@ -230,7 +230,7 @@ fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, produce
 
 /// On the new core.
 fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: RefusedBatches) {
-    shard.replication.refused_batches.borrow_mut().append(refused, shard.now().mono);
+    shard.replication.adopt_refused(refused, shard.now().mono);
     shard.placement.meter.restart();
     let mut failed_dirs = BTreeSet::new();
     for detached in partitions {

@@ -26,7 +26,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
     }
     let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
     shard.open(&image, to_open).await;
-    ids.into_iter().for_each(|id| shard.assign_fetcher(id));
+    ids.into_iter().for_each(|id| shard.replication.fetchers.assign(&shard, id));
     shard.follow_leadership();
 }
 
@@ -81,7 +81,7 @@ pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
 pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc<Partition>> {
     let partition = shard.partitions.borrow_mut().remove(&id)?;
     shard.offline.borrow_mut().insert(id);
-    shard.assign_fetcher(id);
+    shard.replication.fetchers.assign(shard, id);
     shard.placement.mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);
     shard.maintenance.replicas_removed.notify();

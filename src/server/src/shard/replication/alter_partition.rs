@@ -32,81 +32,10 @@ impl IsrChanges {
         self.unsent.borrow_mut().insert(id);
         self.submitted.notify();
     }
-}
 
-struct Proposal {
-    id: TopicIdPartition,
-    from: Vec<BrokerId>,
-    change: IsrChange,
-}
-
-impl Shard {
-    pub(super) async fn send_isr_changes(self: Rc<Self>) {
-        let changes = &self.replication.isr_changes;
-        while !self.is_stopping() {
-            let unsent = std::iter::from_fn(|| changes.unsent.borrow_mut().pop_first());
-            let proposals: Vec<_> = unsent.filter_map(|id| self.proposal(id)).take(PARTITIONS_MAX).collect();
-            if proposals.is_empty() {
-                changes.submitted.listen().await;
-                continue;
-            }
-            let response = self.alter_partitions(&proposals).await.unwrap_or_else(|cause| {
-                tracing::warn!(error = %cause, "cannot update the ISR of {} partitions; retrying", proposals.len());
-                AlterPartitionResponse::default()
-            });
-            let mut all_accepted = true;
-            for proposal in &proposals {
-                let topic = response.topics.iter().find(|topic| topic.topic_id == proposal.id.topic_id);
-                let result =
-                    topic.and_then(|it| it.partitions.iter().find(|p| p.partition_index == proposal.id.partition));
-                all_accepted &= result.is_some_and(|result| result.error_code == 0);
-                match result {
-                    Some(result) => self.take_isr_result(proposal, result),
-                    None => changes.submit(proposal.id),
-                }
-            }
-            if !all_accepted {
-                runtime::sleep(RETRY_BACKOFF).await;
-            }
-        }
-    }
-
-    fn proposal(&self, id: TopicIdPartition) -> Option<Proposal> {
-        self.partition(&id)?
-            .with_isr(|isr| Some(Proposal { id, from: isr.committed().to_vec(), change: isr.proposed()?.clone() }))?
-    }
-
-    async fn alter_partitions(self: &Rc<Self>, proposals: &[Proposal]) -> Result<AlterPartitionResponse, String> {
-        let (node, broker_epoch) = (self.shared.identity.node_id, self.cluster.broker_epoch());
-        let member = |&(id, epoch): &(BrokerId, i64)| BrokerState {
-            broker_id: id.0,
-            broker_epoch: if id == node { broker_epoch } else { epoch },
-        };
-        let partition = |Proposal { id, change, .. }: &Proposal| PartitionData {
-            partition_index: id.partition,
-            leader_epoch: change.leader_epoch.0,
-            partition_epoch: change.partition_epoch.0,
-            new_isr_with_epochs: change.members.iter().map(member).collect(),
-            ..PartitionData::default()
-        };
-        let topics = by_topic(proposals, |proposal| proposal.id).map(|(topic_id, proposals)| TopicData {
-            topic_id,
-            partitions: proposals.iter().map(partition).collect(),
-            ..TopicData::default()
-        });
-        let request = AlterPartitionRequest { broker_id: node.0, broker_epoch, topics: topics.collect() };
-        let response =
-            self.cluster.send_to_controller(self, ControllerChannel::AlterPartition, &request, TIMEOUT).await;
-        let response = response.map_err(|error| error.to_string())?;
-        match ErrorCode::from_wire(response.error_code) {
-            ErrorCode::None => Ok(response),
-            error => Err(format!("the controller returned {error}")),
-        }
-    }
-
-    fn take_isr_result(&self, Proposal { id, from, change }: &Proposal, result: &response::PartitionData) {
-        let Some(partition) = self.partition(id) else { return };
-        let (error, stats) = (ErrorCode::from_wire(result.error_code), &self.replication.stats);
+    fn take_result(&self, shard: &Shard, Proposal { id, from, change }: &Proposal, result: &response::PartitionData) {
+        let Some(partition) = shard.partition(id) else { return };
+        let (error, stats) = (ErrorCode::from_wire(result.error_code), &shard.replication.stats);
         let from: Vec<_> = from.iter().map(|id| id.0).collect();
         let (name, to) = (&partition.name, &result.isr);
         if !matches!(error, ErrorCode::None | ErrorCode::NewLeaderElected) {
@@ -139,7 +68,75 @@ impl Shard {
             | ErrorCode::InvalidUpdateVersion
             | ErrorCode::UnknownTopicId
             | ErrorCode::UnknownTopicOrPartition => {}
-            _ => self.replication.isr_changes.submit(*id),
+            _ => self.submit(*id),
         });
+    }
+}
+
+struct Proposal {
+    id: TopicIdPartition,
+    from: Vec<BrokerId>,
+    change: IsrChange,
+}
+
+pub(super) async fn send_isr_changes(shard: Rc<Shard>) {
+    let changes = &shard.replication.isr_changes;
+    while !shard.is_stopping() {
+        let unsent = std::iter::from_fn(|| changes.unsent.borrow_mut().pop_first());
+        let proposals: Vec<_> = unsent.filter_map(|id| proposal(&shard, id)).take(PARTITIONS_MAX).collect();
+        if proposals.is_empty() {
+            changes.submitted.listen().await;
+            continue;
+        }
+        let response = alter_partitions(&shard, &proposals).await.unwrap_or_else(|cause| {
+            tracing::warn!(error = %cause, "cannot update the ISR of {} partitions; retrying", proposals.len());
+            AlterPartitionResponse::default()
+        });
+        let mut all_accepted = true;
+        for proposal in &proposals {
+            let topic = response.topics.iter().find(|topic| topic.topic_id == proposal.id.topic_id);
+            let result = topic.and_then(|it| it.partitions.iter().find(|p| p.partition_index == proposal.id.partition));
+            all_accepted &= result.is_some_and(|result| result.error_code == 0);
+            match result {
+                Some(result) => shard.replication.isr_changes.take_result(&shard, proposal, result),
+                None => changes.submit(proposal.id),
+            }
+        }
+        if !all_accepted {
+            runtime::sleep(RETRY_BACKOFF).await;
+        }
+    }
+}
+
+fn proposal(shard: &Shard, id: TopicIdPartition) -> Option<Proposal> {
+    shard
+        .partition(&id)?
+        .with_isr(|isr| Some(Proposal { id, from: isr.committed().to_vec(), change: isr.proposed()?.clone() }))?
+}
+
+async fn alter_partitions(shard: &Rc<Shard>, proposals: &[Proposal]) -> Result<AlterPartitionResponse, String> {
+    let (node, broker_epoch) = (shard.shared.identity.node_id, shard.cluster.broker_epoch());
+    let member = |&(id, epoch): &(BrokerId, i64)| BrokerState {
+        broker_id: id.0,
+        broker_epoch: if id == node { broker_epoch } else { epoch },
+    };
+    let partition = |Proposal { id, change, .. }: &Proposal| PartitionData {
+        partition_index: id.partition,
+        leader_epoch: change.leader_epoch.0,
+        partition_epoch: change.partition_epoch.0,
+        new_isr_with_epochs: change.members.iter().map(member).collect(),
+        ..PartitionData::default()
+    };
+    let topics = by_topic(proposals, |proposal| proposal.id).map(|(topic_id, proposals)| TopicData {
+        topic_id,
+        partitions: proposals.iter().map(partition).collect(),
+        ..TopicData::default()
+    });
+    let request = AlterPartitionRequest { broker_id: node.0, broker_epoch, topics: topics.collect() };
+    let response = shard.cluster.send_to_controller(shard, ControllerChannel::AlterPartition, &request, TIMEOUT).await;
+    let response = response.map_err(|error| error.to_string())?;
+    match ErrorCode::from_wire(response.error_code) {
+        ErrorCode::None => Ok(response),
+        error => Err(format!("the controller returned {error}")),
     }
 }

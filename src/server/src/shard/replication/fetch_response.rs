@@ -3,6 +3,7 @@
 use super::by_topic;
 use super::fetcher::Fetcher;
 use super::throttles::Side;
+use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
@@ -34,10 +35,10 @@ fn records_of(data: &PartitionData) -> &[u8] {
     if let Some(Records::Bytes(records)) = &data.records { records } else { &[] }
 }
 
-impl Shard {
-    pub(super) async fn take_fetch_response(
-        self: &Rc<Self>,
-        fetcher: &Fetcher,
+impl Fetcher {
+    pub(super) async fn take_response(
+        &self,
+        shard: &Rc<Shard>,
         connection: &mut Connection,
         response: FetchResponse,
     ) -> Result<(), PeerError> {
@@ -45,52 +46,44 @@ impl Shard {
         for topic in response.responses {
             let id_of =
                 |data: &PartitionData| TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
-            let load =
-                |group: &[PartitionData]| prefetch_partitions(self, group.iter().map(|it| (id_of(it), records_of(it))));
+            let load = |group: &[PartitionData]| {
+                prefetch_partitions(shard, group.iter().map(|it| (id_of(it), records_of(it))))
+            };
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
                     runtime::yield_now().await;
                 }
                 let id = id_of(&data);
-                let Some(position) = fetcher.session.borrow().requested(&id) else { continue };
-                let Some(partition) = self.follower_at((id, position)) else {
-                    self.retry_partition(fetcher, id, "the log changed during the fetch");
+                let Some(position) = self.session.borrow().requested(&id) else { continue };
+                let Some(partition) = follower_at(shard, (id, position)) else {
+                    self.retry_partition(shard, id, "the log changed during the fetch");
                     continue;
                 };
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                     out_of_range.push((id, position));
                 }
-                let appended = self.take_partition_data(fetcher, &partition, data);
+                let appended = self.take_partition_data(shard, &partition, data);
                 if appended > 0 {
                     bytes += appended;
-                    self.placement.meter.record(&partition, appended);
-                    self.maintenance.open_files.begin_write(self).await;
-                    self.maintenance.flusher.write(self, partition.clone()).await;
+                    shard.placement.meter.record(&partition, appended);
+                    shard.maintenance.open_files.begin_write(shard).await;
+                    shard.maintenance.flusher.write(shard, partition.clone()).await;
                     writing.extend(partition.fetch_position().is_none().then_some(id));
                 }
             }
         }
         if !writing.is_empty() {
-            or(self.until_written(writing), runtime::sleep(WRITE_WAIT_MAX)).await;
+            or(until_written(shard, writing), runtime::sleep(WRITE_WAIT_MAX)).await;
         }
-        if out_of_range.is_empty() { Ok(()) } else { Box::pin(self.reset_offsets(connection, out_of_range)).await }
-    }
-
-    fn follower_at(&self, (id, position): Requested) -> Option<Rc<Partition>> {
-        self.partition(&id).filter(|partition| partition.is_at(position) && !self.is_stopping())
+        if out_of_range.is_empty() { Ok(()) } else { Box::pin(reset_offsets(shard, connection, out_of_range)).await }
     }
 
     /// Returns the bytes that were appended.
-    fn take_partition_data(
-        self: &Rc<Self>,
-        fetcher: &Fetcher,
-        partition: &Rc<Partition>,
-        data: PartitionData,
-    ) -> usize {
+    fn take_partition_data(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, data: PartitionData) -> usize {
         let id = partition.id;
         if data.error_code != 0 {
-            self.retry_partition(fetcher, id, ErrorCode::from_wire(data.error_code));
+            self.retry_partition(shard, id, ErrorCode::from_wire(data.error_code));
             return 0;
         }
         let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
@@ -100,130 +93,134 @@ impl Shard {
         let appended = if end_offset.0 >= 0 {
             Err(FollowerError::Truncate(partition.divergence(EpochEnd { epoch, end_offset })))
         } else {
-            partition.append_fetched(&records, leader, self.now())
+            partition.append_fetched(&records, leader, shard.now())
         };
         match appended {
             Ok(bytes) => {
-                fetcher.session.borrow_mut().partition_fetched(id);
-                self.record_replicated(Side::Follower, &id, bytes);
+                self.session.borrow_mut().partition_fetched(id);
+                shard.replication.throttles.record(shard, Side::Follower, &id, bytes);
                 return bytes;
             }
             Err(FollowerError::Truncate(truncation)) => {
-                self.retry_partition(fetcher, id, "the logs diverge");
-                self.truncate_to_leader(partition.clone(), truncation);
+                self.retry_partition(shard, id, "the logs diverge");
+                truncate_to_leader(shard, partition.clone(), truncation);
             }
             Err(FollowerError::MayLackTombstones(start)) => {
-                self.retry_partition(fetcher, id, "the leader has compacted records that this replica lacks");
-                self.copy_log_again(partition, start);
+                self.retry_partition(shard, id, "the leader has compacted records that this replica lacks");
+                copy_log_again(shard, partition, start);
             }
             Err(FollowerError::StartsInsideBatch(first)) => {
-                self.retry_partition(fetcher, id, "the leader's log starts inside a batch");
-                self.start_truncation(partition.clone(), Truncation::StartAt(first), Some((records, leader)));
+                self.retry_partition(shard, id, "the leader's log starts inside a batch");
+                start_truncation(shard, partition.clone(), Truncation::StartAt(first), Some((records, leader)));
             }
-            Err(FollowerError::Append(error)) => self.retry_partition(fetcher, id, error),
+            Err(FollowerError::Append(error)) => self.retry_partition(shard, id, error),
         }
         0
     }
 
-    fn truncate_to_leader(self: &Rc<Self>, partition: Rc<Partition>, truncation: Truncation) {
-        let name = &partition.name;
-        let cleaned = self.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
-        let widened = partition.widen_truncation(truncation, cleaned, self.shared.identity.node_id);
-        if widened != truncation {
-            tracing::warn!(
-                topic = %name.topic, partition = %name,
-                "copying the leader's log again: it lacks committed records, as after an unclean election, and \
-                 compaction may have removed the earlier values of their keys here"
-            );
-        }
-        self.start_truncation(partition, widened, None);
-    }
-
-    fn copy_log_again(self: &Rc<Self>, partition: &Rc<Partition>, start: Offset) {
-        if partition.start_copy_again(self.shared.identity.node_id, self.now().mono) {
-            let (name, end) = (&partition.name, partition.end_offset());
-            tracing::warn!(
-                topic = %name.topic, partition = %name,
-                "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
-                 offset {end}, where this replica ends"
-            );
-            self.start_truncation(partition.clone(), Truncation::StartAt(start), None);
-        }
-    }
-
-    fn retry_partition(&self, fetcher: &Fetcher, id: TopicIdPartition, cause: impl Display) {
-        let now = self.now().mono;
-        let failures = fetcher.session.borrow_mut().partition_failed(id, self.live().replication.fetch_backoff, now);
-        if let Some(partition) = self.partition(&id).filter(|_| failures >= FAILURES_BEFORE_WARNING) {
-            let (name, offset, leader) = (&partition.name, partition.end_offset(), fetcher.leader);
+    fn retry_partition(&self, shard: &Shard, id: TopicIdPartition, cause: impl Display) {
+        let now = shard.now().mono;
+        let failures = self.session.borrow_mut().partition_failed(id, shard.live().replication.fetch_backoff, now);
+        if let Some(partition) = shard.partition(&id).filter(|_| failures >= FAILURES_BEFORE_WARNING) {
+            let (name, offset, leader) = (&partition.name, partition.end_offset(), self.leader);
             tracing::warn!(
                 topic = %name.topic, partition = %name, broker = %leader, error = %cause,
                 "fetch of offset {offset} from the leader failed {failures} times"
             );
         }
     }
+}
 
-    async fn until_written(&self, ids: Vec<TopicIdPartition>) {
-        let changed = Rc::new(Event::default());
-        let watch = Watch::notifying(changed.clone());
-        for id in ids {
-            while let Some(partition) = self.partition(&id).filter(|partition| partition.fetch_position().is_none()) {
-                watch.take_changed();
-                partition.write_watches.add(&watch, 0);
-                drop(partition);
-                changed.listen().await;
-            }
+fn follower_at(shard: &Shard, (id, position): Requested) -> Option<Rc<Partition>> {
+    shard.partition(&id).filter(|partition| partition.is_at(position) && !shard.is_stopping())
+}
+
+fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
+    let name = &partition.name;
+    let cleaned = shard.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
+    let widened = partition.widen_truncation(truncation, cleaned, shard.shared.identity.node_id);
+    if widened != truncation {
+        tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "copying the leader's log again: it lacks committed records, as after an unclean election, and \
+             compaction may have removed the earlier values of their keys here"
+        );
+    }
+    start_truncation(shard, partition, widened, None);
+}
+
+fn copy_log_again(shard: &Rc<Shard>, partition: &Rc<Partition>, start: Offset) {
+    if partition.start_copy_again(shard.shared.identity.node_id, shard.now().mono) {
+        let (name, end) = (&partition.name, partition.end_offset());
+        tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
+             offset {end}, where this replica ends"
+        );
+        start_truncation(shard, partition.clone(), Truncation::StartAt(start), None);
+    }
+}
+
+async fn until_written(shard: &Shard, ids: Vec<TopicIdPartition>) {
+    let changed = Rc::new(Event::default());
+    let watch = Watch::notifying(changed.clone());
+    for id in ids {
+        while let Some(partition) = shard.partition(&id).filter(|partition| partition.fetch_position().is_none()) {
+            watch.take_changed();
+            partition.write_watches.add(&watch, 0);
+            drop(partition);
+            changed.listen().await;
         }
     }
+}
 
-    /// The leader's log ends before these positions, or begins after them.
-    async fn reset_offsets(
-        self: &Rc<Self>,
-        connection: &mut Connection,
-        mut all: Vec<Requested>,
-    ) -> Result<(), PeerError> {
-        all.sort_by_key(|(id, _)| *id);
-        let ends = self.leader_offsets(connection, &all, LATEST).await?;
-        let starts = self.leader_offsets(connection, &all, EARLIEST).await?;
-        for (id, position) in all {
-            let truncation = match (starts.get(&id), ends.get(&id)) {
-                (_, Some(end)) if *end < position.offset => Truncation::To(*end),
-                (Some(start), _) if *start > position.offset => Truncation::StartAt(*start),
-                _ => continue,
-            };
-            if let Some(partition) = self.follower_at((id, position)) {
-                self.truncate_to_leader(partition, truncation);
-            }
-        }
-        Ok(())
-    }
-
-    async fn leader_offsets(
-        &self,
-        connection: &mut Connection,
-        partitions: &[Requested],
-        timestamp: i64,
-    ) -> Result<BTreeMap<TopicIdPartition, Offset>, PeerError> {
-        let image = self.image();
-        let partition = |(id, position): &Requested| ListOffsetsPartition {
-            partition_index: id.partition,
-            current_leader_epoch: position.leader_epoch.0,
-            timestamp,
-            ..ListOffsetsPartition::default()
+/// The leader's log ends before these positions, or begins after them.
+async fn reset_offsets(
+    shard: &Rc<Shard>,
+    connection: &mut Connection,
+    mut all: Vec<Requested>,
+) -> Result<(), PeerError> {
+    all.sort_by_key(|(id, _)| *id);
+    let ends = leader_offsets(shard, connection, &all, LATEST).await?;
+    let starts = leader_offsets(shard, connection, &all, EARLIEST).await?;
+    for (id, position) in all {
+        let truncation = match (starts.get(&id), ends.get(&id)) {
+            (_, Some(end)) if *end < position.offset => Truncation::To(*end),
+            (Some(start), _) if *start > position.offset => Truncation::StartAt(*start),
+            _ => continue,
         };
-        let topics = by_topic(partitions, |(id, _)| *id).filter_map(|(topic_id, partitions)| {
-            let name = (&*image.topic_by_id(&topic_id)?.name).into();
-            Some(ListOffsetsTopic { name, partitions: partitions.iter().map(partition).collect() })
-        });
-        let replica_id = self.shared.identity.node_id.0;
-        let request = ListOffsetsRequest { replica_id, topics: topics.collect(), ..ListOffsetsRequest::default() };
-        let mut offsets = BTreeMap::new();
-        for topic in connection.send(&request, self.live().replication.socket_timeout).await?.topics {
-            let Some(topic_id) = image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
-            for found in topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0) {
-                offsets.insert(TopicIdPartition { topic_id, partition: found.partition_index }, Offset(found.offset));
-            }
+        if let Some(partition) = follower_at(shard, (id, position)) {
+            truncate_to_leader(shard, partition, truncation);
         }
-        Ok(offsets)
     }
+    Ok(())
+}
+
+async fn leader_offsets(
+    shard: &Shard,
+    connection: &mut Connection,
+    partitions: &[Requested],
+    timestamp: i64,
+) -> Result<BTreeMap<TopicIdPartition, Offset>, PeerError> {
+    let image = shard.image();
+    let partition = |(id, position): &Requested| ListOffsetsPartition {
+        partition_index: id.partition,
+        current_leader_epoch: position.leader_epoch.0,
+        timestamp,
+        ..ListOffsetsPartition::default()
+    };
+    let topics = by_topic(partitions, |(id, _)| *id).filter_map(|(topic_id, partitions)| {
+        let name = (&*image.topic_by_id(&topic_id)?.name).into();
+        Some(ListOffsetsTopic { name, partitions: partitions.iter().map(partition).collect() })
+    });
+    let replica_id = shard.shared.identity.node_id.0;
+    let request = ListOffsetsRequest { replica_id, topics: topics.collect(), ..ListOffsetsRequest::default() };
+    let mut offsets = BTreeMap::new();
+    for topic in connection.send(&request, shard.live().replication.socket_timeout).await?.topics {
+        let Some(topic_id) = image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
+        for found in topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0) {
+            offsets.insert(TopicIdPartition { topic_id, partition: found.partition_index }, Offset(found.offset));
+        }
+    }
+    Ok(offsets)
 }

@@ -36,7 +36,7 @@ const WITH_REPLICA_STATE: i16 = 15;
 type FetcherId = (BrokerId, usize);
 
 #[derive(Default)]
-pub(super) struct Fetchers {
+pub(in crate::shard) struct Fetchers {
     running: RefCell<BTreeMap<FetcherId, Rc<Fetcher>>>,
     assigned: RefCell<BTreeMap<TopicIdPartition, (FetcherId, LeaderEpoch)>>,
 }
@@ -49,11 +49,11 @@ pub(super) struct Fetcher {
     short_polls_until: Cell<Instant>,
 }
 
-impl Shard {
+impl Fetchers {
     /// Gives a partition to the fetcher for its leader, or to none where this core does not follow it.
-    pub(in crate::shard) fn assign_fetcher(self: &Rc<Self>, id: TopicIdPartition) {
-        let Fetchers { running, assigned } = &self.replication.fetchers;
-        let wanted = self.fetcher_for(&id);
+    pub(in crate::shard) fn assign(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
+        let Self { running, assigned } = self;
+        let wanted = fetcher_for(shard, &id);
         let before = match wanted {
             Some(wanted) => assigned.borrow_mut().insert(id, wanted),
             None => assigned.borrow_mut().remove(&id),
@@ -68,76 +68,34 @@ impl Shard {
         let known = running.borrow().get(&fetcher_id).cloned();
         let fetcher = known.unwrap_or_else(|| Rc::new(Fetcher { leader: fetcher_id.0, ..Fetcher::default() }));
         fetcher.session.borrow_mut().add(id);
-        fetcher.short_polls_until.set(self.now().mono.plus(SHORT_POLLS_FOR));
+        fetcher.short_polls_until.set(shard.now().mono.plus(SHORT_POLLS_FOR));
         fetcher.partition_added.notify();
         if running.borrow_mut().insert(fetcher_id, fetcher.clone()).is_none() {
-            runtime::spawn(self.clone().run_fetcher(fetcher_id, fetcher)).detach();
+            runtime::spawn(run_fetcher(shard.clone(), fetcher_id, fetcher)).detach();
         }
     }
+}
 
-    fn fetcher_for(&self, id: &TopicIdPartition) -> Option<(FetcherId, LeaderEpoch)> {
-        let (leader, epoch) = self.partition(id).filter(|_| self.replication.started.get())?.follows()?;
-        let node = self.shared.identity.node_id;
-        let directory = self.with_image(|image| {
-            Some(image.partition(id).filter(|it| it.replicas.contains(&node))?.directory_of(node))
-        })?;
-        // Fetching would take an offline replica back into the ISR. An incomplete one has no other way out of the ELR.
-        if directory == Uuid::LOST && self.shared.replica_faults.get(id) != Some(ReplicaFault::Incomplete) {
-            return None;
-        }
-        if self.with_image(|image| image.broker(node).is_some_and(|it| it.in_controlled_shutdown))
-            && !self.is_in_isr(id)
-        {
-            return None;
-        }
-        let per_core = self.live().replication.fetchers.div_ceil(self.shard_count()).max(1);
-        let spread = usize::from(id.topic_id.0[15]) + id.partition.unsigned_abs() as usize / self.shard_count();
-        Some(((leader, spread % per_core), epoch))
-    }
-
-    fn is_in_isr(&self, id: &TopicIdPartition) -> bool {
-        self.with_image(|image| image.partition(id).is_some_and(|it| it.isr.contains(&self.shared.identity.node_id)))
-    }
-
-    async fn run_fetcher(self: Rc<Self>, id: FetcherId, fetcher: Rc<Fetcher>) {
-        let (mut connection, mut failures, leader) = (None, 0u32, fetcher.leader);
-        while !self.is_stopping() && !fetcher.session.borrow().is_empty() {
-            let Err(cause) = self.fetch_once(&fetcher, &mut connection).await else {
-                failures = 0;
-                continue;
-            };
-            fetcher.session.borrow_mut().request_failed();
-            if fetcher.session.borrow().is_empty() {
-                break;
-            }
-            failures = failures.saturating_add(1);
-            self.replication.stats.failed_fetches.update(|n| n + 1);
-            tracing::warn!(broker = %leader, error = %cause, "fetch from broker {leader} failed, retrying");
-            let backoff = (BACKOFF_STEP * failures).min(self.live().replication.fetch_backoff).max(BACKOFF_STEP);
-            or(runtime::sleep(backoff), fetcher.partition_added.listen()).await;
-        }
-        self.replication.fetchers.running.borrow_mut().remove(&id);
-    }
-
-    async fn fetch_once(self: &Rc<Self>, fetcher: &Fetcher, connection: &mut Option<Connection>) -> Result<(), String> {
-        let node = broker_node(self, fetcher.leader)
+impl Fetcher {
+    async fn fetch_once(&self, shard: &Rc<Shard>, connection: &mut Option<Connection>) -> Result<(), String> {
+        let node = broker_node(shard, self.leader)
             .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
         connection.take_if(|connection| *connection.node() != node);
-        let connection = connection.get_or_insert_with(|| broker_connection(&self.shared, node, "replica-fetcher"));
-        let live = self.live();
+        let connection = connection.get_or_insert_with(|| broker_connection(&shard.shared, node, "replica-self"));
+        let live = shard.live();
         let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
         let version = connection.version(ApiKey::Fetch, timeout).await.map_err(|error| error.to_string())?;
-        let now = self.now().mono;
-        let next = fetcher.session.borrow_mut().next_request(now, |id| self.next_position(id));
-        let until_retry = fetcher.session.borrow().next_retry().map(|at| at.since(now));
-        let added = fetcher.partition_added.listen();
+        let now = shard.now().mono;
+        let next = self.session.borrow_mut().next_request(now, |id| next_position(shard, id));
+        let until_retry = self.session.borrow().next_retry().map(|at| at.since(now));
+        let added = self.partition_added.listen();
         let Some(next) = next else {
             or(runtime::sleep(until_retry.unwrap_or_default()), added).await;
             return Ok(());
         };
-        let is_short = now < fetcher.short_polls_until.get();
+        let is_short = now < self.short_polls_until.get();
         let wait = until_retry.into_iter().chain(is_short.then_some(SHORT_POLL)).fold(wait_max, Duration::min);
-        let request = self.fetch_request(&next, wait, version);
+        let request = fetch_request(shard, &next, wait, version);
         let abandoned = async {
             added.await;
             runtime::sleep(if is_short { DEAD_AFTER } else { SHORT_POLL }).await;
@@ -147,68 +105,104 @@ impl Shard {
         let response = response.transpose().map_err(|error| error.to_string())?;
         match response.map(|response| (ErrorCode::from_wire(response.error_code), response)) {
             Some((ErrorCode::None, response)) => {
-                fetcher.session.borrow_mut().request_succeeded(response.session_id);
-                return self
-                    .take_fetch_response(fetcher, connection, response)
-                    .await
-                    .map_err(|error| error.to_string());
+                self.session.borrow_mut().request_succeeded(response.session_id);
+                return self.take_response(shard, connection, response).await.map_err(|error| error.to_string());
             }
             Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}")),
-            _ => fetcher.session.borrow_mut().request_failed(),
+            _ => self.session.borrow_mut().request_failed(),
         }
         Ok(())
     }
+}
 
-    /// Where to fetch a partition from, or how long to leave it out.
-    fn next_position(&self, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
-        let partition = self.partition(id).ok_or(THROTTLE_WAIT_MAX)?;
-        if let Some(time) = self.replication_throttle(Side::Follower, id)
-            && partition.follower_lag() != Some(0)
-            && !self.is_in_isr(id)
-        {
-            return Err(time.min(THROTTLE_WAIT_MAX));
-        }
-        partition.fetch_position().ok_or(SHORT_POLL)
+fn fetcher_for(shard: &Shard, id: &TopicIdPartition) -> Option<(FetcherId, LeaderEpoch)> {
+    let (leader, epoch) = shard.partition(id).filter(|_| shard.replication.started.get())?.follows()?;
+    let node = shard.shared.identity.node_id;
+    let directory = shard
+        .with_image(|image| Some(image.partition(id).filter(|it| it.replicas.contains(&node))?.directory_of(node)))?;
+    // Fetching would take an offline replica back into the ISR. An incomplete one has no other way out of the ELR.
+    if directory == Uuid::LOST && shard.shared.replica_faults.get(id) != Some(ReplicaFault::Incomplete) {
+        return None;
     }
+    if shard.with_image(|image| image.broker(node).is_some_and(|it| it.in_controlled_shutdown)) && !is_in_isr(shard, id)
+    {
+        return None;
+    }
+    let per_core = shard.live().replication.fetchers.div_ceil(shard.shard_count()).max(1);
+    let spread = usize::from(id.topic_id.0[15]) + id.partition.unsigned_abs() as usize / shard.shard_count();
+    Some(((leader, spread % per_core), epoch))
+}
 
-    fn fetch_request(&self, next: &NextFetch, wait: Duration, version: i16) -> FetchRequest {
-        let live = self.live();
-        let partition = |(id, position): &(TopicIdPartition, FetchPosition)| FetchPartition {
-            partition: id.partition,
-            current_leader_epoch: position.leader_epoch.0,
-            fetch_offset: position.offset.0,
-            last_fetched_epoch: position.last_fetched_epoch.0,
-            log_start_offset: position.log_start.0,
-            partition_max_bytes: live.replication.partition_max_bytes,
-            ..FetchPartition::default()
+fn is_in_isr(shard: &Shard, id: &TopicIdPartition) -> bool {
+    shard.with_image(|image| image.partition(id).is_some_and(|it| it.isr.contains(&shard.shared.identity.node_id)))
+}
+
+async fn run_fetcher(shard: Rc<Shard>, id: FetcherId, fetcher: Rc<Fetcher>) {
+    let (mut connection, mut failures, leader) = (None, 0u32, fetcher.leader);
+    while !shard.is_stopping() && !fetcher.session.borrow().is_empty() {
+        let Err(cause) = fetcher.fetch_once(&shard, &mut connection).await else {
+            failures = 0;
+            continue;
         };
-        let topics = by_topic(&next.updated, |(id, _)| *id).map(|(topic_id, updated)| FetchTopic {
-            topic_id,
-            partitions: updated.iter().map(partition).collect(),
-            ..FetchTopic::default()
-        });
-        let forgotten = by_topic(&next.forgotten, |id| *id).map(|(topic_id, ids)| ForgottenTopic {
-            topic_id,
-            partitions: ids.iter().map(|id| id.partition).collect(),
-            ..ForgottenTopic::default()
-        });
-        let request = FetchRequest {
-            max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
-            min_bytes: live.replication.fetch_min_bytes,
-            max_bytes: live.replication.response_max_bytes,
-            session_id: next.session_id,
-            session_epoch: next.session_epoch,
-            topics: topics.collect(),
-            forgotten_topics_data: forgotten.collect(),
-            ..FetchRequest::default()
-        };
-        let replica_id = self.shared.identity.node_id.0;
-        if version < WITH_REPLICA_STATE {
-            return FetchRequest { replica_id, ..request };
+        fetcher.session.borrow_mut().request_failed();
+        if fetcher.session.borrow().is_empty() {
+            break;
         }
-        FetchRequest {
-            replica_state: ReplicaState { replica_id, replica_epoch: self.cluster.broker_epoch() },
-            ..request
-        }
+        failures = failures.saturating_add(1);
+        shard.replication.stats.failed_fetches.update(|n| n + 1);
+        tracing::warn!(broker = %leader, error = %cause, "fetch from broker {leader} failed, retrying");
+        let backoff = (BACKOFF_STEP * failures).min(shard.live().replication.fetch_backoff).max(BACKOFF_STEP);
+        or(runtime::sleep(backoff), fetcher.partition_added.listen()).await;
     }
+    shard.replication.fetchers.running.borrow_mut().remove(&id);
+}
+
+/// Where to fetch a partition from, or how long to leave it out.
+fn next_position(shard: &Shard, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
+    let partition = shard.partition(id).ok_or(THROTTLE_WAIT_MAX)?;
+    if let Some(time) = shard.replication.throttles.throttle_time(shard, Side::Follower, id)
+        && partition.follower_lag() != Some(0)
+        && !is_in_isr(shard, id)
+    {
+        return Err(time.min(THROTTLE_WAIT_MAX));
+    }
+    partition.fetch_position().ok_or(SHORT_POLL)
+}
+
+fn fetch_request(shard: &Shard, next: &NextFetch, wait: Duration, version: i16) -> FetchRequest {
+    let live = shard.live();
+    let partition = |(id, position): &(TopicIdPartition, FetchPosition)| FetchPartition {
+        partition: id.partition,
+        current_leader_epoch: position.leader_epoch.0,
+        fetch_offset: position.offset.0,
+        last_fetched_epoch: position.last_fetched_epoch.0,
+        log_start_offset: position.log_start.0,
+        partition_max_bytes: live.replication.partition_max_bytes,
+        ..FetchPartition::default()
+    };
+    let topics = by_topic(&next.updated, |(id, _)| *id).map(|(topic_id, updated)| FetchTopic {
+        topic_id,
+        partitions: updated.iter().map(partition).collect(),
+        ..FetchTopic::default()
+    });
+    let forgotten = by_topic(&next.forgotten, |id| *id).map(|(topic_id, ids)| ForgottenTopic {
+        topic_id,
+        partitions: ids.iter().map(|id| id.partition).collect(),
+        ..ForgottenTopic::default()
+    });
+    let request = FetchRequest {
+        max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+        min_bytes: live.replication.fetch_min_bytes,
+        max_bytes: live.replication.response_max_bytes,
+        session_id: next.session_id,
+        session_epoch: next.session_epoch,
+        topics: topics.collect(),
+        forgotten_topics_data: forgotten.collect(),
+        ..FetchRequest::default()
+    };
+    let replica_id = shard.shared.identity.node_id.0;
+    if version < WITH_REPLICA_STATE {
+        return FetchRequest { replica_id, ..request };
+    }
+    FetchRequest { replica_state: ReplicaState { replica_id, replica_epoch: shard.cluster.broker_epoch() }, ..request }
 }

@@ -137,6 +137,53 @@ impl Entries {
         }
         self.pending[before..].sort_unstable();
     }
+
+    async fn read_pending(&mut self, shard: &Rc<Shard>, watch: &Rc<Watch>, round: Round, result: &mut RoundResult) {
+        // Consumers that read from followers see records only when those know the high watermark.
+        let follower_reads = shard.live().replication.selector == ReplicaSelector::RackAware;
+        let (mut left, mut served) = (round.max_bytes, Vec::new());
+        let pending = std::mem::take(&mut self.pending);
+        for (step, slot) in pending.iter().copied().enumerate() {
+            if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
+                let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| self.by_slot.get(slot));
+                prefetch_partitions(shard, next.map(|entry| (entry.id, &[][..])));
+            }
+            let Some(entry) = self.by_slot.get_mut(&slot) else { continue };
+            let Some((position, max_bytes)) = entry.fetch else {
+                entry.pending = false;
+                // One that is still watched keeps its slot, or adding it again would watch it twice.
+                if entry.watched == [false; 2] {
+                    self.slots.remove(&entry.id);
+                    self.by_slot.remove(&slot);
+                }
+                continue;
+            };
+            let fetched = if let Some(partition) = shard.partition(&entry.id) {
+                if !std::mem::replace(&mut entry.watched[0], true) {
+                    partition.write_watches.add(watch, slot * 2);
+                }
+                if follower_reads && !std::mem::replace(&mut entry.watched[1], true) {
+                    partition.watches.add(watch, slot * 2 + 1);
+                }
+                entry.read(shard, &partition, position, (max_bytes.min(left), served.is_empty()), round).await
+            } else if shard.placement.has_moved_away(shard, &entry.id) {
+                // The session's core takes it to the new owner when the move ends.
+                self.pending.push(slot);
+                continue;
+            } else {
+                absent_for_follower(shard, &entry.id)
+            };
+            if !fetched.is_empty() {
+                left = if files_are_scarce(&shard.shared) { 0 } else { left.saturating_sub(fetched.len()) };
+                served.push(slot);
+            } else if entry.pending {
+                self.pending.push(slot);
+            }
+            report(entry, fetched, follower_reads, result);
+        }
+        // Last in the next round, so that no partition starves.
+        self.pending.append(&mut served);
+    }
 }
 
 struct Session {
@@ -176,94 +223,12 @@ impl Sessions {
     }
 }
 
-impl Shard {
-    /// One round of a fetch. The session is registered before this returns, so that its removal cannot come first.
-    pub(super) fn read_for_session(
-        self: Rc<Self>,
-        key: SessionKey,
-        updates: Vec<PartitionUpdate>,
-        round: Round,
-    ) -> impl Future<Output = RoundResult> {
-        let new = || Rc::new(Session { watch: self.watch_for(key.0, key.1), entries: RefCell::default() });
-        let session = self.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
-        async move {
-            let (mut entries, mut result) = (session.entries.take(), RoundResult::default());
-            let entries_max = self.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
-            for update in updates {
-                let id = update.id;
-                let is_known = || self.partition(&id).is_some() || self.placement.has_moved_away(&self, &id);
-                if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || is_known() {
-                    entries.update(update);
-                } else if update.fetch.is_some() {
-                    result.results.push((id, self.absent_for_follower(&id)));
-                }
-            }
-            entries.take_changes(&session.watch, round.refresh);
-            self.read_pending(&mut entries, &session.watch, round, &mut result).await;
-            result.pending = !entries.pending.is_empty();
-            session.entries.replace(entries);
-            result
-        }
-    }
-
-    async fn read_pending(
-        self: &Rc<Self>,
-        entries: &mut Entries,
-        watch: &Rc<Watch>,
-        round: Round,
-        result: &mut RoundResult,
-    ) {
-        // Consumers that read from followers see records only when those know the high watermark.
-        let follower_reads = self.live().replication.selector == ReplicaSelector::RackAware;
-        let (mut left, mut served) = (round.max_bytes, Vec::new());
-        let pending = std::mem::take(&mut entries.pending);
-        for (step, slot) in pending.iter().copied().enumerate() {
-            if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
-                let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| entries.by_slot.get(slot));
-                prefetch_partitions(self, next.map(|entry| (entry.id, &[][..])));
-            }
-            let Some(entry) = entries.by_slot.get_mut(&slot) else { continue };
-            let Some((position, max_bytes)) = entry.fetch else {
-                entry.pending = false;
-                // One that is still watched keeps its slot, or adding it again would watch it twice.
-                if entry.watched == [false; 2] {
-                    entries.slots.remove(&entry.id);
-                    entries.by_slot.remove(&slot);
-                }
-                continue;
-            };
-            let fetched = if let Some(partition) = self.partition(&entry.id) {
-                if !std::mem::replace(&mut entry.watched[0], true) {
-                    partition.write_watches.add(watch, slot * 2);
-                }
-                if follower_reads && !std::mem::replace(&mut entry.watched[1], true) {
-                    partition.watches.add(watch, slot * 2 + 1);
-                }
-                self.read_entry(&partition, entry, position, (max_bytes.min(left), served.is_empty()), round).await
-            } else if self.placement.has_moved_away(self, &entry.id) {
-                // The session's core takes it to the new owner when the move ends.
-                entries.pending.push(slot);
-                continue;
-            } else {
-                self.absent_for_follower(&entry.id)
-            };
-            if !fetched.is_empty() {
-                left = if files_are_scarce(&self.shared) { 0 } else { left.saturating_sub(fetched.len()) };
-                served.push(slot);
-            } else if entry.pending {
-                entries.pending.push(slot);
-            }
-            report(entry, fetched, follower_reads, result);
-        }
-        // Last in the next round, so that no partition starves.
-        entries.pending.append(&mut served);
-    }
-
+impl Entry {
     /// Records the follower's progress, reads, and decides whether the partition stays pending.
-    async fn read_entry(
-        self: &Rc<Self>,
+    async fn read(
+        &mut self,
+        shard: &Rc<Shard>,
         partition: &Rc<Partition>,
-        entry: &mut Entry,
         position: FetchPosition,
         (max_bytes, at_least_one): (u32, bool),
         round: Round,
@@ -273,35 +238,64 @@ impl Shard {
         let reader = Reader::Replica { id, epoch: broker_epoch };
         let ask = ReadAsk { offset, max_bytes, current_leader_epoch, last_fetched_epoch, reader };
         // A delayed request of the follower's previous process says nothing about its log today.
-        if broker_epoch != -1 && self.with_image(|image| image.broker(id).is_some_and(|it| it.epoch > broker_epoch)) {
+        if broker_epoch != -1 && shard.with_image(|image| image.broker(id).is_some_and(|it| it.epoch > broker_epoch)) {
             return Fetched::failed(ErrorCode::NotLeaderOrFollower);
         }
         let in_sync = partition.with_isr(|isr| isr.committed().contains(&id)) == Some(true);
-        if std::mem::replace(&mut entry.recorded_in, round.epoch) != round.epoch || entry.sent.is_none() || !in_sync {
-            let eligible = self.with_image(|image| may_join_isr(image, id, broker_epoch));
+        if std::mem::replace(&mut self.recorded_in, round.epoch) != round.epoch || self.sent.is_none() || !in_sync {
+            let eligible = shard.with_image(|image| may_join_isr(image, id, broker_epoch));
             let fetch = FollowerFetch { id, broker_epoch, offset, log_start, eligible };
             if partition.record_follower_fetch(&ask, fetch, received) {
-                self.replication.isr_changes.submit(entry.id);
+                shard.replication.isr_changes.submit(self.id);
             }
         }
-        let throttled = !in_sync && self.replication_throttle(Side::Leader, &entry.id).is_some();
+        let throttled = !in_sync && shard.replication.throttles.throttle_time(shard, Side::Leader, &self.id).is_some();
         let ask = if throttled { ReadAsk { max_bytes: 0, ..ask } } else { ask };
         let fetched = partition.read_for_follower(ask, at_least_one && !throttled).await;
         if fetched.records.is_some() {
-            self.record_replicated(Side::Leader, &entry.id, fetched.len() as usize);
-            self.placement.meter.record(partition, fetched.len() as usize);
-            self.maintenance.open_files.track(&self.shared, partition);
-            repair_damaged_indexes(self, partition);
+            shard.replication.throttles.record(shard, Side::Leader, &self.id, fetched.len() as usize);
+            shard.placement.meter.record(partition, fetched.len() as usize);
+            shard.maintenance.open_files.track(&shard.shared, partition);
+            repair_damaged_indexes(shard, partition);
         }
         let is_complete = offset == partition.written_offset() && offset.0 == fetched.high_watermark;
-        entry.pending = !in_sync || !is_complete || fetched.is_urgent();
+        self.pending = !in_sync || !is_complete || fetched.is_urgent();
         fetched
     }
+}
 
-    fn absent_for_follower(&self, id: &TopicIdPartition) -> Fetched {
-        let is_known = self.with_image(|image| image.topic_by_id(&id.topic_id).is_some());
-        Fetched::failed(if is_known { self.why_absent(id) } else { ErrorCode::UnknownTopicId })
+/// One round of a fetch. The session is registered before this returns, so that its removal cannot come first.
+pub(super) fn read_for_session(
+    shard: Rc<Shard>,
+    key: SessionKey,
+    updates: Vec<PartitionUpdate>,
+    round: Round,
+) -> impl Future<Output = RoundResult> {
+    let new = || Rc::new(Session { watch: shard.watch_for(key.0, key.1), entries: RefCell::default() });
+    let session = shard.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
+    async move {
+        let (mut entries, mut result) = (session.entries.take(), RoundResult::default());
+        let entries_max = shard.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
+        for update in updates {
+            let id = update.id;
+            let is_known = || shard.partition(&id).is_some() || shard.placement.has_moved_away(&shard, &id);
+            if entries.slots.len() < entries_max || entries.slots.contains_key(&id) || is_known() {
+                entries.update(update);
+            } else if update.fetch.is_some() {
+                result.results.push((id, absent_for_follower(&shard, &id)));
+            }
+        }
+        entries.take_changes(&session.watch, round.refresh);
+        entries.read_pending(&shard, &session.watch, round, &mut result).await;
+        result.pending = !entries.pending.is_empty();
+        session.entries.replace(entries);
+        result
     }
+}
+
+fn absent_for_follower(shard: &Shard, id: &TopicIdPartition) -> Fetched {
+    let is_known = shard.with_image(|image| image.topic_by_id(&id.topic_id).is_some());
+    Fetched::failed(if is_known { shard.why_absent(id) } else { ErrorCode::UnknownTopicId })
 }
 
 /// Adds a partition to the response, if the follower learns something from it.

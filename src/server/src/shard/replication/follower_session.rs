@@ -4,7 +4,7 @@
 //! cores that own them (`follower_reads`), and only cores on which something happened are asked.
 
 use super::admission::REFRESHES_PER_SESSION;
-use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey};
+use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey, read_for_session};
 use crate::partition::Fetched;
 use crate::shard::placement::locations::Owners;
 use crate::shard::waits::FetchWait;
@@ -148,7 +148,7 @@ impl FollowerSession {
         let key = self.key;
         let calls = self.owners.iter_mut().filter(|(_, owner)| owner.due).map(|(core, owner)| {
             let updates = std::mem::take(&mut owner.updates);
-            self.shard.call(*core, move |shard| shard.read_for_session(key, updates, round))
+            self.shard.call(*core, move |shard| read_for_session(shard, key, updates, round))
         });
         let reads = join_all(calls.collect()).await;
         let mut urgent = false;

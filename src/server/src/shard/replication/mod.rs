@@ -17,6 +17,7 @@ pub use follower_session::FollowerSession;
 use super::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use super::{CONTROLLER, Shard};
 use crate::partition::{Partition, SuspectLogs};
+use alter_partition::send_isr_changes;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::replication::{RefusedBatches, UnderReplicated};
 use corelog_config::ReplicaSelector;
@@ -38,24 +39,95 @@ pub struct Replication {
     /// The logs that reads found suspect.
     pub(super) suspect_logs: Rc<SuspectLogs>,
     started: Cell<bool>,
-    fetchers: fetcher::Fetchers,
+    pub(super) fetchers: fetcher::Fetchers,
     sessions: follower_reads::Sessions,
     isr_changes: alter_partition::IsrChanges,
     throttles: throttles::Throttles,
-    pub(super) refused_batches: RefCell<RefusedBatches>,
+    refused_batches: RefCell<RefusedBatches>,
     under_replicated: RefCell<UnderReplicated>,
     /// The last renewal of the session whose expiry was logged.
     isolation_logged: Cell<Option<Instant>>,
 }
 
 impl Replication {
+    /// Takes the refused batches of the partitions that `is_leaving` this core.
+    pub(super) fn take_refused(&self, is_leaving: impl Fn(&TopicIdPartition) -> bool) -> RefusedBatches {
+        self.refused_batches.borrow_mut().split_off(is_leaving)
+    }
+
+    /// Adds the refused batches of partitions that come from another core.
+    pub(super) fn adopt_refused(&self, refused: RefusedBatches, now: Instant) {
+        self.refused_batches.borrow_mut().append(refused, now);
+    }
+
     /// On a member: takes over a partition that has come to `shard` from another core.
     pub(super) fn adopt(&self, shard: &Rc<Shard>, partition: &Partition) {
         partition.set_suspect_logs(&self.suspect_logs);
         if let Some(registration) = shard.borrow_image().partition(&partition.id) {
             self.under_replicated.borrow_mut().update(partition.id, registration, shard.shared.identity.node_id);
         }
-        shard.assign_fetcher(partition.id);
+        self.fetchers.assign(shard, partition.id);
+    }
+
+    /// Begins to fetch from leaders and to watch followers, until the core stops serving.
+    pub fn start(&self, shard: &Rc<Shard>) {
+        if self.started.replace(true) {
+            return;
+        }
+        if let (ReplicaSelector::Unsupported(class), CONTROLLER) = (&shard.live().replication.selector, shard.index) {
+            tracing::warn!("replica.selector.class={class} is not supported: consumers fetch from the leader");
+        }
+        shard.open_partitions().iter().for_each(|partition| self.fetchers.assign(shard, partition.id));
+        runtime::spawn(send_isr_changes(shard.clone())).detach();
+        runtime::spawn(remove_lagging_followers(shard.clone())).detach();
+        runtime::spawn_background(checkpoint_high_watermarks(shard.clone())).detach();
+    }
+
+    /// Makes a partition leader or follower.
+    pub(super) fn apply_registration(
+        &self,
+        shard: &Shard,
+        partition: &Partition,
+        registration: Arc<PartitionRegistration>,
+    ) {
+        let (led, unclean) = (partition.leads(), registration.recovery == LeaderRecoveryState::Recovering);
+        let node = shard.shared.identity.node_id;
+        self.under_replicated.borrow_mut().update(partition.id, &registration, node);
+        partition.apply(registration, node, shard.now().mono);
+        let Some(epoch) = partition.leads().filter(|_| led.is_none() && shard.is_member()) else { return };
+        let (name, end) = (&partition.name, partition.end_offset());
+        if unclean {
+            self.stats.unclean_elections.update(|n| n + 1);
+            tracing::warn!(
+                topic = %name.topic, partition = %name,
+                "became leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"
+            );
+        } else if epoch.0 > 0 {
+            tracing::info!(topic = %name.topic, partition = %name, "became leader in epoch {epoch} from offset {end}");
+        }
+    }
+
+    /// Acts on the image that this core has just taken.
+    pub(super) fn take_image(&self, shard: &Rc<Shard>, delta: &MetadataDelta, settings_changed: bool) {
+        let image = shard.image();
+        self.throttles.update(&shard.shared, &image, delta);
+        delta.changed_partition_ids().for_each(|id| self.fetchers.assign(shard, id));
+        let under_replicated = &self.under_replicated;
+        under_replicated.borrow_mut().remove_topics(delta.deleted_topics().map(|(id, _)| id));
+        let affected = if settings_changed || delta.brokers.contains(&shard.shared.identity.node_id) {
+            shard.open_partitions()
+        } else if delta.brokers.is_empty() {
+            Vec::new()
+        } else {
+            under_replicated.borrow_mut().resolve(|id| shard.partition(id))
+        };
+        for partition in affected {
+            partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
+            // DeleteRecords does not wait for a fenced follower.
+            partition.watches.fire();
+            self.fetchers.assign(shard, partition.id);
+        }
+        self.sessions.retry_pending();
     }
 }
 
@@ -80,109 +152,51 @@ pub struct ReplicationStats {
     pub failed_fetches: Cell<u64>,
 }
 
-impl Shard {
-    /// Begins to fetch from leaders and to watch followers, until the core stops serving.
-    pub fn start_replication(self: &Rc<Self>) {
-        if self.replication.started.replace(true) {
-            return;
-        }
-        if let (ReplicaSelector::Unsupported(class), CONTROLLER) = (&self.live().replication.selector, self.index) {
-            tracing::warn!("replica.selector.class={class} is not supported: consumers fetch from the leader");
-        }
-        self.open_partitions().iter().for_each(|partition| self.assign_fetcher(partition.id));
-        runtime::spawn(self.clone().send_isr_changes()).detach();
-        runtime::spawn(self.clone().remove_lagging_followers()).detach();
-        runtime::spawn_background(self.clone().checkpoint_high_watermarks()).detach();
+/// The leader to name in a response with `error` (KIP-951).
+pub fn current_leader(shard: &Shard, id: &TopicIdPartition, error: ErrorCode) -> Option<(BrokerId, LeaderEpoch)> {
+    if error != ErrorCode::NotLeaderOrFollower {
+        return None;
     }
+    let leader = shard.with_image(|image| image.partition(id).map(|it| (it.leader, it.leader_epoch)));
+    leader.filter(|(id, _)| *id != shard.shared.identity.node_id)
+}
 
-    /// Makes a partition leader or follower.
-    pub(super) fn apply_registration(&self, partition: &Partition, registration: Arc<PartitionRegistration>) {
-        let (led, unclean) = (partition.leads(), registration.recovery == LeaderRecoveryState::Recovering);
-        let node = self.shared.identity.node_id;
-        self.replication.under_replicated.borrow_mut().update(partition.id, &registration, node);
-        partition.apply(registration, node, self.now().mono);
-        let Some(epoch) = partition.leads().filter(|_| led.is_none() && self.is_member()) else { return };
-        let (name, end) = (&partition.name, partition.end_offset());
-        if unclean {
-            self.replication.stats.unclean_elections.update(|n| n + 1);
-            tracing::warn!(
-                topic = %name.topic, partition = %name,
-                "became leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"
-            );
-        } else if epoch.0 > 0 {
-            tracing::info!(topic = %name.topic, partition = %name, "became leader in epoch {epoch} from offset {end}");
+/// True while a leader of this core may act on an ISR that the metadata does not show yet. Another process must not go
+/// on in the same leader epoch then.
+pub fn has_unrecorded_isr_changes(shard: &Shard) -> bool {
+    shard.open_partitions().iter().any(|partition| partition.has_unrecorded_isr_change())
+}
+
+async fn remove_lagging_followers(shard: Rc<Shard>) {
+    let lag_max = shard.live().replication.lag_time_max;
+    let interval = (lag_max / 4).max(INTERVAL_MIN);
+    while !shard.is_stopping() {
+        let before = shard.now().mono;
+        runtime::sleep(interval).await;
+        let now = shard.now().mono;
+        if now.since(before) > interval * 2 {
+            // This broker was paused: its followers' fetches are still in the sockets.
+            continue;
         }
-    }
-
-    /// Acts on the image that this core has just taken.
-    pub(super) fn update_replication(self: &Rc<Self>, delta: &MetadataDelta, settings_changed: bool) {
-        let image = self.image();
-        self.update_throttled_replicas(&image, delta);
-        delta.changed_partition_ids().for_each(|id| self.assign_fetcher(id));
-        let under_replicated = &self.replication.under_replicated;
-        under_replicated.borrow_mut().remove_topics(delta.deleted_topics().map(|(id, _)| id));
-        let affected = if settings_changed || delta.brokers.contains(&self.shared.identity.node_id) {
-            self.open_partitions()
-        } else if delta.brokers.is_empty() {
-            Vec::new()
-        } else {
-            under_replicated.borrow_mut().resolve(|id| self.partition(id))
-        };
-        for partition in affected {
-            partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
-            // DeleteRecords does not wait for a fenced follower.
-            partition.watches.fire();
-            self.assign_fetcher(partition.id);
-        }
-        self.replication.sessions.retry_pending();
-    }
-
-    /// The leader to name in a response with `error` (KIP-951).
-    pub fn current_leader(&self, id: &TopicIdPartition, error: ErrorCode) -> Option<(BrokerId, LeaderEpoch)> {
-        if error != ErrorCode::NotLeaderOrFollower {
-            return None;
-        }
-        let leader = self.with_image(|image| image.partition(id).map(|it| (it.leader, it.leader_epoch)));
-        leader.filter(|(id, _)| *id != self.shared.identity.node_id)
-    }
-
-    /// True while a leader of this core may act on an ISR that the metadata does not show yet. Another process must not go
-    /// on in the same leader epoch then.
-    pub fn has_unrecorded_isr_changes(&self) -> bool {
-        self.open_partitions().iter().any(|partition| partition.has_unrecorded_isr_change())
-    }
-
-    async fn remove_lagging_followers(self: Rc<Self>) {
-        let lag_max = self.live().replication.lag_time_max;
-        let interval = (lag_max / 4).max(INTERVAL_MIN);
-        while !self.is_stopping() {
-            let before = self.now().mono;
-            runtime::sleep(interval).await;
-            let now = self.now().mono;
-            if now.since(before) > interval * 2 {
-                // This broker was paused: its followers' fetches are still in the sockets.
-                continue;
-            }
-            for partition in self.partitions.borrow().values() {
-                if partition.check_readers(lag_max, now) {
-                    self.replication.isr_changes.submit(partition.id);
-                }
+        for partition in shard.partitions.borrow().values() {
+            if partition.check_readers(lag_max, now) {
+                shard.replication.isr_changes.submit(partition.id);
             }
         }
     }
+}
 
-    async fn checkpoint_high_watermarks(self: Rc<Self>) {
-        let interval = self.live().replication.checkpoint_interval.max(INTERVAL_MIN);
-        while !self.is_stopping() {
-            for partition in self.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
-                set_checkpoint(&self.shared, partition);
-            }
-            // The files are shared, so one core writes for all.
-            if self.index == CONTROLLER {
-                write_checkpoints(&self).await;
-            }
-            runtime::sleep(interval).await;
+async fn checkpoint_high_watermarks(shard: Rc<Shard>) {
+    let interval = shard.live().replication.checkpoint_interval.max(INTERVAL_MIN);
+    while !shard.is_stopping() {
+        for partition in shard.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
+            set_checkpoint(&shard.shared, partition);
         }
+        // The files are shared, so one core writes for all.
+        if shard.index == CONTROLLER {
+            write_checkpoints(&shard).await;
+        }
+        runtime::sleep(interval).await;
     }
 }
 

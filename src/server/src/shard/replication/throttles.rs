@@ -1,6 +1,6 @@
 //! Which replicas are throttled, and at what rate (KIP-73).
 
-use crate::shard::Shard;
+use crate::shard::{Shard, SharedServices};
 use corelog_base::{TopicIdPartition, Uuid};
 use corelog_cluster::replication::ThrottledReplicas;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
@@ -24,9 +24,9 @@ const KEYS: [(Side, &str); 2] = [
 #[derive(Default)]
 pub(super) struct Throttles(RefCell<BTreeMap<(Uuid, Side), ThrottledReplicas>>);
 
-impl Shard {
-    pub(super) fn update_throttled_replicas(&self, image: &MetadataImage, delta: &MetadataDelta) {
-        let mut throttled = self.replication.throttles.0.borrow_mut();
+impl Throttles {
+    pub(super) fn update(&self, shared: &SharedServices, image: &MetadataImage, delta: &MetadataDelta) {
+        let mut throttled = self.0.borrow_mut();
         throttled.retain(|(topic_id, _), _| image.topic_by_id(topic_id).is_some());
         let changed = delta.changed_configs().filter(|(kind, _)| *kind == ResourceType::Topic).map(|(_, name)| name);
         // A deleted topic may be back under its name, with the same configuration.
@@ -34,7 +34,7 @@ impl Shard {
         for topic in names.filter_map(|name| image.topic_by_name(name)) {
             let config = image.config(ResourceType::Topic, &topic.name);
             for (side, key) in KEYS {
-                match config.get(key).map(|value| ThrottledReplicas::parse(value, self.shared.identity.node_id)) {
+                match config.get(key).map(|value| ThrottledReplicas::parse(value, shared.identity.node_id)) {
                     Some(replicas) => throttled.insert((topic.id, side), replicas),
                     None => throttled.remove(&(topic.id, side)),
                 };
@@ -42,27 +42,27 @@ impl Shard {
         }
     }
 
-    fn replication_quota(&self, side: Side, id: &TopicIdPartition) -> Option<(&ReplicationQuota, u64)> {
-        self.replication.throttles.0.borrow().get(&(id.topic_id, side)).filter(|it| it.contains(id.partition))?;
+    fn quota<'a>(&self, shard: &'a Shard, side: Side, id: &TopicIdPartition) -> Option<(&'a ReplicationQuota, u64)> {
+        self.0.borrow().get(&(id.topic_id, side)).filter(|it| it.contains(id.partition))?;
         Some(match side {
-            Side::Leader => (&self.shared.quotas.leader_replication, self.live().replication.leader_rate?),
-            Side::Follower => (&self.shared.quotas.follower_replication, self.live().replication.follower_rate?),
+            Side::Leader => (&shard.shared.quotas.leader_replication, shard.live().replication.leader_rate?),
+            Side::Follower => (&shard.shared.quotas.follower_replication, shard.live().replication.follower_rate?),
         })
     }
 
     /// How long this replica has to wait, if it is out of sync.
-    pub(super) fn replication_throttle(&self, side: Side, id: &TopicIdPartition) -> Option<Duration> {
-        let (quota, _) = self.replication_quota(side, id)?;
-        Some(quota.throttle_time(self.now().mono)).filter(|time| !time.is_zero())
+    pub(super) fn throttle_time(&self, shard: &Shard, side: Side, id: &TopicIdPartition) -> Option<Duration> {
+        let (quota, _) = self.quota(shard, side, id)?;
+        Some(quota.throttle_time(shard.now().mono)).filter(|time| !time.is_zero())
     }
 
     /// Counts replicated bytes, and charges them where the replica is throttled.
-    pub(super) fn record_replicated(&self, side: Side, id: &TopicIdPartition, bytes: usize) {
-        let stats = &self.replication.stats;
+    pub(super) fn record(&self, shard: &Shard, side: Side, id: &TopicIdPartition, bytes: usize) {
+        let stats = &shard.replication.stats;
         let counter = if side == Side::Leader { &stats.bytes_out } else { &stats.bytes_in };
         counter.update(|n| n + bytes as u64);
-        if let Some((quota, rate)) = self.replication_quota(side, id) {
-            quota.charge(bytes, rate, self.live().replication.quota_window, self.now().mono);
+        if let Some((quota, rate)) = self.quota(shard, side, id) {
+            quota.charge(bytes, rate, shard.live().replication.quota_window, shard.now().mono);
         }
     }
 }

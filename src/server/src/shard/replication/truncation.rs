@@ -9,57 +9,54 @@ use corelog_ring::runtime;
 use std::io;
 use std::rc::Rc;
 
-impl Shard {
-    /// `fetched` is appended afterwards, in the same leader epoch.
-    pub(super) fn start_truncation(
-        self: &Rc<Self>,
-        partition: Rc<Partition>,
-        truncation: Truncation,
-        fetched: Option<(Bytes, LeaderOffsets)>,
-    ) {
-        log_truncation(&partition, truncation);
-        self.replication.stats.truncations.update(|n| n + 1);
-        partition.begin_truncation();
-        // Its copy may hold what is removed now.
-        let moving_to = self.placement.mover.cancel(&partition.id);
-        let shard = self.clone();
-        runtime::spawn(async move {
-            if let Err(error) = shard.truncate(&partition, truncation).await {
-                return shard.disk_failed(&partition, &error);
-            }
-            // Where this fails, the next fetch is out of range and starts over.
-            if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok())
-            {
-                shard.maintenance.flusher.mark_dirty(&partition);
-            }
-            if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
-                shard.apply_registration(&partition, registration);
-                shard.assign_fetcher(partition.id);
-                shard.follow_leadership();
-            }
-            if let Some(target) = shard.placement.mover.cancel(&partition.id).or(moving_to)
-                && let Err(error) = shard.placement.mover.start(&shard, partition.id, target)
-            {
-                tracing::warn!(
-                    topic = %partition.name.topic, partition = %partition.name, %error,
-                    "cannot restart the move to another log dir after truncation"
-                );
-            }
-        })
-        .detach();
-    }
-
-    async fn truncate(&self, partition: &Rc<Partition>, truncation: Truncation) -> io::Result<()> {
-        partition.truncate(truncation).await?;
-        self.maintenance.open_files.track(&self.shared, partition);
-        // Before the next append: the old checkpoints would call new records flushed, committed and compacted.
-        set_checkpoint(&self.shared, partition);
-        if let Some(dir) = self.shared.log_dirs.of_partition(&partition.name) {
-            dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
+/// `fetched` is appended afterwards, in the same leader epoch.
+pub(super) fn start_truncation(
+    shard: &Rc<Shard>,
+    partition: Rc<Partition>,
+    truncation: Truncation,
+    fetched: Option<(Bytes, LeaderOffsets)>,
+) {
+    log_truncation(&partition, truncation);
+    shard.replication.stats.truncations.update(|n| n + 1);
+    partition.begin_truncation();
+    // Its copy may hold what is removed now.
+    let moving_to = shard.placement.mover.cancel(&partition.id);
+    let shard = shard.clone();
+    runtime::spawn(async move {
+        if let Err(error) = truncate(&shard, &partition, truncation).await {
+            return shard.disk_failed(&partition, &error);
         }
-        write_checkpoints(self).await;
-        Ok(())
+        // Where this fails, the next fetch is out of range and starts over.
+        if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok()) {
+            shard.maintenance.flusher.mark_dirty(&partition);
+        }
+        if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
+            shard.replication.apply_registration(&shard, &partition, registration);
+            shard.replication.fetchers.assign(&shard, partition.id);
+            shard.follow_leadership();
+        }
+        if let Some(target) = shard.placement.mover.cancel(&partition.id).or(moving_to)
+            && let Err(error) = shard.placement.mover.start(&shard, partition.id, target)
+        {
+            tracing::warn!(
+                topic = %partition.name.topic, partition = %partition.name, %error,
+                "cannot restart the move to another log dir after truncation"
+            );
+        }
+    })
+    .detach();
+}
+
+async fn truncate(shard: &Shard, partition: &Rc<Partition>, truncation: Truncation) -> io::Result<()> {
+    partition.truncate(truncation).await?;
+    shard.maintenance.open_files.track(&shard.shared, partition);
+    // Before the next append: the old checkpoints would call new records flushed, committed and compacted.
+    set_checkpoint(&shard.shared, partition);
+    if let Some(dir) = shard.shared.log_dirs.of_partition(&partition.name) {
+        dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
     }
+    write_checkpoints(shard).await;
+    Ok(())
 }
 
 fn log_truncation(partition: &Partition, truncation: Truncation) {

@@ -9,6 +9,7 @@ use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
 use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
+use crate::shard::replication::current_leader;
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
 use corelog_base::local::join_all;
@@ -147,7 +148,7 @@ async fn read_here(
         let Some(partition) = shard.partition(&id) else {
             let absent = || {
                 let error = shard.why_absent(&id);
-                Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) }
+                Fetched { current_leader: current_leader(shard, &id, error), ..Fetched::failed(error) }
             };
             answers.push((index, (!shard.placement.has_moved_away(shard, &id)).then(absent)));
             continue;
