@@ -21,7 +21,7 @@ pub struct Phases {
 impl Phases {
     fn of<M: Hosted>(shard: &Shard) -> Self {
         let mut phases = Self::default();
-        for coordinator in shard.coordinators_of::<M>() {
+        for coordinator in shard.coordinators.running::<M>() {
             match coordinator.phase() {
                 Phase::Loading => phases.loading += 1,
                 Phase::Active => phases.active += 1,
@@ -62,15 +62,15 @@ pub async fn ask(shard: &Rc<Shard>) -> CoordinatorFacts {
         share_phases: Phases::of::<ShareStates>(shard),
         ..Default::default()
     };
-    for coordinator in shard.coordinators_of::<Groups>() {
+    for coordinator in shard.coordinators.running::<Groups>() {
         facts.groups.add(coordinator.look(Groups::facts));
         runtime::yield_now().await;
     }
-    for coordinator in shard.coordinators_of::<Transactions>() {
+    for coordinator in shard.coordinators.running::<Transactions>() {
         facts.transactions.add(coordinator.look(Transactions::facts));
         runtime::yield_now().await;
     }
-    for coordinator in shard.coordinators_of::<ShareStates>() {
+    for coordinator in shard.coordinators.running::<ShareStates>() {
         facts.share_states += coordinator.look(Machine::len);
     }
     facts

@@ -8,6 +8,7 @@ use corelog_coordinator::Coordinator;
 use corelog_coordinator::group::{GroupFacts, Groups};
 use corelog_ring::runtime;
 use corelog_server::shard::Shard;
+use corelog_server::shard::coordination::remote_end_offsets;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ type Owner = Rc<Coordinator<Groups>>;
 /// The first groups by name, and how many there are.
 pub async fn ask(shard: &Rc<Shard>) -> (Vec<GroupFacts>, usize) {
     let mut names: Vec<(Arc<str>, Owner)> = Vec::new();
-    for owner in shard.coordinators_of::<Groups>() {
+    for owner in shard.coordinators.running::<Groups>() {
         names.extend(owner.look(Groups::names).into_iter().map(|name| (name, owner.clone())));
         runtime::yield_now().await;
     }
@@ -81,7 +82,7 @@ pub async fn with_remote_ends(shard: &Rc<Shard>, mut cores: Vec<CoreFacts>) -> V
         }
     }
     if let Some(first) = cores.first_mut() {
-        first.coordinators.remote_ends = shard.remote_end_offsets(partitions, LEADER_TIMEOUT).await;
+        first.coordinators.remote_ends = remote_end_offsets(shard, partitions, LEADER_TIMEOUT).await;
     }
     cores
 }

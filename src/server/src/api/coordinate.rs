@@ -72,7 +72,7 @@ fn ask_partition<M: Hosted>(
         (Some(error), _) => Err(M::refuse(&request, error)),
         (None, None) => Err(M::refuse(&request, ErrorCode::NotCoordinator)),
         (None, Some(id)) => Ok(ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| {
-            let answer = owner.ask_coordinator::<M>(&id, request, now);
+            let answer = owner.coordinators.ask::<M>(&owner, &id, request, now);
             async move { answer.await.ok() }
         })),
     };
@@ -91,8 +91,10 @@ pub async fn ask_all<M: Hosted>(ctx: &RequestContext, requests: Vec<(TopicIdPart
     let slots = requests.len();
     let items = requests.into_iter().enumerate().map(|(slot, (id, ask))| Item { slot, id, ask }).collect();
     let here = move |shard: Rc<Shard>, items: Vec<Item<M::Request>>| {
-        let asked: Vec<_> =
-            items.into_iter().map(|item| (item.slot, shard.ask_coordinator::<M>(&item.id, item.ask, now))).collect();
+        let asked: Vec<_> = items
+            .into_iter()
+            .map(|item| (item.slot, shard.coordinators.ask::<M>(&shard, &item.id, item.ask, now)))
+            .collect();
         async move {
             let mut answers = Vec::with_capacity(asked.len());
             for (slot, answer) in asked {

@@ -71,7 +71,8 @@ impl<M: Hosted, K: Clone + Send + 'static, T: Send + 'static> Read<M, K, T> {
         for Item { slot, id, ask: key } in items {
             pace.yield_if_due().await;
             if collected.over.is_none() {
-                let answer = shard.ask_coordinator::<M>(&id, (self.request)(key.clone(), version), shard.now()).await;
+                let answer =
+                    shard.coordinators.ask::<M>(&shard, &id, (self.request)(key.clone(), version), shard.now()).await;
                 let Some(result) = answer.ok().and_then(self.result) else { continue };
                 collected.over = charge(&shard, &collected.memory, (self.bytes)(&result, version), charged).err();
                 if collected.over.is_none() {

@@ -107,7 +107,7 @@ impl Shard {
                 self.replication.fetchers.assign(self, partition.id);
             }
         }
-        self.follow_leadership();
+        self.coordinators.follow_leadership(self);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
+use super::coordination::transactions::transaction_version;
 use super::maintenance::cleaner::wake_cleaner;
 use super::security::quotas::take_quotas;
 use super::{Shard, removal};
@@ -41,14 +42,14 @@ impl Shard {
             }
         }
         self.open(&image, gained).await;
-        let version = self.transaction_version();
+        let version = transaction_version(&self.image());
         take_quotas(self, &image);
         *self.image.borrow_mut() = image;
-        if version != self.transaction_version() {
-            self.configure_transactions();
+        if version != transaction_version(&self.image()) {
+            self.coordinators.configure_transactions(self);
         }
         if resettled {
-            self.configure_groups();
+            self.coordinators.configure_groups(self);
         }
         if self.is_member() {
             self.replication.take_image(self, delta, resettled);
@@ -56,8 +57,8 @@ impl Shard {
         self.reconfigure(delta, resettled).await;
         removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
         removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
-        self.follow_leadership();
-        self.tell_coordinators(delta);
+        self.coordinators.follow_leadership(self);
+        self.coordinators.take_image(self, delta);
         self.image_taken.notify();
     }
 

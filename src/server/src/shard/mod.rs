@@ -8,7 +8,7 @@ mod calls;
 mod changes;
 pub mod cluster;
 mod control;
-mod coordination;
+pub mod coordination;
 mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
@@ -101,7 +101,8 @@ pub struct Shard {
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
     waits: waits::Waits,
-    coordinators: coordination::coordinators::Coordinators,
+    /// The group, transaction and share coordinators of this core.
+    pub coordinators: coordination::coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.
     pub share_queues: share::ShareQueues,
     /// Incremental fetch sessions opened on this core.
@@ -114,7 +115,8 @@ pub struct Shard {
     pub metadata_writer: changes::MetadataWriter,
     /// Creates topics that clients ask for.
     pub auto_create: auto_create::AutoCreate,
-    streams_topics: coordination::streams_topics::StreamsTopics,
+    /// Creates the internal topics of streams applications.
+    pub streams_topics: coordination::streams_topics::StreamsTopics,
     /// Hands out producer ids.
     pub producer_ids: producer_ids::ProducerIds,
     /// Charges the running request to its `request_percentage` quota.

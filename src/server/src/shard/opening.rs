@@ -83,7 +83,7 @@ impl Shard {
                 self.replication.fetchers.assign(&self, id);
             }
         }
-        self.follow_leadership();
+        self.coordinators.follow_leadership(&self);
         !self.maintenance.full_disks.has_waiting()
     }
 

@@ -51,7 +51,7 @@ impl Shard {
         self.stop.stopping.set(true);
         self.stop.stop_begun.notify();
         // Members that wait in a JoinGroup or SyncGroup learn that they have to look elsewhere.
-        self.resign_coordinators();
+        self.coordinators.resign(self);
         let closers = std::mem::take(&mut *self.stop.closers.borrow_mut());
         closers.into_iter().for_each(|close| close());
     }

@@ -6,6 +6,7 @@ use crate::api::RequestContext;
 use crate::api::transactions::common::{add_as_leader, write_error};
 use crate::partition::{AppendAsk, AppendOutcome};
 use crate::router::Item;
+use crate::shard::coordination::verifies_transactions;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use corelog_coordinator::transaction::AddKind;
 use corelog_log::Verification;
@@ -142,7 +143,7 @@ pub fn producers(request: &ProduceRequest) -> BTreeSet<(i64, i16)> {
 pub fn verification(ctx: &RequestContext) -> Verification {
     match kind(ctx) {
         AddKind::Implicit => Verification::Wanted { raises_epochs: true },
-        _ if ctx.shard.verifies_transactions() => Verification::Wanted { raises_epochs: false },
+        _ if verifies_transactions(&ctx.shard.live()) => Verification::Wanted { raises_epochs: false },
         _ => Verification::Off,
     }
 }

@@ -50,7 +50,7 @@ pub async fn handle(
     let denied = missing.iter().filter(|topic| !ctx.authorize_topic_creation(&topic.name));
     let denied: Vec<_> = denied.map(|topic| (topic.name.clone(), "Unauthorized to CREATE".to_owned())).collect();
     let failures = if denied.is_empty() {
-        ctx.shard.create_streams_topics(missing, keep_failures_ms, ctx.requester())
+        ctx.shard.streams_topics.create(&ctx.shard, missing, keep_failures_ms, ctx.requester())
     } else {
         denied
     };

@@ -6,6 +6,7 @@ use crate::api::coordinate::ask;
 use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::partition::{OffsetAsk, Reader};
+use crate::shard::coordination::{ask_share_coordinator_for_client, remote_end_offsets};
 use corelog_base::local::join_all;
 use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition, TopicPartition, Uuid};
 use corelog_coordinator::group::Request as GroupRequest;
@@ -114,7 +115,7 @@ async fn partitions(
         pace.yield_if_due().await;
         let summaries =
             join_all(indexes.iter().map(|index| Box::pin(summary(ctx, group, topic, *index))).collect()).await;
-        let remote_ends = ctx.shard.remote_end_offsets(indexes.iter().map(name), LEADER_TIMEOUT).await;
+        let remote_ends = remote_end_offsets(&ctx.shard, indexes.iter().map(name), LEADER_TIMEOUT).await;
         for (&index, summary) in indexes.iter().zip(summaries) {
             let end = match remote_ends.get(&name(&index)) {
                 Some(end) => *end,
@@ -138,7 +139,7 @@ async fn partitions(
 async fn summary(ctx: &RequestContext, group: &str, topic: &TopicImage, index: i32) -> Result<Summary, ErrorCode> {
     topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let key = Key::new(group, TopicIdPartition { topic_id: topic.id, partition: index });
-    match ctx.shard.ask_share_coordinator_for_client(Request::Summarize(key), ctx.now.mono).await {
+    match ask_share_coordinator_for_client(&ctx.shard, Request::Summarize(key), ctx.now.mono).await {
         Answer::Summary(summary) => Ok(summary),
         Answer::Refused(refusal) => Err(refusal.error),
         Answer::Done | Answer::State(..) => Err(ErrorCode::UnknownServerError),

@@ -3,6 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
+use crate::shard::coordination::ask_share_coordinator_for_client;
 use corelog_base::local::{self, join_all};
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_coordinator::group::Request as GroupRequest;
@@ -88,7 +89,7 @@ fn key(group: &str, topic_id: Uuid, partition: i32) -> Key {
 /// Asks for each share partition; asks again while its coordinator is loading or its topic is being created.
 async fn ask_each(ctx: &RequestContext, requests: Vec<Request>) -> Vec<Result<(), ErrorCode>> {
     let (shard, arrival) = (&ctx.shard, ctx.now.mono);
-    let asked = requests.into_iter().map(|request| Box::pin(shard.ask_share_coordinator_for_client(request, arrival)));
+    let asked = requests.into_iter().map(|request| Box::pin(ask_share_coordinator_for_client(shard, request, arrival)));
     let outcome = |answer| match answer {
         Answer::Refused(refusal) => Err(refusal.error),
         Answer::Done | Answer::State(..) | Answer::Summary(_) => Ok(()),

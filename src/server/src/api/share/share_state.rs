@@ -2,6 +2,7 @@
 //! each may belong to another coordinator.
 
 use crate::api::RequestContext;
+use crate::shard::coordination::ask_share_state;
 use corelog_base::local::join_all;
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_coordinator::share::{Answer, Key, Refusal, Request};
@@ -57,7 +58,7 @@ fn ask(
         Some(refusal) => Err(Answer::Refused(refusal)),
         None => {
             let key = Key::new(group, id);
-            Ok(ctx.shard.ask_share_state(&key.clone(), request(key)))
+            Ok(ask_share_state(&ctx.shard, &key.clone(), request(key)))
         }
     };
     Box::pin(async move {

@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::ask_keeper;
 use crate::api::reply::Close;
+use crate::shard::coordination::add_partitions_in_cluster;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 use corelog_coordinator::transaction::{Add, AddKind, Answer, InitAnswer, Request, Transactions};
 use std::collections::BTreeSet;
@@ -48,7 +49,7 @@ pub async fn add_as_leader(
     let (producer, epoch) = (ProducerId(producer), ProducerEpoch(epoch));
     let add = Add { transactional_id: Arc::from(transactional_id), producer, epoch, partitions, kind };
     // Boxed, so that the future of every produce request stays small.
-    Ok(Box::pin(ctx.shard.add_partitions_in_cluster(&add)).await)
+    Ok(Box::pin(add_partitions_in_cluster(&ctx.shard, &add)).await)
 }
 
 /// Asks for what is answered with a producer's id and epoch.

@@ -5,6 +5,7 @@ use crate::api::RequestContext;
 use crate::api::coordinate::{ask, caller, partition_of};
 use crate::api::reply::Close;
 use crate::api::transactions::common::{add_as_leader, write_error};
+use crate::shard::coordination::{begin_verification, verifies_transactions};
 use corelog_base::topic::GROUP_METADATA_TOPIC;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
 use corelog_coordinator::group::{Groups, Request, txn_commit_error};
@@ -89,13 +90,13 @@ async fn make_sure(
     id: TopicIdPartition,
 ) -> Result<Result<Verification, ErrorCode>, Close> {
     let kind = if ctx.api_version >= IMPLICIT_FROM { AddKind::Implicit } else { AddKind::Verify };
-    if kind == AddKind::Verify && !ctx.shard.verifies_transactions() {
+    if kind == AddKind::Verify && !verifies_transactions(&ctx.shard.live()) {
         return Ok(Ok(Verification::Off));
     }
     let who = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let raises_epochs = kind == AddKind::Implicit;
     let begun = ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| async move {
-        owner.begin_verification(&id, who, raises_epochs)
+        begin_verification(&owner, &id, who, raises_epochs)
     });
     let guard = match begun.await.map_err(|_| Close::Stopping)? {
         Ok(None) => return Ok(Ok(Verification::Given(None))),

@@ -3,6 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::coordination::end_transaction_in;
 use corelog_base::local::join_all;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 use corelog_coordinator::group::TxnEnd;
@@ -22,7 +23,7 @@ pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Re
     let ends: Vec<_> = request.markers.iter().map(|marker| (end_of(marker), known(&image, marker))).collect();
     ctx.shard.placement.locations.until_settled(ends.iter().flat_map(|(_, known)| known).map(|(_, id)| *id)).await;
     let asked: Vec<_> =
-        ends.into_iter().map(|(end, known)| Box::pin(ctx.shard.end_transaction_in(end, known))).collect();
+        ends.into_iter().map(|(end, known)| Box::pin(end_transaction_in(&ctx.shard, end, known))).collect();
     // All at once: each core has its part before any has answered.
     let answers = join_all(asked).await;
     let mut markers = Vec::with_capacity(answers.len());

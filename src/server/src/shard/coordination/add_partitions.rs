@@ -3,7 +3,7 @@
 
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
-use super::{CoordinationChannels, PartitionErrors, by_topic};
+use super::{CoordinationChannels, PartitionErrors, by_topic, remote_leader};
 use crate::shard::Shard;
 use corelog_base::topic::TRANSACTION_STATE_TOPIC;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, java_hash};
@@ -19,38 +19,42 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Shard {
-    /// Adds or verifies partitions at the coordinator, on whichever broker it is. An add is retried for
-    /// `add.partitions.to.txn.retry.backoff.max.ms` while the previous transaction is being completed.
-    pub async fn add_partitions_in_cluster(self: &Rc<Self>, add: &Add) -> Vec<(TopicPartition, ErrorCode)> {
-        let settings = &self.shared.config.transactions;
-        let deadline = self.now().mono.plus_ms(i64::from(settings.add_partitions_backoff_ms_max));
-        loop {
-            let retry_at = self.now().mono.plus_ms(i64::from(settings.add_partitions_backoff_ms));
-            let errors = self.add_partitions_once(add.clone()).await.unwrap_or_else(|error| add.all(error));
-            let concurrent = errors.iter().any(|(_, error)| *error == ErrorCode::ConcurrentTransactions);
-            if !concurrent || add.kind != AddKind::Implicit || self.now().mono >= deadline {
-                return errors;
-            }
-            runtime::sleep_until(retry_at.min(deadline)).await;
+/// Adds or verifies partitions at the coordinator, on whichever broker it is. An add is retried for
+/// `add.partitions.to.txn.retry.backoff.max.ms` while the previous transaction is being completed.
+pub async fn add_partitions_in_cluster(shard: &Rc<Shard>, add: &Add) -> Vec<(TopicPartition, ErrorCode)> {
+    let settings = &shard.shared.config.transactions;
+    let deadline = shard.now().mono.plus_ms(i64::from(settings.add_partitions_backoff_ms_max));
+    loop {
+        let retry_at = shard.now().mono.plus_ms(i64::from(settings.add_partitions_backoff_ms));
+        let errors = add_partitions_once(shard, add.clone()).await.unwrap_or_else(|error| add.all(error));
+        let concurrent = errors.iter().any(|(_, error)| *error == ErrorCode::ConcurrentTransactions);
+        if !concurrent || add.kind != AddKind::Implicit || shard.now().mono >= deadline {
+            return errors;
         }
+        runtime::sleep_until(retry_at.min(deadline)).await;
     }
+}
 
-    async fn add_partitions_once(self: &Rc<Self>, add: Add) -> Result<PartitionErrors, ErrorCode> {
-        let id = self.with_image(|image| {
-            let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC)?;
-            let partition = java_hash::partition_for(&add.transactional_id, topic.partition_count());
-            Some(TopicIdPartition { topic_id: topic.id, partition })
-        });
-        let id = id.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        if let Some(coordinator) = self.remote_leader(&id) {
-            return self.call_broker(coordinator, add).await.map_err(|_| ErrorCode::NetworkException);
-        }
-        let ask = move |owner: Rc<Shard>| owner.ask_coordinator::<Transactions>(&id, Request::Add(add), owner.now());
-        match self.call(self.placement.owner_of(&id), ask).await {
-            Ok(Ok(Answer::Added(errors))) => Ok(errors),
-            _ => Err(ErrorCode::NotCoordinator),
-        }
+async fn add_partitions_once(shard: &Rc<Shard>, add: Add) -> Result<PartitionErrors, ErrorCode> {
+    let id = shard.with_image(|image| {
+        let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC)?;
+        let partition = java_hash::partition_for(&add.transactional_id, topic.partition_count());
+        Some(TopicIdPartition { topic_id: topic.id, partition })
+    });
+    let id = id.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    if let Some(coordinator) = remote_leader(shard, &id) {
+        return shard
+            .coordinators
+            .channels
+            .call_broker(shard, coordinator, add)
+            .await
+            .map_err(|_| ErrorCode::NetworkException);
+    }
+    let ask =
+        move |owner: Rc<Shard>| owner.coordinators.ask::<Transactions>(&owner, &id, Request::Add(add), owner.now());
+    match shard.call(shard.placement.owner_of(&id), ask).await {
+        Ok(Ok(Answer::Added(errors))) => Ok(errors),
+        _ => Err(ErrorCode::NotCoordinator),
     }
 }
 

@@ -2,7 +2,7 @@
 //! The channel does not retry, because the caller has to look up the leader again first.
 
 use super::batch_queue::{BatchQueue, Batched};
-use super::{CoordinationChannels, within};
+use super::{CoordinationChannels, coordination_timeout, within};
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_base::BrokerId;
@@ -49,12 +49,12 @@ struct Channel<C: Call> {
     queued: Event,
 }
 
-impl Shard {
+impl CoordinationChannels {
     /// Queues `call` for `broker`. The receiver fails if no response arrives; the call may still have taken effect.
-    pub(super) fn call_broker<C: Call>(self: &Rc<Self>, broker: BrokerId, call: C) -> Receiver<C::Reply> {
+    pub(super) fn call_broker<C: Call>(&self, shard: &Rc<Shard>, broker: BrokerId, call: C) -> Receiver<C::Reply> {
         let (sender, receiver) = local::oneshot();
-        let Some(node) = self.unfenced_node(broker) else { return receiver };
-        let channels = &C::channels(&self.coordinators.channels).0;
+        let Some(node) = unfenced_node(shard, broker) else { return receiver };
+        let channels = &C::channels(self).0;
         let open = channels.borrow().get(&broker).cloned();
         let is_new = open.is_none();
         let channel = open.unwrap_or_else(|| Rc::new(Channel { queue: RefCell::default(), queued: Event::default() }));
@@ -62,9 +62,9 @@ impl Shard {
         channel.queued.notify();
         if is_new {
             channels.borrow_mut().insert(broker, channel.clone());
-            let shard = self.clone();
+            let shard = shard.clone();
             runtime::spawn(async move {
-                let ended = or(shard.until_stopping(), shard.until_node_is_gone(&node));
+                let ended = or(shard.until_stopping(), until_node_is_gone(&shard, &node));
                 or(ended, channel.run(&shard, &node)).await;
                 C::channels(&shard.coordinators.channels).0.borrow_mut().remove(&broker);
             })
@@ -72,21 +72,21 @@ impl Shard {
         }
         receiver
     }
+}
 
-    fn unfenced_node(&self, broker: BrokerId) -> Option<Node> {
-        let unfenced = self.with_image(|image| image.broker(broker).is_some_and(|broker| !broker.fenced));
-        broker_node(self, broker).filter(|_| unfenced)
-    }
+fn unfenced_node(shard: &Shard, broker: BrokerId) -> Option<Node> {
+    let unfenced = shard.with_image(|image| image.broker(broker).is_some_and(|broker| !broker.fenced));
+    broker_node(shard, broker).filter(|_| unfenced)
+}
 
-    /// A frozen broker is fenced long before a request to it times out, and its partitions have new leaders by then.
-    async fn until_node_is_gone(&self, node: &Node) {
-        loop {
-            let changed = self.image_taken.listen();
-            if self.unfenced_node(node.id).is_none_or(|now| now.host != node.host || now.port != node.port) {
-                return;
-            }
-            changed.await;
+/// A frozen broker is fenced long before a request to it times out, and its partitions have new leaders by then.
+async fn until_node_is_gone(shard: &Shard, node: &Node) {
+    loop {
+        let changed = shard.image_taken.listen();
+        if unfenced_node(shard, node.id).is_none_or(|now| now.host != node.host || now.port != node.port) {
+            return;
         }
+        changed.await;
     }
 }
 
@@ -102,7 +102,7 @@ impl<C: Call> Channel<C> {
                 }
                 continue;
             }
-            match C::exchange(&mut connection, &calls, shard.coordination_timeout()).await {
+            match C::exchange(&mut connection, &calls, coordination_timeout(&shard.shared)).await {
                 Ok(replies) => waiters.into_iter().zip(replies).for_each(|(waiter, reply)| waiter.send(reply)),
                 Err(error) => {
                     tracing::warn!(%error, "{} request failed", C::PURPOSE);

@@ -1,6 +1,7 @@
 //! The coordinators of this core: one for each partition of an internal topic it leads. They start and stop with the
 //! leadership and load from the partition's log. Each kind of machine that a core can host is one [`Hosted`].
 
+use super::transactions::transaction_numbers;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::coordination::CoordinationChannels;
@@ -36,8 +37,8 @@ impl<M: Machine> Default for Family<M> {
 pub struct Coordinators {
     groups: Family<Groups>,
     share: Family<ShareStates>,
-    pub(in crate::shard) transactions: Family<Transactions>,
-    pub(in crate::shard) channels: CoordinationChannels,
+    pub(super) transactions: Family<Transactions>,
+    pub(super) channels: CoordinationChannels,
 }
 
 /// A machine that cores host: where its state lies and what it is started with.
@@ -73,7 +74,7 @@ impl Hosted for Groups {
 
     fn config(shard: &Shard, name: String) -> CoordinatorConfig<GroupConfig> {
         let settings = &shard.shared.config.groups;
-        let machine = shard.group_numbers();
+        let machine = group_numbers(shard);
         let commit_timeout = Duration::from_millis(u64::try_from(settings.offsets_commit_timeout_ms).unwrap_or(0));
         let budget = shard.shared.state_budget.clone();
         CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random, budget }
@@ -122,25 +123,25 @@ impl Hosted for ShareStates {
     }
 }
 
-impl Shard {
+impl Coordinators {
     /// Starts the coordinators of partitions this core has come to lead, stops those of partitions
     /// it leads no longer or under another epoch.
-    pub(in crate::shard) fn follow_leadership(self: &Rc<Self>) {
-        self.follow_leadership_of::<Groups>();
-        self.follow_leadership_of::<ShareStates>();
-        self.follow_share_partitions();
-        self.follow_leadership_of::<Transactions>();
+    pub(in crate::shard) fn follow_leadership(&self, shard: &Rc<Shard>) {
+        self.follow_leadership_of::<Groups>(shard);
+        self.follow_leadership_of::<ShareStates>(shard);
+        shard.follow_share_partitions();
+        self.follow_leadership_of::<Transactions>(shard);
     }
 
-    fn follow_leadership_of<M: Hosted>(self: &Rc<Self>) {
-        let image = self.image();
+    fn follow_leadership_of<M: Hosted>(&self, shard: &Rc<Shard>) {
+        let image = shard.image();
         let ids = image.topic_by_name(M::TOPIC).into_iter().flat_map(|topic| {
             topic.partitions.keys().map(|&partition| TopicIdPartition { topic_id: topic.id, partition })
         });
         let led: BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Partition>)> =
-            ids.filter_map(|id| self.partition(&id)).filter_map(|p| Some((p.id, (p.leads()?, p)))).collect();
-        let now = self.now();
-        let running = &M::family(&self.coordinators).running;
+            ids.filter_map(|id| shard.partition(&id)).filter_map(|p| Some((p.id, (p.leads()?, p)))).collect();
+        let now = shard.now();
+        let running = &M::family(self).running;
         running.borrow_mut().retain(|id, (epoch, coordinator)| {
             // A new epoch fails the appends in flight although they may stay in the log, so the log is loaded again.
             let kept = led.get(id).is_some_and(|(current, _)| current == epoch);
@@ -149,138 +150,98 @@ impl Shard {
             }
             kept
         });
-        if !self.is_unfenced() || self.is_stopping() {
+        if !is_unfenced(shard) || shard.is_stopping() {
             return;
         }
         for (id, (epoch, partition)) in led {
             if !running.borrow().contains_key(&id) {
-                let coordinator = self.start_coordinator::<M>(&partition, epoch);
+                let coordinator = start_coordinator::<M>(shard, &partition, epoch);
                 running.borrow_mut().insert(id, (epoch, coordinator));
             }
         }
     }
 
-    /// True once this start of the broker is registered and unfenced. Until then the image tells of the start before:
-    /// after a kill it still leads, in epochs that end in a moment, and what was loaded for them would be loaded again.
-    fn is_unfenced(&self) -> bool {
-        let own = &self.shared.identity;
-        let image = self.image();
-        image.broker(own.node_id).is_some_and(|broker| broker.incarnation_id == own.incarnation_id && !broker.fenced)
-    }
-
     /// Replaces a running coordinator whose memory may differ from its log.
-    fn reload_coordinator<M: Hosted>(self: &Rc<Self>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
-        let running = &M::family(&self.coordinators).running;
+    fn reload<M: Hosted>(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
+        let running = &M::family(self).running;
         let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
         tracing::warn!(
             topic = %partition.name.topic, partition = %partition.name,
             "an append failed but may still commit; loading {} again",
             M::WHAT
         );
-        previous.resign(self.now());
-        let coordinator = self.start_coordinator::<M>(partition, epoch);
+        previous.resign(shard.now());
+        let coordinator = start_coordinator::<M>(shard, partition, epoch);
         running.borrow_mut().insert(partition.id, (epoch, coordinator));
     }
 
-    fn start_coordinator<M: Hosted>(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        epoch: LeaderEpoch,
-    ) -> Rc<Coordinator<M>> {
-        let config = M::config(self, partition.name.to_string());
-        let shard = Rc::downgrade(self);
-        let perform = move |coordinator, work| {
-            if let Some(shard) = shard.upgrade() {
-                M::perform(&shard, coordinator, work);
-            }
-        };
-        let log = PartitionLog::of(self, partition, epoch, Self::reload_coordinator::<M>);
-        let coordinator = Coordinator::new(config, Box::new(log), Box::new(perform));
-        coordinator.led_in(epoch);
-        coordinator.take_image(&self.image(), &MetadataDelta::default());
-        runtime::spawn(coordinator.clone().run()).detach();
-        coordinator
-    }
-
     /// Tells the coordinators what has changed, and which topics are gone.
-    pub(in crate::shard) fn tell_coordinators(&self, delta: &MetadataDelta) {
-        let image = self.image();
-        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+    pub(in crate::shard) fn take_image(&self, shard: &Shard, delta: &MetadataDelta) {
+        let image = shard.image();
+        for (_, coordinator) in self.groups.running.borrow().values() {
             coordinator.take_image(&image, delta);
         }
         let topics: Vec<(String, Uuid)> = delta.deleted_topics().map(|(id, name)| (name.to_string(), id)).collect();
         if topics.is_empty() {
             return;
         }
-        let now = self.now();
-        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+        let now = shard.now();
+        for (_, coordinator) in self.groups.running.borrow().values() {
             coordinator.topics_deleted(&topics, now);
         }
-        for (_, coordinator) in self.coordinators.share.running.borrow().values() {
+        for (_, coordinator) in self.share.running.borrow().values() {
             coordinator.topics_deleted(&topics, now);
         }
     }
 
     /// The coordinators of one kind on this core, those too that are loading or have failed.
-    pub fn coordinators_of<M: Hosted>(&self) -> Vec<Rc<Coordinator<M>>> {
-        let running = M::family(&self.coordinators).running.borrow();
+    pub fn running<M: Hosted>(&self) -> Vec<Rc<Coordinator<M>>> {
+        let running = M::family(self).running.borrow();
         running.values().map(|(_, coordinator)| coordinator.clone()).collect()
     }
 
-    /// The numbers of groups: those of the start, but for what changes while the broker runs.
-    fn group_numbers(&self) -> GroupConfig {
-        let config = &self.shared.config;
-        let share = ShareGroups::new(&config.share);
-        let mut numbers = GroupConfig { share, is_member: self.is_member(), ..GroupConfig::from(&config.groups) };
-        let live = self.live();
-        numbers.consumer.assignment_interval_ms.default = live.settings.number("group.consumer.assignment.interval.ms");
-        numbers.streams.assignment_interval_ms.default = live.settings.number("group.streams.assignment.interval.ms");
-        numbers.share.numbers.assignment_interval_ms.default =
-            live.settings.number("group.share.assignment.interval.ms");
-        numbers
-    }
-
     /// The broker's settings have changed: groups go by them from their next step on.
-    pub(in crate::shard) fn configure_groups(&self) {
-        let numbers = self.group_numbers();
-        for (_, coordinator) in self.coordinators.groups.running.borrow().values() {
+    pub(in crate::shard) fn configure_groups(&self, shard: &Shard) {
+        let numbers = group_numbers(shard);
+        for (_, coordinator) in self.groups.running.borrow().values() {
             coordinator.configure(numbers.clone());
         }
     }
 
     /// What transactions may do follows the finalized features.
-    pub(in crate::shard) fn configure_transactions(&self) {
-        let numbers = self.transaction_numbers();
-        for (_, coordinator) in self.coordinators.transactions.running.borrow().values() {
+    pub(in crate::shard) fn configure_transactions(&self, shard: &Shard) {
+        let numbers = transaction_numbers(shard);
+        for (_, coordinator) in self.transactions.running.borrow().values() {
             coordinator.configure(numbers.clone());
         }
     }
 
     /// Stops all coordinators: the broker stops.
-    pub fn resign_coordinators(&self) {
+    pub fn resign(&self, shard: &Shard) {
         self.resign_all::<Transactions>();
         self.resign_all::<Groups>();
         self.resign_all::<ShareStates>();
-        self.end_share_partitions();
+        shard.end_share_partitions();
     }
 
     fn resign_all<M: Hosted>(&self) {
-        let now = self.now();
-        for (_, coordinator) in M::family(&self.coordinators).running.take().into_values() {
+        let now = clock::now();
+        for (_, coordinator) in M::family(self).running.take().into_values() {
             coordinator.resign(now);
         }
     }
 
     /// Asks the coordinator of partition `id`, which this core should lead; 16 where it does not.
     /// The request is taken before this returns.
-    pub fn ask_coordinator<M: Hosted>(
+    pub fn ask<M: Hosted>(
         &self,
+        shard: &Shard,
         id: &TopicIdPartition,
         request: M::Request,
         now: Now,
     ) -> Receiver<M::Answer> {
-        if let Some((_, coordinator)) = M::family(&self.coordinators).running.borrow().get(id)
-            && !(M::needs_current_leader(&request) && self.cluster.may_be_deposed(self, id, now.mono))
+        if let Some((_, coordinator)) = M::family(self).running.borrow().get(id)
+            && !(M::needs_current_leader(&request) && shard.cluster.may_be_deposed(shard, id, now.mono))
         {
             return coordinator.ask(request, now);
         }
@@ -288,6 +249,48 @@ impl Shard {
         sender.send(M::refuse(&request, ErrorCode::NotCoordinator));
         receiver
     }
+}
+
+/// True once this start of the broker is registered and unfenced. Until then the image tells of the start before:
+/// after a kill it still leads, in epochs that end in a moment, and what was loaded for them would be loaded again.
+fn is_unfenced(shard: &Shard) -> bool {
+    let own = &shard.shared.identity;
+    let image = shard.image();
+    image.broker(own.node_id).is_some_and(|broker| broker.incarnation_id == own.incarnation_id && !broker.fenced)
+}
+
+fn start_coordinator<M: Hosted>(
+    shard: &Rc<Shard>,
+    partition: &Rc<Partition>,
+    epoch: LeaderEpoch,
+) -> Rc<Coordinator<M>> {
+    let config = M::config(shard, partition.name.to_string());
+    let weak = Rc::downgrade(shard);
+    let perform = move |coordinator, work| {
+        if let Some(shard) = weak.upgrade() {
+            M::perform(&shard, coordinator, work);
+        }
+    };
+    let log = PartitionLog::of(shard, partition, epoch, |shard, partition, epoch| {
+        shard.coordinators.reload::<M>(shard, partition, epoch)
+    });
+    let coordinator = Coordinator::new(config, Box::new(log), Box::new(perform));
+    coordinator.led_in(epoch);
+    coordinator.take_image(&shard.image(), &MetadataDelta::default());
+    runtime::spawn(coordinator.clone().run()).detach();
+    coordinator
+}
+
+/// The numbers of groups: those of the start, but for what changes while the broker runs.
+fn group_numbers(shard: &Shard) -> GroupConfig {
+    let config = &shard.shared.config;
+    let share = ShareGroups::new(&config.share);
+    let mut numbers = GroupConfig { share, is_member: shard.is_member(), ..GroupConfig::from(&config.groups) };
+    let live = shard.live();
+    numbers.consumer.assignment_interval_ms.default = live.settings.number("group.consumer.assignment.interval.ms");
+    numbers.streams.assignment_interval_ms.default = live.settings.number("group.streams.assignment.interval.ms");
+    numbers.share.numbers.assignment_interval_ms.default = live.settings.number("group.share.assignment.interval.ms");
+    numbers
 }
 
 /// Random bytes for the ids that coordinators make.

@@ -1,6 +1,6 @@
 //! The high watermarks of partitions that other brokers lead, for the lag of groups.
 
-use super::by_topic;
+use super::{by_topic, remote_leader};
 use crate::shard::Shard;
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, TopicIdPartition, TopicPartition};
@@ -13,46 +13,44 @@ use std::time::Duration;
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
 
-impl Shard {
-    /// Asks each leader once. The result has an entry for each of `partitions` that exists and that this member does
-    /// not lead: `None` if it has no leader or the leader did not answer within `timeout`.
-    pub async fn remote_end_offsets(
-        self: &Rc<Self>,
-        partitions: impl IntoIterator<Item = TopicPartition>,
-        timeout: Duration,
-    ) -> BTreeMap<TopicPartition, Option<i64>> {
-        let mut ends = BTreeMap::new();
-        if !self.is_member() {
-            return ends;
-        }
-        let image = self.image();
-        let mut by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>> = BTreeMap::new();
-        for name in partitions {
-            let Some(topic) = image.topic_by_name(&name.topic) else { continue };
-            if topic.partition(name.partition).is_none_or(|p| p.leader == self.shared.identity.node_id)
-                || ends.insert(name.clone(), None).is_some()
-            {
-                continue;
-            }
-            let id = TopicIdPartition { topic_id: topic.id, partition: name.partition };
-            if let Some(leader) = self.remote_leader(&id) {
-                by_leader.entry(leader).or_default().insert(name);
-            }
-        }
-        let requests: Vec<_> = by_leader.iter().map(|(&leader, partitions)| (leader, request(partitions))).collect();
-        let sent = requests
-            .iter()
-            .map(|(leader, request)| Box::pin(self.cluster.send_to_broker(self, *leader, request, timeout)));
-        let responses = join_all(sent.collect()).await.into_iter().flatten();
-        for topic in responses.flat_map(|response| response.topics) {
-            for partition in topic.partitions.iter().filter(|p| p.error_code == 0 && p.offset >= 0) {
-                if let Some(end) = ends.get_mut(&TopicPartition::new(&*topic.name, partition.partition_index)) {
-                    *end = Some(partition.offset);
-                }
-            }
-        }
-        ends
+/// Asks each leader once. The result has an entry for each of `partitions` that exists and that this member does
+/// not lead: `None` if it has no leader or the leader did not answer within `timeout`.
+pub async fn remote_end_offsets(
+    shard: &Rc<Shard>,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+    timeout: Duration,
+) -> BTreeMap<TopicPartition, Option<i64>> {
+    let mut ends = BTreeMap::new();
+    if !shard.is_member() {
+        return ends;
     }
+    let image = shard.image();
+    let mut by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>> = BTreeMap::new();
+    for name in partitions {
+        let Some(topic) = image.topic_by_name(&name.topic) else { continue };
+        if topic.partition(name.partition).is_none_or(|p| p.leader == shard.shared.identity.node_id)
+            || ends.insert(name.clone(), None).is_some()
+        {
+            continue;
+        }
+        let id = TopicIdPartition { topic_id: topic.id, partition: name.partition };
+        if let Some(leader) = remote_leader(shard, &id) {
+            by_leader.entry(leader).or_default().insert(name);
+        }
+    }
+    let requests: Vec<_> = by_leader.iter().map(|(&leader, partitions)| (leader, request(partitions))).collect();
+    let sent = requests
+        .iter()
+        .map(|(leader, request)| Box::pin(shard.cluster.send_to_broker(shard, *leader, request, timeout)));
+    let responses = join_all(sent.collect()).await.into_iter().flatten();
+    for topic in responses.flat_map(|response| response.topics) {
+        for partition in topic.partitions.iter().filter(|p| p.error_code == 0 && p.offset >= 0) {
+            if let Some(end) = ends.get_mut(&TopicPartition::new(&*topic.name, partition.partition_index)) {
+                *end = Some(partition.offset);
+            }
+        }
+    }
+    ends
 }
 
 fn request(partitions: &BTreeSet<TopicPartition>) -> ListOffsetsRequest {

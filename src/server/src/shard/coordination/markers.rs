@@ -14,16 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-impl Shard {
+impl CoordinationChannels {
     /// Queues the marker for each leader. Partitions without a response are left out; the coordinator retries them.
     pub(in crate::shard) fn send_markers(
-        self: &Rc<Self>,
+        &self,
+        shard: &Rc<Shard>,
         work: &MarkerWork,
         by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
     ) -> impl Future<Output = PartitionErrors> + use<> {
         let send = |(leader, partitions)| {
             let transactional_id = work.transactional_id.clone();
-            self.call_broker(leader, MarkerWork { transactional_id, partitions, ..*work })
+            self.call_broker(shard, leader, MarkerWork { transactional_id, partitions, ..*work })
         };
         let replies = join_all(by_leader.into_iter().map(send).collect());
         async move { replies.await.into_iter().flatten().flatten().collect() }

@@ -11,7 +11,12 @@ mod share_state;
 pub(super) mod streams_topics;
 pub(super) mod transactions;
 
-use super::Shard;
+pub use add_partitions::add_partitions_in_cluster;
+pub use end_offsets::remote_end_offsets;
+pub use share_state::{ask_share_coordinator, ask_share_coordinator_for_client, ask_share_state};
+pub use transactions::{begin_verification, end_transaction_in, verifies_transactions};
+
+use super::{Shard, SharedServices};
 use channel::Channels;
 use corelog_base::{BrokerId, ErrorCode, TopicIdPartition, TopicPartition};
 use corelog_cluster::peer;
@@ -32,20 +37,18 @@ pub(super) struct CoordinationChannels {
 /// One error code per partition.
 type PartitionErrors = Vec<(TopicPartition, ErrorCode)>;
 
-impl Shard {
-    /// The leader of `id`, if it has one and that is another broker.
-    pub fn remote_leader(&self, id: &TopicIdPartition) -> Option<BrokerId> {
-        if !self.is_member() {
-            return None;
-        }
-        let leader = self.with_image(|image| image.partition(id).map(|partition| partition.leader))?;
-        (leader != BrokerId::NONE && leader != self.shared.identity.node_id).then_some(leader)
+/// The leader of `id`, if it has one and that is another broker.
+pub fn remote_leader(shard: &Shard, id: &TopicIdPartition) -> Option<BrokerId> {
+    if !shard.is_member() {
+        return None;
     }
+    let leader = shard.with_image(|image| image.partition(id).map(|partition| partition.leader))?;
+    (leader != BrokerId::NONE && leader != shard.shared.identity.node_id).then_some(leader)
+}
 
-    /// `request.timeout.ms`.
-    pub(super) fn coordination_timeout(&self) -> Duration {
-        Duration::from_millis(u64::try_from(self.shared.config.transactions.append_timeout_ms).unwrap_or(0))
-    }
+/// `request.timeout.ms`.
+pub(super) fn coordination_timeout(shared: &SharedServices) -> Duration {
+    Duration::from_millis(u64::try_from(shared.config.transactions.append_timeout_ms).unwrap_or(0))
 }
 
 /// The result of `work`, or `None` after `timeout`.

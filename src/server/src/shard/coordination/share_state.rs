@@ -2,11 +2,12 @@
 
 use super::batch_queue::Batched;
 use super::channel::{Call, Channels};
-use super::{CoordinationChannels, within};
+use super::{CoordinationChannels, remote_leader, within};
 use crate::shard::Shard;
-use corelog_base::{ErrorCode, Instant, Offset, Uuid};
+use corelog_base::topic::SHARE_GROUP_STATE_TOPIC;
+use corelog_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid, java_hash};
 use corelog_cluster::peer::{Connection, PeerError};
-use corelog_coordinator::share::{Answer, Key, Request, Summary};
+use corelog_coordinator::share::{Answer, Key, Request, ShareStates, Summary};
 use corelog_coordinator::share_partition::StateBatch;
 use corelog_protocol::messages::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
@@ -27,63 +28,88 @@ const STANDALONE_RETRY_TIME: Duration = Duration::from_millis(1_500);
 /// Longer than the fail-over of a killed coordinator, shorter than a client's request timeout.
 const MEMBER_RETRY_TIME: Duration = Duration::from_secs(20);
 
-impl Shard {
-    /// Asks the share coordinator wherever it is. Retries while it moves or loads, as long as `is_wanted`.
-    pub async fn ask_share_coordinator(self: &Rc<Self>, request: Request, is_wanted: impl Fn() -> bool) -> Answer {
-        self.ask_share_coordinator_until(request, self.share_retry_deadline(), is_wanted).await
-    }
+/// Asks the share coordinator wherever it is. Retries while it moves or loads, as long as `is_wanted`.
+pub async fn ask_share_coordinator(shard: &Rc<Shard>, request: Request, is_wanted: impl Fn() -> bool) -> Answer {
+    ask_share_coordinator_until(shard, request, share_retry_deadline(shard), is_wanted).await
+}
 
-    /// The same for a client's request that arrived at `arrival`. It may ask for one group or topic after another, and all
-    /// its waits together must end before the client times out.
-    pub async fn ask_share_coordinator_for_client(self: &Rc<Self>, request: Request, arrival: Instant) -> Answer {
-        let limit = arrival.plus(MEMBER_RETRY_TIME);
-        if self.now().mono >= limit {
-            return unavailable();
+/// The same for a client's request that arrived at `arrival`. It may ask for one group or topic after another, and all
+/// its waits together must end before the client times out.
+pub async fn ask_share_coordinator_for_client(shard: &Rc<Shard>, request: Request, arrival: Instant) -> Answer {
+    let limit = arrival.plus(MEMBER_RETRY_TIME);
+    if shard.now().mono >= limit {
+        return unavailable();
+    }
+    ask_share_coordinator_until(shard, request, share_retry_deadline(shard).min(limit), || true).await
+}
+
+fn share_retry_deadline(shard: &Shard) -> Instant {
+    shard.now().mono.plus(if shard.is_member() { MEMBER_RETRY_TIME } else { STANDALONE_RETRY_TIME })
+}
+
+async fn ask_share_coordinator_until(
+    shard: &Rc<Shard>,
+    request: Request,
+    deadline: Instant,
+    is_wanted: impl Fn() -> bool,
+) -> Answer {
+    let key = request.key();
+    let mut pause = RETRY_PAUSE_MIN;
+    loop {
+        let answer = match share_state_partition(shard, &key).and_then(|id| remote_leader(shard, &id)) {
+            Some(broker) => {
+                let reply = shard.coordinators.channels.call_broker(shard, broker, request.clone());
+                let reply = within(deadline.since(shard.now().mono).max(pause), reply).await;
+                reply.and_then(Result::ok).unwrap_or_else(unavailable)
+            }
+            None => ask_share_state(shard, &key, request.clone()).await,
+        };
+        let Answer::Refused(refusal) = &answer else { return answer };
+        if !is_retriable_for(shard, &key, refusal.error) || shard.now().mono >= deadline {
+            return answer;
         }
-        self.ask_share_coordinator_until(request, self.share_retry_deadline().min(limit), || true).await
-    }
-
-    fn share_retry_deadline(&self) -> Instant {
-        self.now().mono.plus(if self.is_member() { MEMBER_RETRY_TIME } else { STANDALONE_RETRY_TIME })
-    }
-
-    async fn ask_share_coordinator_until(
-        self: &Rc<Self>,
-        request: Request,
-        deadline: Instant,
-        is_wanted: impl Fn() -> bool,
-    ) -> Answer {
-        let key = request.key();
-        let mut pause = RETRY_PAUSE_MIN;
-        loop {
-            let answer = match self.share_state_partition(&key).and_then(|id| self.remote_leader(&id)) {
-                Some(broker) => {
-                    let reply = self.call_broker(broker, request.clone());
-                    let reply = within(deadline.since(self.now().mono).max(pause), reply).await;
-                    reply.and_then(Result::ok).unwrap_or_else(unavailable)
-                }
-                None => self.ask_share_state(&key, request.clone()).await,
-            };
-            let Answer::Refused(refusal) = &answer else { return answer };
-            if !self.is_retriable_for(&key, refusal.error) || self.now().mono >= deadline {
-                return answer;
-            }
-            runtime::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
-            if !is_wanted() || self.is_stopping() {
-                return answer;
-            }
+        runtime::sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        if !is_wanted() || shard.is_stopping() {
+            return answer;
         }
     }
+}
 
-    fn is_retriable_for(&self, key: &Key, error: ErrorCode) -> bool {
-        match error {
-            ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
-                true
-            }
-            // The coordinator's metadata may be older than this broker's.
-            ErrorCode::UnknownTopicOrPartition => self.with_image(|image| image.topic_by_id(&key.topic_id).is_some()),
-            _ => false,
+fn is_retriable_for(shard: &Shard, key: &Key, error: ErrorCode) -> bool {
+    match error {
+        ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => true,
+        // The coordinator's metadata may be older than this broker's.
+        ErrorCode::UnknownTopicOrPartition => shard.with_image(|image| image.topic_by_id(&key.topic_id).is_some()),
+        _ => false,
+    }
+}
+
+/// The partition of `__share_group_state` that keeps `key`; before that topic exists it is created, and there is none.
+fn share_state_partition(shard: &Rc<Shard>, key: &Key) -> Option<TopicIdPartition> {
+    let image = shard.image();
+    let Some(topic) = image.topic_by_name(SHARE_GROUP_STATE_TOPIC) else {
+        shard.auto_create.create_internal_topic(shard, SHARE_GROUP_STATE_TOPIC);
+        return None;
+    };
+    let partition = java_hash::partition_for(&key.coordinator_key(), topic.partition_count());
+    Some(TopicIdPartition { topic_id: topic.id, partition })
+}
+
+/// Asks the share coordinator of `key` on this broker, once. The request is on its way when this returns.
+pub fn ask_share_state(shard: &Rc<Shard>, key: &Key, request: Request) -> impl Future<Output = Answer> + use<> {
+    let now = shard.now();
+    let asked = share_state_partition(shard, key).map(|id| {
+        shard.call(shard.placement.owner_of(&id), move |owner| {
+            let answer = owner.coordinators.ask::<ShareStates>(&owner, &id, request, now);
+            async move { answer.await.ok() }
+        })
+    });
+    async move {
+        let refused = Answer::Refused(ErrorCode::CoordinatorNotAvailable.into());
+        match asked {
+            Some(asked) => asked.await.ok().flatten().unwrap_or(refused),
+            None => refused,
         }
     }
 }

@@ -44,41 +44,45 @@ impl Failures {
     }
 }
 
-impl Shard {
+impl StreamsTopics {
     /// Starts the creation of those of `topics` that are not on their way and have not failed in the last
     /// `keep_failures_ms`. Returns why the others could not be created: name and reason.
-    pub fn create_streams_topics(
-        self: &Rc<Self>,
+    pub fn create(
+        &self,
+        shard: &Rc<Shard>,
         topics: Vec<CreatableTopic>,
         keep_failures_ms: i64,
         requester: Requester,
     ) -> Vec<(Str, String)> {
-        let now = self.now().mono;
+        let now = shard.now().mono;
         let mut failed = Vec::new();
         let mut fresh = Vec::new();
         for topic in topics {
-            match self.streams_topics.failures.borrow().get(&topic.name, now) {
+            match self.failures.borrow().get(&topic.name, now) {
                 Some(why) => failed.push((topic.name, why.to_owned())),
-                None if self.streams_topics.asked.begin(&topic.name) => fresh.push(topic),
+                None if self.asked.begin(&topic.name) => fresh.push(topic),
                 None => {}
             }
         }
         if !fresh.is_empty() {
-            let shard = self.clone();
-            runtime::spawn(async move { shard.create_streams_topics_now(fresh, keep_failures_ms, requester).await })
-                .detach();
+            let shard = shard.clone();
+            runtime::spawn(
+                async move { shard.streams_topics.create_now(&shard, fresh, keep_failures_ms, requester).await },
+            )
+            .detach();
         }
         failed
     }
 
-    async fn create_streams_topics_now(
-        self: Rc<Self>,
+    async fn create_now(
+        &self,
+        shard: &Rc<Shard>,
         topics: Vec<CreatableTopic>,
         keep_failures_ms: i64,
         requester: Requester,
     ) {
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let failures: Vec<(Str, String)> = match create_topics_for(&self, requester, topics).await {
+        let failures: Vec<(Str, String)> = match create_topics_for(shard, requester, topics).await {
             Ok(refused) => {
                 let why =
                     |code: i16| ErrorCode::from_code(code).map_or_else(|| code.to_string(), |c| c.name().to_owned());
@@ -92,12 +96,12 @@ impl Shard {
             }
             Err(error) => names.iter().map(|name| (name.clone(), error.name().to_owned())).collect(),
         };
-        let now = self.now().mono;
+        let now = shard.now().mono;
         for (name, why) in failures {
             tracing::warn!(topic = %name, error = %why, "cannot create an internal topic of a streams application");
-            self.streams_topics.failures.borrow_mut().put(name.copied(), &why, now, now.plus_ms(keep_failures_ms));
+            self.failures.borrow_mut().put(name.copied(), &why, now, now.plus_ms(keep_failures_ms));
         }
-        self.streams_topics.asked.finish(&names);
+        self.asked.finish(&names);
     }
 }
 

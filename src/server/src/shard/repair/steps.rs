@@ -27,7 +27,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
     let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
     shard.open(&image, to_open).await;
     ids.into_iter().for_each(|id| shard.replication.fetchers.assign(&shard, id));
-    shard.follow_leadership();
+    shard.coordinators.follow_leadership(&shard);
 }
 
 /// True where the log has to be opened now.
@@ -85,7 +85,7 @@ pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc
     shard.placement.mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);
     shard.maintenance.replicas_removed.notify();
-    shard.follow_leadership();
+    shard.coordinators.follow_leadership(shard);
     Some(partition)
 }
 

@@ -33,7 +33,7 @@ pub(super) fn start_truncation(
         if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
             shard.replication.apply_registration(&shard, &partition, registration);
             shard.replication.fetchers.assign(&shard, partition.id);
-            shard.follow_leadership();
+            shard.coordinators.follow_leadership(&shard);
         }
         if let Some(target) = shard.placement.mover.cancel(&partition.id).or(moving_to)
             && let Err(error) = shard.placement.mover.start(&shard, partition.id, target)

@@ -2,13 +2,12 @@
 
 use super::queue::Queue;
 use super::{Shard, ShareError};
+use crate::shard::coordination::{ask_share_coordinator, ask_share_state};
+use corelog_base::ErrorCode;
 use corelog_base::local::{self, Receiver, Sender};
-use corelog_base::topic::SHARE_GROUP_STATE_TOPIC;
-use corelog_base::{ErrorCode, TopicIdPartition, java_hash};
-use corelog_coordinator::share::{Answer, Key, Request, ShareStates, WriteAsk, combine};
+use corelog_coordinator::share::{Answer, Request, WriteAsk, combine};
 use corelog_coordinator::share_partition::{TransitionId, Write};
 use corelog_ring::runtime;
-use std::future::Future;
 use std::rc::Rc;
 
 /// Whether a state was persisted.
@@ -36,35 +35,6 @@ impl PendingWrites {
 }
 
 impl Shard {
-    /// The partition of `__share_group_state` that keeps `key`; before that topic exists it is created, and there is none.
-    pub(in crate::shard) fn share_state_partition(self: &Rc<Self>, key: &Key) -> Option<TopicIdPartition> {
-        let image = self.image();
-        let Some(topic) = image.topic_by_name(SHARE_GROUP_STATE_TOPIC) else {
-            self.auto_create.create_internal_topic(self, SHARE_GROUP_STATE_TOPIC);
-            return None;
-        };
-        let partition = java_hash::partition_for(&key.coordinator_key(), topic.partition_count());
-        Some(TopicIdPartition { topic_id: topic.id, partition })
-    }
-
-    /// Asks the share coordinator of `key` on this broker, once. The request is on its way when this returns.
-    pub fn ask_share_state(self: &Rc<Self>, key: &Key, request: Request) -> impl Future<Output = Answer> + use<> {
-        let now = self.now();
-        let asked = self.share_state_partition(key).map(|id| {
-            self.call(self.placement.owner_of(&id), move |owner| {
-                let answer = owner.ask_coordinator::<ShareStates>(&id, request, now);
-                async move { answer.await.ok() }
-            })
-        });
-        async move {
-            let refused = Answer::Refused(ErrorCode::CoordinatorNotAvailable.into());
-            match asked {
-                Some(asked) => asked.await.ok().flatten().unwrap_or(refused),
-                None => refused,
-            }
-        }
-    }
-
     /// Persists new states of `queue` and tells it the outcome, also when nobody waits for the receiver.
     pub(super) fn persist(self: &Rc<Self>, queue: &Rc<Queue>, write: Write) -> Receiver<Written> {
         let (sender, receiver) = local::oneshot();
@@ -77,7 +47,7 @@ impl Shard {
         };
         let (shard, queue) = (self.clone(), queue.clone());
         if !self.is_member() {
-            let asked = self.ask_share_state(&queue.key, Request::Write(queue.key.clone(), ask));
+            let asked = ask_share_state(self, &queue.key, Request::Write(queue.key.clone(), ask));
             runtime::spawn(async move { sender.send(shard.complete_share_write(&queue, write.id, &asked.await)) })
                 .detach();
         } else if queue.writes.borrow_mut().push(ask, (write.id, sender)) {
@@ -93,7 +63,7 @@ impl Shard {
             let PendingWrites { merged, waiters, .. } = queue.writes.take();
             let Some(write) = merged.filter(|_| is_wanted()) else { return };
             queue.writes.borrow_mut().sending = true;
-            let answer = self.ask_share_coordinator(Request::Write(queue.key.clone(), write), is_wanted).await;
+            let answer = ask_share_coordinator(&self, Request::Write(queue.key.clone(), write), is_wanted).await;
             for (id, waiter) in waiters {
                 waiter.send(self.complete_share_write(&queue, id, &answer));
             }

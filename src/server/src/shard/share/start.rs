@@ -5,6 +5,7 @@ use super::Shard;
 use super::persist::mapped;
 use super::queue::Queue;
 use crate::partition::{OffsetAsk, Partition, Reader};
+use crate::shard::coordination::ask_share_coordinator;
 use corelog_base::{ErrorCode, Offset};
 use corelog_config::ShareOffsetReset;
 use corelog_coordinator::share::{Answer, Request};
@@ -43,7 +44,7 @@ impl Shard {
     /// The state, asked for again while the coordinator is loading or its topic is being created.
     async fn read_state(self: &Rc<Self>, queue: &Queue) -> Result<Answer, ErrorCode> {
         let request = Request::Read(queue.key.clone(), queue.epoch.0);
-        match self.ask_share_coordinator(request, || queue.ended().is_none()).await {
+        match ask_share_coordinator(self, request, || queue.ended().is_none()).await {
             Answer::Refused(refusal) => Err(mapped(refusal.error)),
             answer => Ok(answer),
         }
