@@ -56,7 +56,7 @@ pub struct CoordinatorFacts {
 /// Looks at one coordinator after another; others have their turn in between.
 pub async fn ask(shard: &Rc<Shard>) -> CoordinatorFacts {
     let mut facts = CoordinatorFacts {
-        share: shard.share_facts(),
+        share: shard.share_queues.facts(),
         group_phases: Phases::of::<Groups>(shard),
         transaction_phases: Phases::of::<Transactions>(shard),
         share_phases: Phases::of::<ShareStates>(shard),

@@ -4,6 +4,7 @@ use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error, told};
 use crate::shard::share::session::{FINAL_EPOCH, INITIAL_EPOCH, SessionError, SessionId};
+use crate::shard::share::share_settings;
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
@@ -37,7 +38,7 @@ pub async fn handle(ctx: &RequestContext, request: ShareAcknowledgeRequest) -> R
             .collect(),
     });
     let mut response = ShareAcknowledgeResponse {
-        acquisition_lock_timeout_ms: ctx.shard.share_settings(&who.group).record_lock_duration_ms,
+        acquisition_lock_timeout_ms: share_settings(&ctx.shard, &who.group).record_lock_duration_ms,
         responses: topics.collect(),
         ..Default::default()
     };

@@ -4,7 +4,7 @@ use crate::api::RequestContext;
 use crate::router::{self, Item};
 use crate::shard::Shard;
 use crate::shard::share::session::{SessionError, SessionId};
-use crate::shard::share::{Acknowledge, ShareError};
+use crate::shard::share::{Acknowledge, ShareError, end_share_session, share_acknowledge};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_coordinator::share_partition::AcknowledgementBatch;
@@ -118,7 +118,7 @@ pub fn acknowledge(
     let shares = router::split(&ctx.shard, items);
     let taken =
         router::scatter(&ctx.shard, shares, move |shard: Rc<Shard>, items: Vec<Item<Vec<AcknowledgementBatch>>>| {
-            shard.share_acknowledge(&who, items.into_iter().map(|item| (item.slot, item.id, item.ask)).collect())
+            share_acknowledge(shard, &who, items.into_iter().map(|item| (item.slot, item.id, item.ask)).collect())
         });
     let shard = ctx.shard.clone();
     async move {
@@ -138,7 +138,7 @@ pub fn end_session(ctx: &RequestContext, who: &Member, session: SessionId) {
     ctx.connection.ending.forget(session.0);
     let closed = ctx.shard.share_queues.sessions.borrow_mut().close(&who.group, &who.member, session);
     if closed {
-        ctx.shard.end_share_session(&who.group, &who.member, session);
+        end_share_session(&ctx.shard, &who.group, &who.member, session);
     }
 }
 
@@ -148,7 +148,7 @@ pub fn tie_session(ctx: &RequestContext, who: &Member, session: SessionId) {
     ctx.connection.ending.add(session.0, move || {
         let Some(shard) = shard.upgrade() else { return };
         if shard.share_queues.sessions.borrow_mut().close(&who.group, &who.member, session) {
-            shard.end_share_session(&who.group, &who.member, session);
+            end_share_session(&shard, &who.group, &who.member, session);
         }
     });
 }

@@ -129,7 +129,7 @@ impl Coordinators {
     pub(in crate::shard) fn follow_leadership(&self, shard: &Rc<Shard>) {
         self.follow_leadership_of::<Groups>(shard);
         self.follow_leadership_of::<ShareStates>(shard);
-        shard.follow_share_partitions();
+        shard.share_queues.follow_leadership(shard);
         self.follow_leadership_of::<Transactions>(shard);
     }
 
@@ -221,7 +221,7 @@ impl Coordinators {
         self.resign_all::<Transactions>();
         self.resign_all::<Groups>();
         self.resign_all::<ShareStates>();
-        shard.end_share_partitions();
+        shard.share_queues.end_all();
     }
 
     fn resign_all<M: Hosted>(&self) {

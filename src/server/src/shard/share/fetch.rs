@@ -4,13 +4,14 @@
 use super::batches::{Placed, aborted_batches, batches_in};
 use super::queue::Queue;
 use super::session::SessionId;
-use super::{Shard, ShareError};
+use super::{Shard, ShareError, share_settings};
 use crate::partition::{Fetched, Partition, ReadAsk, Reader, Watch};
 use corelog_base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
 use corelog_coordinator::share_partition::{AcquireAsk, AcquireMode, Acquired, Limits, LogBatch};
 use corelog_log::FileRange;
+use corelog_ring::clock;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,162 +73,159 @@ pub fn limits(settings: &ShareGroupSettings) -> Limits {
     }
 }
 
-impl Shard {
-    /// One round over partitions of this core, in order, within `budget`; what is left of it comes back. `watch` is told
-    /// when another round may find more.
-    pub async fn share_fetch(
-        self: Rc<Self>,
-        ask: ShareAsk,
-        items: Vec<(usize, TopicIdPartition)>,
-        mut budget: ShareBudget,
-        watch: Option<Rc<Watch>>,
-    ) -> (Vec<(usize, ShareFetched)>, ShareBudget) {
-        let settings = self.share_settings(&ask.group);
-        // What is here when the call comes does not change its core before it is answered.
-        let _here: Vec<_> = items.iter().filter_map(|(_, id)| self.partition(id)).collect();
-        let mut answers = Vec::new();
-        let changed = watch.as_ref().filter(|watch| watch.was_read()).map(|watch| watch.take_changed());
-        for (slot, id) in items {
-            // In later rounds only what changed is looked at.
-            if changed.as_ref().is_some_and(|changed| !changed.contains(&slot)) {
-                continue;
-            }
-            if budget.records <= 0 || budget.bytes == 0 {
-                break;
-            }
-            let fetched = match self.share_fetch_one(&ask, &settings, id, budget, watch.as_ref(), slot).await {
-                Ok(fetched) => fetched,
-                Err(error) => ShareFetched::failed(error),
-            };
-            budget.records -= fetched.acquired.iter().map(Acquired::count).sum::<i64>();
-            budget.bytes = budget.bytes.saturating_sub(fetched.records.as_ref().map_or(0, |range| range.len));
-            if fetched.is_something() {
-                answers.push((slot, fetched));
-            }
+/// One round over partitions of this core, in order, within `budget`; what is left of it comes back. `watch` is told
+/// when another round may find more.
+pub async fn share_fetch(
+    shard: Rc<Shard>,
+    ask: ShareAsk,
+    items: Vec<(usize, TopicIdPartition)>,
+    mut budget: ShareBudget,
+    watch: Option<Rc<Watch>>,
+) -> (Vec<(usize, ShareFetched)>, ShareBudget) {
+    let settings = share_settings(&shard, &ask.group);
+    // What is here when the call comes does not change its core before it is answered.
+    let _here: Vec<_> = items.iter().filter_map(|(_, id)| shard.partition(id)).collect();
+    let mut answers = Vec::new();
+    let changed = watch.as_ref().filter(|watch| watch.was_read()).map(|watch| watch.take_changed());
+    for (slot, id) in items {
+        // In later rounds only what changed is looked at.
+        if changed.as_ref().is_some_and(|changed| !changed.contains(&slot)) {
+            continue;
         }
-        if let Some(watch) = &watch {
-            watch.set_read();
+        if budget.records <= 0 || budget.bytes == 0 {
+            break;
         }
-        (answers, budget)
+        let fetched = match fetch_partition(&shard, &ask, &settings, id, budget, watch.as_ref(), slot).await {
+            Ok(fetched) => fetched,
+            Err(error) => ShareFetched::failed(error),
+        };
+        budget.records -= fetched.acquired.iter().map(Acquired::count).sum::<i64>();
+        budget.bytes = budget.bytes.saturating_sub(fetched.records.as_ref().map_or(0, |range| range.len));
+        if fetched.is_something() {
+            answers.push((slot, fetched));
+        }
     }
+    if let Some(watch) = &watch {
+        watch.set_read();
+    }
+    (answers, budget)
+}
 
-    async fn share_fetch_one(
-        self: &Rc<Self>,
-        ask: &ShareAsk,
-        settings: &ShareGroupSettings,
-        id: TopicIdPartition,
-        budget: ShareBudget,
-        watch: Option<&Rc<Watch>>,
-        slot: usize,
-    ) -> Result<ShareFetched, ShareError> {
-        let (queue, partition) = self.share_queue(&Key::new(&ask.group, id))?;
-        queue.join(&ask.member, ask.session);
+async fn fetch_partition(
+    shard: &Rc<Shard>,
+    ask: &ShareAsk,
+    settings: &ShareGroupSettings,
+    id: TopicIdPartition,
+    budget: ShareBudget,
+    watch: Option<&Rc<Watch>>,
+    slot: usize,
+) -> Result<ShareFetched, ShareError> {
+    let (queue, partition) = shard.share_queues.get_or_begin(shard, &Key::new(&ask.group, id))?;
+    queue.join(&ask.member, ask.session);
+    if let Some(watch) = watch {
+        queue.watches.add(watch, slot);
+        partition.watches.add(watch, slot);
+    }
+    if let Some(error) = queue.ended() {
+        shard.share_queues.end(&queue, error);
+        return Err(error.into());
+    }
+    let Some(_turn) = queue.take_turn() else {
         if let Some(watch) = watch {
-            queue.watches.add(watch, slot);
-            partition.watches.add(watch, slot);
+            queue.turned_away.add(watch, slot);
         }
-        if let Some(error) = queue.ended() {
-            self.drop_queue(&queue, error);
-            return Err(error.into());
-        }
-        let Some(_turn) = queue.take_turn() else {
-            if let Some(watch) = watch {
-                queue.turned_away.add(watch, slot);
-            }
+        return Ok(ShareFetched::default());
+    };
+    let mut before = None;
+    loop {
+        let from = next_to_read(&queue, &partition, settings);
+        // What was read and is for nobody (aborted, not in the log) is passed over.
+        let Some(from) = from.filter(|from| before.is_none_or(|before| *from > before)) else {
             return Ok(ShareFetched::default());
         };
-        let mut before = None;
-        loop {
-            let from = self.next_to_read(&queue, &partition, settings);
-            // What was read and is for nobody (aborted, not in the log) is passed over.
-            let Some(from) = from.filter(|from| before.is_none_or(|before| *from > before)) else {
-                return Ok(ShareFetched::default());
-            };
-            before = Some(from);
-            let fetched = self.share_read(&partition, settings, from, budget.bytes).await;
-            let empty = fetched.is_empty();
-            let acquired = match fetched.error {
-                ErrorCode::None => self.share_acquire(ask, &queue, &partition, from, budget, fetched).await?,
-                // The log was shortened meanwhile: the next round looks at its new start.
-                ErrorCode::OffsetOutOfRange => ShareFetched::default(),
-                // A new leader's high watermark has not reached the start offset yet.
-                ErrorCode::OffsetNotAvailable => ShareFetched::default(),
-                error => return Err(error.into()),
-            };
-            if empty || acquired.is_something() {
-                return Ok(acquired);
-            }
+        before = Some(from);
+        let fetched = read(shard, &partition, settings, from, budget.bytes).await;
+        let empty = fetched.is_empty();
+        let acquired = match fetched.error {
+            ErrorCode::None => acquire(ask, &queue, &partition, from, budget, fetched).await?,
+            // The log was shortened meanwhile: the next round looks at its new start.
+            ErrorCode::OffsetOutOfRange => ShareFetched::default(),
+            // A new leader's high watermark has not reached the start offset yet.
+            ErrorCode::OffsetNotAvailable => ShareFetched::default(),
+            error => return Err(error.into()),
+        };
+        if empty || acquired.is_something() {
+            return Ok(acquired);
         }
     }
+}
 
-    /// Where the log is to be read, unless nothing could be acquired.
-    fn next_to_read(&self, queue: &Queue, partition: &Partition, settings: &ShareGroupSettings) -> Option<Offset> {
-        let start = partition.start_offset();
-        let from = queue.with(|share| {
-            share.set_limits(limits(settings));
-            share.log_start_moved(start);
-            share.can_acquire().then(|| share.next_fetch_offset())
-        });
-        from.flatten()
-    }
+/// Where the log is to be read, unless nothing could be acquired.
+fn next_to_read(queue: &Queue, partition: &Partition, settings: &ShareGroupSettings) -> Option<Offset> {
+    let start = partition.start_offset();
+    let from = queue.with(|share| {
+        share.set_limits(limits(settings));
+        share.log_start_moved(start);
+        share.can_acquire().then(|| share.next_fetch_offset())
+    });
+    from.flatten()
+}
 
-    async fn share_read(
-        self: &Rc<Self>,
-        partition: &Rc<Partition>,
-        settings: &ShareGroupSettings,
-        offset: Offset,
-        max_bytes: u32,
-    ) -> Fetched {
-        let reader = if settings.read_committed { Reader::CommittedConsumer } else { Reader::Consumer };
-        let unknown = LeaderEpoch::UNKNOWN;
-        let ask = ReadAsk { offset, max_bytes, current_leader_epoch: unknown, last_fetched_epoch: unknown, reader };
-        let fetched = partition.read(ask, true).await;
-        self.maintenance.open_files.track(&self.shared, partition);
-        fetched
-    }
+async fn read(
+    shard: &Rc<Shard>,
+    partition: &Rc<Partition>,
+    settings: &ShareGroupSettings,
+    offset: Offset,
+    max_bytes: u32,
+) -> Fetched {
+    let reader = if settings.read_committed { Reader::CommittedConsumer } else { Reader::Consumer };
+    let unknown = LeaderEpoch::UNKNOWN;
+    let ask = ReadAsk { offset, max_bytes, current_leader_epoch: unknown, last_fetched_epoch: unknown, reader };
+    let fetched = partition.read(ask, true).await;
+    shard.maintenance.open_files.track(&shard.shared, partition);
+    fetched
+}
 
-    async fn share_acquire(
-        self: &Rc<Self>,
-        ask: &ShareAsk,
-        queue: &Rc<Queue>,
-        partition: &Partition,
-        from: Offset,
-        budget: ShareBudget,
-        fetched: Fetched,
-    ) -> Result<ShareFetched, ShareError> {
-        let Some(range) = fetched.records.filter(|range| range.len > 0) else { return Ok(ShareFetched::default()) };
-        // Between `from` and what is new there may be records that others hold.
-        let Some(new_from) = queue.with(|share| share.end_offset()) else { return Ok(ShareFetched::default()) };
-        let placed = batches_in(&range, from.max(new_from).plus(budget.records)).await.map_err(|error| {
-            tracing::error!(
-                topic = %partition.name.topic, partition = %partition.name, %error,
-                "share fetch failed: cannot read a segment"
-            );
-            ErrorCode::KafkaStorageError
-        })?;
-        let aborted = aborted_batches(&placed, fetched.aborted.as_deref().unwrap_or_default());
-        let batches: Vec<LogBatch> = placed.iter().map(|placed| placed.batch).collect();
-        let now = self.now().mono;
-        if !queue.is_user(&ask.member, ask.session) {
-            // The session ended while the log was read: nobody would release what it acquired now.
-            return Ok(ShareFetched::default());
-        }
-        let acquired = queue.with(|share| {
-            let ask = AcquireAsk {
-                member: &ask.member,
-                mode: ask.mode,
-                batch_size: ask.batch_size,
-                records_max: budget.records,
-                fetch_offset: from,
-                batches: &batches,
-                aborted: &aborted,
-            };
-            share.acquire(ask, now)
-        });
-        let acquired = acquired.unwrap_or_default();
-        let records = around(range, &placed, &acquired);
-        Ok(ShareFetched { error: None, records, acquired })
+async fn acquire(
+    ask: &ShareAsk,
+    queue: &Rc<Queue>,
+    partition: &Partition,
+    from: Offset,
+    budget: ShareBudget,
+    fetched: Fetched,
+) -> Result<ShareFetched, ShareError> {
+    let Some(range) = fetched.records.filter(|range| range.len > 0) else { return Ok(ShareFetched::default()) };
+    // Between `from` and what is new there may be records that others hold.
+    let Some(new_from) = queue.with(|share| share.end_offset()) else { return Ok(ShareFetched::default()) };
+    let placed = batches_in(&range, from.max(new_from).plus(budget.records)).await.map_err(|error| {
+        tracing::error!(
+            topic = %partition.name.topic, partition = %partition.name, %error,
+            "share fetch failed: cannot read a segment"
+        );
+        ErrorCode::KafkaStorageError
+    })?;
+    let aborted = aborted_batches(&placed, fetched.aborted.as_deref().unwrap_or_default());
+    let batches: Vec<LogBatch> = placed.iter().map(|placed| placed.batch).collect();
+    let now = clock::now().mono;
+    if !queue.is_user(&ask.member, ask.session) {
+        // The session ended while the log was read: nobody would release what it acquired now.
+        return Ok(ShareFetched::default());
     }
+    let acquired = queue.with(|share| {
+        let ask = AcquireAsk {
+            member: &ask.member,
+            mode: ask.mode,
+            batch_size: ask.batch_size,
+            records_max: budget.records,
+            fetch_offset: from,
+            batches: &batches,
+            aborted: &aborted,
+        };
+        share.acquire(ask, now)
+    });
+    let acquired = acquired.unwrap_or_default();
+    let records = around(range, &placed, &acquired);
+    Ok(ShareFetched { error: None, records, acquired })
 }
 
 /// The part of `range` with the batches from the first acquired record to the last.

@@ -13,8 +13,8 @@ pub mod session;
 mod start;
 pub mod stats;
 
-pub use acknowledge::Acknowledge;
-pub use fetch::{ShareAsk, ShareBudget, ShareFetched};
+pub use acknowledge::{Acknowledge, share_acknowledge};
+pub use fetch::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
 
 use super::{Shard, ShardIndex, Slots};
 use crate::partition::Partition;
@@ -23,8 +23,10 @@ use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
 use corelog_metadata::ResourceType;
+use persist::persist;
 use queue::Queue;
 use session::{SessionId, ShareSessions};
+use start::start_queue;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -49,6 +51,100 @@ impl ShareQueues {
     /// The partitions of this core that share groups read.
     pub(super) fn partitions(&self) -> BTreeSet<TopicIdPartition> {
         self.queues.borrow().values().map(|queue| queue.id()).collect()
+    }
+
+    /// For the metrics.
+    pub fn facts(&self) -> ShareFacts {
+        let (sessions, session_partitions) = self.sessions.borrow().count();
+        let queues = self.queues.borrow();
+        let in_flight = queues.values().filter_map(|queue| queue.with(|partition| partition.in_flight())).sum();
+        ShareFacts { sessions, session_partitions, partitions: queues.len(), in_flight }
+    }
+
+    /// The queue of `key`, begun where there is none.
+    fn get_or_begin(&self, shard: &Rc<Shard>, key: &Key) -> Result<(Rc<Queue>, Rc<Partition>), ShareError> {
+        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
+        let partition = shard.partition(&id).ok_or_else(|| shard.why_absent(&id))?;
+        let epoch = partition.leads().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let found = self.queues.borrow().get(key).filter(|queue| queue.epoch == epoch).cloned();
+        let queue = match found {
+            Some(queue) => queue,
+            None => self.begin(shard, key, epoch, &partition)?,
+        };
+        Ok((queue, partition))
+    }
+
+    fn begin(
+        &self,
+        shard: &Rc<Shard>,
+        key: &Key,
+        epoch: LeaderEpoch,
+        partition: &Rc<Partition>,
+    ) -> Result<Rc<Queue>, ShareError> {
+        let (budget, bytes) = (shard.shared.state_budget.of(StateKind::Share), QUEUE_BYTES + key.group.len());
+        // Share consumers log this error and fetch again.
+        budget.admit(Claim::New, bytes).map_err(|_| ShareError {
+            error: ErrorCode::UnknownServerError,
+            message: Some(format!("The broker has no memory for more share partitions ({}).", state_budget::KEY)),
+        })?;
+        let queue = Queue::new(key.clone(), epoch, budget.charge(bytes));
+        let before = self.queues.borrow_mut().insert(key.clone(), queue.clone());
+        if let Some(before) = before {
+            before.end(ErrorCode::NotLeaderOrFollower);
+        }
+        start_queue(shard, queue.clone(), partition);
+        Ok(queue)
+    }
+
+    /// Ends `queue`, unless another has its place: the next fetch begins it anew.
+    fn end(&self, queue: &Rc<Queue>, error: ErrorCode) {
+        let mut queues = self.queues.borrow_mut();
+        if queues.get(&queue.key).is_some_and(|current| Rc::ptr_eq(current, queue)) {
+            queues.remove(&queue.key);
+        }
+        drop(queues);
+        queue.end(error);
+    }
+
+    /// Ends the queues of partitions this core no longer leads, or leads in another epoch.
+    pub(super) fn follow_leadership(&self, shard: &Shard) {
+        let queues: Vec<Rc<Queue>> = self.queues.borrow().values().cloned().collect();
+        for queue in queues {
+            let leads = shard.partition(&queue.id()).and_then(|partition| partition.leads());
+            if leads != Some(queue.epoch) {
+                self.end(&queue, ErrorCode::NotLeaderOrFollower);
+            }
+        }
+    }
+
+    /// Ends all queues: the broker stops.
+    pub(super) fn end_all(&self) {
+        let queues: Vec<Rc<Queue>> = self.queues.borrow_mut().drain().map(|(_, queue)| queue).collect();
+        queues.iter().for_each(|queue| queue.end(ErrorCode::NotLeaderOrFollower));
+    }
+
+    fn release_member(&self, shard: &Rc<Shard>, group: &str, member: &str, session: SessionId) {
+        let queues: Vec<Rc<Queue>> =
+            self.queues.borrow().values().filter(|queue| *queue.key.group == *group).cloned().collect();
+        for queue in queues {
+            if !queue.leave(member, session) {
+                continue;
+            }
+            let write = queue.with(|partition| partition.release(member)).flatten();
+            let written = write.map(|write| persist(shard, &queue, write));
+            if queue.is_unused() {
+                let shard = shard.clone();
+                corelog_ring::runtime::spawn(async move {
+                    if let Some(written) = written {
+                        drop(written.await);
+                    }
+                    if queue.is_unused() {
+                        shard.share_queues.end(&queue, ErrorCode::NotLeaderOrFollower);
+                    }
+                })
+                .detach();
+            }
+        }
     }
 }
 
@@ -90,111 +186,16 @@ impl ShareFacts {
     }
 }
 
-impl Shard {
-    /// For the metrics.
-    pub fn share_facts(&self) -> ShareFacts {
-        let (sessions, session_partitions) = self.share_queues.sessions.borrow().count();
-        let queues = self.share_queues.queues.borrow();
-        let in_flight = queues.values().filter_map(|queue| queue.with(|partition| partition.in_flight())).sum();
-        ShareFacts { sessions, session_partitions, partitions: queues.len(), in_flight }
-    }
+/// The numbers of `group`, as they are now.
+pub fn share_settings(shard: &Shard, group: &str) -> ShareGroupSettings {
+    let own = shard.image().config(ResourceType::Group, group);
+    shard.shared.config.share.for_group(&own)
+}
 
-    /// The numbers of `group`, as they are now.
-    pub fn share_settings(&self, group: &str) -> ShareGroupSettings {
-        let own = self.image().config(ResourceType::Group, group);
-        self.shared.config.share.for_group(&own)
-    }
-
-    /// The queue of `key`, begun where there is none.
-    fn share_queue(self: &Rc<Self>, key: &Key) -> Result<(Rc<Queue>, Rc<Partition>), ShareError> {
-        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
-        let partition = self.partition(&id).ok_or_else(|| self.why_absent(&id))?;
-        let epoch = partition.leads().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let found = self.share_queues.queues.borrow().get(key).filter(|queue| queue.epoch == epoch).cloned();
-        let queue = match found {
-            Some(queue) => queue,
-            None => self.begin_queue(key, epoch, &partition)?,
-        };
-        Ok((queue, partition))
-    }
-
-    fn begin_queue(
-        self: &Rc<Self>,
-        key: &Key,
-        epoch: LeaderEpoch,
-        partition: &Rc<Partition>,
-    ) -> Result<Rc<Queue>, ShareError> {
-        let (budget, bytes) = (self.shared.state_budget.of(StateKind::Share), QUEUE_BYTES + key.group.len());
-        // Share consumers log this error and fetch again.
-        budget.admit(Claim::New, bytes).map_err(|_| ShareError {
-            error: ErrorCode::UnknownServerError,
-            message: Some(format!("The broker has no memory for more share partitions ({}).", state_budget::KEY)),
-        })?;
-        let queue = Queue::new(key.clone(), epoch, budget.charge(bytes));
-        let before = self.share_queues.queues.borrow_mut().insert(key.clone(), queue.clone());
-        if let Some(before) = before {
-            before.end(ErrorCode::NotLeaderOrFollower);
-        }
-        self.start_queue(queue.clone(), partition);
-        Ok(queue)
-    }
-
-    /// Ends `queue`, unless another has its place: the next fetch begins it anew.
-    fn drop_queue(&self, queue: &Rc<Queue>, error: ErrorCode) {
-        let mut queues = self.share_queues.queues.borrow_mut();
-        if queues.get(&queue.key).is_some_and(|current| Rc::ptr_eq(current, queue)) {
-            queues.remove(&queue.key);
-        }
-        drop(queues);
-        queue.end(error);
-    }
-
-    /// Ends the queues of partitions this core no longer leads, or leads in another epoch.
-    pub(super) fn follow_share_partitions(&self) {
-        let queues: Vec<Rc<Queue>> = self.share_queues.queues.borrow().values().cloned().collect();
-        for queue in queues {
-            let leads = self.partition(&queue.id()).and_then(|partition| partition.leads());
-            if leads != Some(queue.epoch) {
-                self.drop_queue(&queue, ErrorCode::NotLeaderOrFollower);
-            }
-        }
-    }
-
-    /// Ends all queues: the broker stops.
-    pub(super) fn end_share_partitions(&self) {
-        let queues: Vec<Rc<Queue>> = self.share_queues.queues.borrow_mut().drain().map(|(_, queue)| queue).collect();
-        queues.iter().for_each(|queue| queue.end(ErrorCode::NotLeaderOrFollower));
-    }
-
-    /// A session is over: on every core what its member holds is free again, and queues nobody uses end.
-    pub fn end_share_session(self: &Rc<Self>, group: &Arc<str>, member: &Arc<str>, session: SessionId) {
-        for core in (0..self.shard_count()).map(ShardIndex) {
-            let (group, member) = (group.clone(), member.clone());
-            self.post(core, move |shard| shard.release_share_member(&group, &member, session));
-        }
-    }
-
-    fn release_share_member(self: &Rc<Self>, group: &str, member: &str, session: SessionId) {
-        let queues: Vec<Rc<Queue>> =
-            self.share_queues.queues.borrow().values().filter(|queue| *queue.key.group == *group).cloned().collect();
-        for queue in queues {
-            if !queue.leave(member, session) {
-                continue;
-            }
-            let write = queue.with(|partition| partition.release(member)).flatten();
-            let written = write.map(|write| self.persist(&queue, write));
-            if queue.is_unused() {
-                let shard = self.clone();
-                corelog_ring::runtime::spawn(async move {
-                    if let Some(written) = written {
-                        drop(written.await);
-                    }
-                    if queue.is_unused() {
-                        shard.drop_queue(&queue, ErrorCode::NotLeaderOrFollower);
-                    }
-                })
-                .detach();
-            }
-        }
+/// A session is over: on every core what its member holds is free again, and queues nobody uses end.
+pub fn end_share_session(shard: &Rc<Shard>, group: &Arc<str>, member: &Arc<str>, session: SessionId) {
+    for core in (0..shard.shard_count()).map(ShardIndex) {
+        let (group, member) = (group.clone(), member.clone());
+        shard.post(core, move |shard| shard.share_queues.release_member(shard, &group, &member, session));
     }
 }

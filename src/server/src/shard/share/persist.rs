@@ -34,60 +34,58 @@ impl PendingWrites {
     }
 }
 
-impl Shard {
-    /// Persists new states of `queue` and tells it the outcome, also when nobody waits for the receiver.
-    pub(super) fn persist(self: &Rc<Self>, queue: &Rc<Queue>, write: Write) -> Receiver<Written> {
-        let (sender, receiver) = local::oneshot();
-        let ask = WriteAsk {
-            state_epoch: queue.state_epoch.get(),
-            leader_epoch: queue.epoch.0,
-            start_offset: write.start.0,
-            delivery_complete_count: write.delivery_complete_count,
-            batches: write.batches,
-        };
-        let (shard, queue) = (self.clone(), queue.clone());
-        if !self.is_member() {
-            let asked = ask_share_state(self, &queue.key, Request::Write(queue.key.clone(), ask));
-            runtime::spawn(async move { sender.send(shard.complete_share_write(&queue, write.id, &asked.await)) })
-                .detach();
-        } else if queue.writes.borrow_mut().push(ask, (write.id, sender)) {
-            runtime::spawn(shard.send_share_writes(queue.clone())).detach();
-        }
-        receiver
+/// Persists new states of `queue` and tells it the outcome, also when nobody waits for the receiver.
+pub(super) fn persist(shard: &Rc<Shard>, queue: &Rc<Queue>, write: Write) -> Receiver<Written> {
+    let (sender, receiver) = local::oneshot();
+    let ask = WriteAsk {
+        state_epoch: queue.state_epoch.get(),
+        leader_epoch: queue.epoch.0,
+        start_offset: write.start.0,
+        delivery_complete_count: write.delivery_complete_count,
+        batches: write.batches,
+    };
+    let (shard, queue) = (shard.clone(), queue.clone());
+    if !shard.is_member() {
+        let asked = ask_share_state(&shard, &queue.key, Request::Write(queue.key.clone(), ask));
+        runtime::spawn(async move { sender.send(complete_share_write(&shard, &queue, write.id, &asked.await)) })
+            .detach();
+    } else if queue.writes.borrow_mut().push(ask, (write.id, sender)) {
+        runtime::spawn(send_share_writes(shard, queue.clone())).detach();
     }
+    receiver
+}
 
-    async fn send_share_writes(self: Rc<Self>, queue: Rc<Queue>) {
-        // The writes of an ended queue are dropped: its successor may have read the state already.
-        let is_wanted = || queue.ended().is_none();
-        loop {
-            let PendingWrites { merged, waiters, .. } = queue.writes.take();
-            let Some(write) = merged.filter(|_| is_wanted()) else { return };
-            queue.writes.borrow_mut().sending = true;
-            let answer = ask_share_coordinator(&self, Request::Write(queue.key.clone(), write), is_wanted).await;
-            for (id, waiter) in waiters {
-                waiter.send(self.complete_share_write(&queue, id, &answer));
-            }
+async fn send_share_writes(shard: Rc<Shard>, queue: Rc<Queue>) {
+    // The writes of an ended queue are dropped: its successor may have read the state already.
+    let is_wanted = || queue.ended().is_none();
+    loop {
+        let PendingWrites { merged, waiters, .. } = queue.writes.take();
+        let Some(write) = merged.filter(|_| is_wanted()) else { return };
+        queue.writes.borrow_mut().sending = true;
+        let answer = ask_share_coordinator(&shard, Request::Write(queue.key.clone(), write), is_wanted).await;
+        for (id, waiter) in waiters {
+            waiter.send(complete_share_write(&shard, &queue, id, &answer));
         }
     }
+}
 
-    fn complete_share_write(&self, queue: &Rc<Queue>, id: TransitionId, answer: &Answer) -> Written {
-        let outcome = match answer {
-            Answer::Refused(refusal) => {
-                Err(ShareError { error: mapped(refusal.error), message: refusal.message.map(str::to_owned) })
-            }
-            _ => Ok(()),
-        };
-        let now = self.now().mono;
-        if queue.with(|partition| partition.complete(id, outcome.is_ok(), now)) == Some(true) {
-            queue.watches.fire();
+fn complete_share_write(shard: &Shard, queue: &Rc<Queue>, id: TransitionId, answer: &Answer) -> Written {
+    let outcome = match answer {
+        Answer::Refused(refusal) => {
+            Err(ShareError { error: mapped(refusal.error), message: refusal.message.map(str::to_owned) })
         }
-        if let Err(error) = outcome.as_ref().map_err(|e| e.error)
-            && is_final(error)
-        {
-            self.drop_queue(queue, error);
-        }
-        outcome
+        _ => Ok(()),
+    };
+    let now = shard.now().mono;
+    if queue.with(|partition| partition.complete(id, outcome.is_ok(), now)) == Some(true) {
+        queue.watches.fire();
     }
+    if let Err(error) = outcome.as_ref().map_err(|e| e.error)
+        && is_final(error)
+    {
+        shard.share_queues.end(queue, error);
+    }
+    outcome
 }
 
 /// What clients are told of a persister's refusal (`SharePartition.fetchPersisterError`).

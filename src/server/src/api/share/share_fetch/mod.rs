@@ -11,7 +11,7 @@ use crate::api::throttle::FetchAllowance;
 use crate::router::Item;
 use crate::shard::Fetches;
 use crate::shard::share::session::{FINAL_EPOCH, INITIAL_EPOCH, SessionError, SessionId, ShareSession};
-use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched};
+use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_settings};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_coordinator::share_partition::AcquireMode;
@@ -73,7 +73,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
             HashSet::new()
         }
     };
-    let lock_timeout_ms = ctx.shard.share_settings(&who.group).record_lock_duration_ms;
+    let lock_timeout_ms = share_settings(&ctx.shard, &who.group).record_lock_duration_ms;
     respond::answer(&ctx, lock_timeout_ms, &fresh, fetched, ids.into_iter().zip(outcomes).collect())
 }
 

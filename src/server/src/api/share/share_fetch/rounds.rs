@@ -2,7 +2,7 @@
 //! limits; while nobody has anything the fetch waits for new records, or for old ones that come free.
 
 use crate::router::{self, Item, Share};
-use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched};
+use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::Instant;
 use corelog_base::local::oneshot;
@@ -88,7 +88,7 @@ async fn round(
         let call = shard.call(share.owner, move |owner| {
             // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
             let watch = wait.map(|id| owner.watch_for(home, id));
-            owner.share_fetch(ask, items, budget, watch)
+            share_fetch(owner, ask, items, budget, watch)
         });
         // A task of its own here too: it has the turn to read of each queue, which others wait for, and a handler behind
         // another that waits is not looked after.
