@@ -82,6 +82,11 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// The files of `src/server/src/shard` that may give `Shard` methods, and how many methods it may have in all.
+const SHARD_FILES: &[&str] =
+    &["calls.rs", "failure.rs", "image.rs", "mod.rs", "partitions.rs", "settings.rs", "stop.rs"];
+const SHARD_METHODS_MAX: usize = 49;
+
 /// Crates and modules that take time and randomness as arguments, and do no I/O.
 const PURE: &[&str] = &[
     "record",
@@ -379,6 +384,36 @@ fn uses_outside_ring(sources: &[Source], words: &[&str]) -> Vec<String> {
         }
     }
     wrong
+}
+
+/// How many methods the `impl` blocks for `Shard` have, those of traits included. `None` without such a block.
+fn shard_methods(code: &str) -> Option<usize> {
+    let blocks = code.match_indices("impl").filter_map(|(at, _)| {
+        let starts_item = code[..at].rsplit('\n').next()?.trim().is_empty();
+        let (head, _) = code[at..].split_once('{')?;
+        let is_for_shard = head.trim_end().rsplit([' ', ':', '\n']).next() == Some("Shard");
+        (starts_item && is_for_shard).then(|| code[at..][..item_length(&code[at..])].matches(" fn ").count())
+    });
+    blocks.reduce(|sum, methods| sum + methods)
+}
+
+#[test]
+fn shard_has_few_methods_and_only_in_the_files_of_its_runtime() {
+    let (directory, mut total) = (PathBuf::from(directory_of("server/shard")), 0);
+    for source in sources() {
+        let Some(methods) = shard_methods(&source.code()) else { continue };
+        let is_allowed = SHARD_FILES.iter().any(|name| source.path == directory.join(name));
+        assert!(is_allowed, "{}: use a type of its own or a function, not `impl Shard`", source.path.display());
+        total += methods;
+    }
+    assert!((1..=SHARD_METHODS_MAX).contains(&total), "Shard has {total} methods");
+}
+
+#[test]
+fn methods_of_shard_are_counted_and_those_of_other_types_are_not() {
+    assert_eq!(shard_methods("impl Shard {\n pub fn a() {}\n fn b() {}\n}\npub fn c() {}"), Some(2));
+    assert_eq!(shard_methods("impl Extension for crate::shard::Shard {\n fn a() {}\n}"), Some(1));
+    assert_eq!(shard_methods("impl ShardStats {\n fn a(job: impl Fn() -> Shard) {}\n}"), None);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use corelog_ring::{allocator, clock, runtime};
 use corelog_server::network::{self, BoundListener};
 use corelog_server::shard::maintenance::{hold_reserves, release_reserves};
 use corelog_server::shard::security::load_certificates;
-use corelog_server::shard::{Shard, ShardIndex};
+use corelog_server::shard::{Shard, ShardIndex, wanted_logs};
 use futures_lite::future::or;
 use std::fmt::Display;
 use std::path::Path;
@@ -102,7 +102,7 @@ async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.
 pub async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage) -> bool {
-    let (dirs, wanted) = (shard.shared.log_dirs.clone(), shard.wanted_logs(image));
+    let (dirs, wanted) = (shard.shared.log_dirs.clone(), wanted_logs(shard, image));
     let threads = shard.shared.config.log.recovery_threads_per_dir;
     runtime::blocking(move || dirs.open_ahead(wanted, threads, clock::now(), clock::mono)).await;
     let interrupted = shard.shared.log_dirs.is_interrupted();

@@ -164,7 +164,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             locks_timed_out: counts.share.locks_timed_out.get(),
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
-        waiting_fetches: shard.waiting_fetches().0,
+        waiting_fetches: shard.waits.counts().0,
         partitions,
         replicas,
         replication_counts: REPLICATION_COUNTERS.map(|(_, _, count)| count(&shard.replication.stats)),

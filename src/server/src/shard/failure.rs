@@ -49,66 +49,63 @@ impl Shard {
             ended.await;
         }
     }
+}
 
-    /// A write or fsync failed: the log dir goes offline for good, on all cores. fsync may report
-    /// success the second time over lost pages, so nothing is tried again.
-    pub fn disk_failed(self: &Rc<Self>, partition: &Rc<Partition>, error: &io::Error) {
-        if super::repair::close_broken(self, partition, error) {
-            return;
-        }
-        let Some(dir) = dir_of(partition) else { return };
-        self.dir_failed(&dir, &partition.name.to_string(), error);
+/// A write or fsync failed: the log dir goes offline for good, on all cores. fsync may report
+/// success the second time over lost pages, so nothing is tried again.
+pub fn disk_failed(shard: &Rc<Shard>, partition: &Rc<Partition>, error: &io::Error) {
+    if super::repair::close_broken(shard, partition, error) {
+        return;
     }
+    let Some(dir) = dir_of(partition) else { return };
+    dir_failed(shard, &dir, &partition.name.to_string(), error);
+}
 
-    /// The same, with a word for what could not be written.
-    pub(super) fn dir_failed(&self, dir: &Path, what: &str, error: &io::Error) {
-        let mut known = self.shared.log_dirs.dirs().iter().filter(|one| one.path() == dir);
-        if known.any(|one| !one.health().fails_first()) {
-            return;
-        }
-        tracing::error!(
-            dir = %dir.display(), %error,
-            "log dir failed ({what}); its partitions are offline until the disk is repaired and the broker restarted"
-        );
-        if self.shared.config.metadata_log_dir == dir {
-            self.end(Ending::Failed(format!(
-                "the log dir {}, which holds the metadata, failed: {error}",
-                dir.display()
-            )));
-        } else if self.shared.log_dirs.online_ids().is_empty() {
-            self.end(Ending::Failed(format!("all log dirs have failed, the last was {}: {error}", dir.display())));
-        } else {
-            self.post(CONTROLLER, |first| first.tell_online_dirs());
-        }
-        for core in (0..self.shard_count()).map(ShardIndex) {
-            let dir = dir.to_path_buf();
-            self.post(core, move |shard| shard.take_dir_offline(&dir));
-        }
+/// The same, with a word for what could not be written.
+pub(super) fn dir_failed(shard: &Shard, dir: &Path, what: &str, error: &io::Error) {
+    let mut known = shard.shared.log_dirs.dirs().iter().filter(|one| one.path() == dir);
+    if known.any(|one| !one.health().fails_first()) {
+        return;
     }
+    tracing::error!(
+        dir = %dir.display(), %error,
+        "log dir failed ({what}); its partitions are offline until the disk is repaired and the broker restarted"
+    );
+    if shard.shared.config.metadata_log_dir == dir {
+        shard.end(Ending::Failed(format!("the log dir {}, which holds the metadata, failed: {error}", dir.display())));
+    } else if shard.shared.log_dirs.online_ids().is_empty() {
+        shard.end(Ending::Failed(format!("all log dirs have failed, the last was {}: {error}", dir.display())));
+    } else {
+        shard.post(CONTROLLER, tell_online_dirs);
+    }
+    for core in (0..shard.shard_count()).map(ShardIndex) {
+        let dir = dir.to_path_buf();
+        shard.post(core, move |shard| take_dir_offline(shard, &dir));
+    }
+}
 
-    /// On the first core: new partitions go to the directories that are left.
-    fn tell_online_dirs(self: &Rc<Self>) {
-        if self.shared.config.is_member() {
-            return self.membership.heartbeat_wanted.notify();
-        }
-        let (node, online) = (self.shared.identity.node_id, self.shared.log_dirs.online_ids());
-        let telling = change_metadata(self, move |image, _| change_log_dirs(image, node, online));
-        runtime::spawn(async move { _ = telling.await }).detach();
+/// On the first core: new partitions go to the directories that are left.
+fn tell_online_dirs(shard: &Rc<Shard>) {
+    if shard.shared.config.is_member() {
+        return shard.membership.heartbeat_wanted.notify();
     }
+    let (node, online) = (shard.shared.identity.node_id, shard.shared.log_dirs.online_ids());
+    let telling = change_metadata(shard, move |image, _| change_log_dirs(image, node, online));
+    runtime::spawn(async move { _ = telling.await }).detach();
+}
 
-    pub(super) fn take_dir_offline(self: &Rc<Self>, dir: &PathBuf) {
-        for partition in self.open_partitions() {
-            let inside = partition.with_log(|log| log.dir().parent() == Some(dir));
-            if inside {
-                partition.with_log(|log| log.set_offline());
-                self.partitions.borrow_mut().remove(&partition.id);
-                self.offline.borrow_mut().insert(partition.id);
-                partition.close(ErrorCode::KafkaStorageError);
-                self.replication.fetchers.assign(self, partition.id);
-            }
+pub(super) fn take_dir_offline(shard: &Rc<Shard>, dir: &PathBuf) {
+    for partition in shard.open_partitions() {
+        let inside = partition.with_log(|log| log.dir().parent() == Some(dir));
+        if inside {
+            partition.with_log(|log| log.set_offline());
+            shard.partitions.borrow_mut().remove(&partition.id);
+            shard.offline.borrow_mut().insert(partition.id);
+            partition.close(ErrorCode::KafkaStorageError);
+            shard.replication.fetchers.assign(shard, partition.id);
         }
-        self.coordinators.follow_leadership(self);
     }
+    shard.coordinators.follow_leadership(shard);
 }
 
 /// The log dir that a partition is in.

@@ -2,6 +2,7 @@
 
 use super::coordination::transactions::transaction_version;
 use super::maintenance::cleaner::wake_cleaner;
+use super::opening::open_logs;
 use super::security::quotas::take_quotas;
 use super::{Shard, removal};
 use corelog_base::{ErrorCode, TopicPartition};
@@ -41,7 +42,7 @@ impl Shard {
                 None => gained.push((id, name, registration)),
             }
         }
-        self.open(&image, gained).await;
+        open_logs(self, &image, gained).await;
         let version = transaction_version(&self.image());
         take_quotas(self, &image);
         *self.image.borrow_mut() = image;

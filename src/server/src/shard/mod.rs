@@ -1,7 +1,11 @@
 //! One core: its mailbox, its partitions, its coordinators, its view of the metadata.
 //!
 //! A [`Shard`] is an `Rc` that never leaves its thread. Other cores reach it by mail only: a job
-//! that runs here and an answer that goes home. Everything a handler needs hangs off it.
+//! that runs here and an answer that goes home.
+//!
+//! Its own methods are the runtime of the core: the image and settings, the table of partitions, calls between
+//! cores, and the stop. Each subsystem is a field with its own state and methods. Tasks and operations without state
+//! are functions of their modules, which are given the shard.
 
 mod auto_create;
 mod calls;
@@ -38,6 +42,7 @@ pub use control::{ControllerFacts, local_controller_facts, take_controller_image
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
+pub use opening::wanted_logs;
 pub use partitions::prefetch_partitions;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
@@ -100,7 +105,8 @@ pub struct Shard {
     pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
-    waits: waits::Waits,
+    /// Fetches that wait for records.
+    pub waits: waits::Waits,
     /// The group, transaction and share coordinators of this core.
     pub coordinators: coordination::coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.

@@ -1,5 +1,6 @@
 //! A core's part of stopping: no more requests, everything accepted written, logs closed.
 
+use super::failure::disk_failed;
 use super::{Ending, Shard};
 use crate::partition::Partition;
 use corelog_base::local::Event;
@@ -73,7 +74,7 @@ impl Shard {
         for partition in partitions {
             partition.hold_writes(false);
             if let Err(e) = partition.clone().write_accepted().await {
-                self.disk_failed(&partition, &e);
+                disk_failed(self, &partition, &e);
             }
             partition.close(ErrorCode::NotLeaderOrFollower);
             let (name, high_watermark) = (partition.name.clone(), partition.high_watermark());

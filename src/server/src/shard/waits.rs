@@ -54,63 +54,61 @@ impl Waits {
     pub(super) fn remove_watch(&self, key: (ShardIndex, u64)) {
         self.watches.borrow_mut().remove(&key);
     }
-}
 
-impl Shard {
     /// Begins to wait: a number under which owners report changes.
-    pub fn begin_wait(&self) -> (u64, Rc<FetchWait>) {
-        let id = self.waits.next.get();
-        self.waits.next.set(id + 1);
+    pub fn begin(&self) -> (u64, Rc<FetchWait>) {
+        let id = self.next.get();
+        self.next.set(id + 1);
         let wait = Rc::new(FetchWait::default());
-        self.waits.own.borrow_mut().insert(id, wait.clone());
+        self.own.borrow_mut().insert(id, wait.clone());
         (id, wait)
     }
 
     /// Ends a wait here and on the `owners` that were asked.
-    pub fn end_wait(&self, id: u64, owners: &[ShardIndex]) {
-        self.waits.own.borrow_mut().remove(&id);
-        let home = self.index;
+    pub fn end(&self, shard: &Shard, id: u64, owners: &[ShardIndex]) {
+        self.own.borrow_mut().remove(&id);
+        let home = shard.index;
         for owner in owners {
             if *owner == home {
-                self.waits.remove_watch((home, id));
+                self.remove_watch((home, id));
             } else {
-                self.post(*owner, move |shard| shard.waits.remove_watch((home, id)));
+                shard.post(*owner, move |shard| shard.waits.remove_watch((home, id)));
             }
         }
     }
 
     /// On an owner: the ear of fetch `id` of core `home`, made at its first round.
-    pub fn watch_for(self: &Rc<Self>, home: ShardIndex, id: u64) -> Rc<Watch> {
-        let mut watches = self.waits.watches.borrow_mut();
-        let shard = Rc::downgrade(self);
+    pub fn watch_for(&self, shard: &Rc<Shard>, home: ShardIndex, id: u64) -> Rc<Watch> {
+        let mut watches = self.watches.borrow_mut();
+        let shard = Rc::downgrade(shard);
         let make = || {
             Watch::new(move || {
                 if let Some(shard) = shard.upgrade() {
-                    shard.tell_wait(home, id);
+                    shard.waits.notify(&shard, home, id);
                 }
             })
         };
         watches.entry((home, id)).or_insert_with(make).clone()
     }
 
-    fn tell_wait(&self, home: ShardIndex, id: u64) {
-        let owner = self.index;
+    fn notify(&self, shard: &Shard, home: ShardIndex, id: u64) {
+        let owner = shard.index;
         if home == owner {
-            self.wake_wait(id, owner);
+            self.wake(id, owner);
         } else {
-            self.post(home, move |shard| shard.wake_wait(id, owner));
+            shard.post(home, move |shard| shard.waits.wake(id, owner));
         }
     }
 
-    fn wake_wait(&self, id: u64, owner: ShardIndex) {
-        let wait = self.waits.own.borrow().get(&id).cloned();
+    fn wake(&self, id: u64, owner: ShardIndex) {
+        let wait = self.own.borrow().get(&id).cloned();
         if let Some(wait) = wait {
             wait.wake(owner);
         }
     }
 
     /// How many fetches of this core wait, and how many ears other cores' fetches have here.
-    pub fn waiting_fetches(&self) -> (usize, usize) {
-        (self.waits.own.borrow().len() + self.waits.fetch_watches.waiting(), self.waits.watches.borrow().len())
+    pub fn counts(&self) -> (usize, usize) {
+        (self.own.borrow().len() + self.fetch_watches.waiting(), self.watches.borrow().len())
     }
 }

@@ -7,6 +7,7 @@
 
 use super::retention::ids_where;
 use crate::partition::Partition;
+use crate::shard::failure::disk_failed;
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::local::{Event, join_all};
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
@@ -118,7 +119,7 @@ impl Cleaner {
                     "compaction aborted; retrying later"
                 );
             }
-            CleanError::Write(e) => shard.disk_failed(&partition, e),
+            CleanError::Write(e) => disk_failed(shard, &partition, e),
             CleanError::Read(_) | CleanError::Uncleanable { .. } => {
                 self.uncleanable.borrow_mut().insert(id);
                 partition.suspect(partition.start_offset()..partition.written_offset());

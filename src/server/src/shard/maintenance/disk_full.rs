@@ -3,6 +3,8 @@
 
 use super::retention::delete_all_old;
 use crate::partition::Partition;
+use crate::shard::failure::dir_failed;
+use crate::shard::opening::reopen_logs;
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::TopicIdPartition;
 use corelog_base::local::join_all;
@@ -78,7 +80,7 @@ async fn reopen_everywhere(shard: Rc<Shard>) -> bool {
     let _turn = shard.metadata_writer.change_lock().lock().await;
     let _publishing = shard.metadata_writer.publishing_lock().lock().await;
     let cores = (0..shard.shard_count()).map(ShardIndex);
-    let reopened = join_all(cores.map(|core| shard.call(core, |shard| shard.reopen())).collect()).await;
+    let reopened = join_all(cores.map(|core| shard.call(core, reopen_logs)).collect()).await;
     reopened.into_iter().all(|done| done.unwrap_or(false))
 }
 
@@ -111,7 +113,7 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
             }
         }
         if let Err(e) = released {
-            shard.dir_failed(&dir, "writing the reserve file", &e);
+            dir_failed(&shard, &dir, "writing the reserve file", &e);
         }
     })
     .detach();

@@ -9,6 +9,7 @@ use super::cleaner::wake_cleaner;
 use super::disk_full::handle_disk_full;
 use crate::partition::{Partition, prefetch_all};
 use crate::shard::Shard;
+use crate::shard::failure::disk_failed;
 use corelog_base::local::Event;
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_ring::{prefetch, runtime};
@@ -56,7 +57,7 @@ impl Flusher {
             owner.maintenance.open_files.track(&owner.shared, &partition);
             owner.maintenance.open_files.end_write();
             if let Err(e) = written {
-                owner.disk_failed(&partition, &e);
+                disk_failed(&owner, &partition, &e);
             } else {
                 owner.maintenance.flusher.flush_as_asked(&owner, &partition);
                 handle_disk_full(&owner, &partition);
@@ -142,7 +143,7 @@ async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) {
     match partition.clone().flush_written(count).await {
         Ok(true) => shard.maintenance.checkpoints.schedule(&shard, &partition),
         Ok(false) => {}
-        Err(e) => shard.disk_failed(&partition, &e),
+        Err(e) => disk_failed(&shard, &partition, &e),
     }
 }
 

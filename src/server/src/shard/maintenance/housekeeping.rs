@@ -2,6 +2,7 @@
 //! stays idle.
 
 use crate::partition::Partition;
+use crate::shard::failure::dir_failed;
 use crate::shard::{Shard, SharedServices};
 use corelog_ring::{errno, runtime};
 use std::cell::Cell;
@@ -66,7 +67,7 @@ pub(in crate::shard) async fn write_checkpoints(shard: &Shard) {
                 "cannot write the checkpoint files; recovery after a crash may take longer"
             );
         } else {
-            shard.dir_failed(&dir, "writing checkpoints", &e);
+            dir_failed(shard, &dir, "writing checkpoints", &e);
         }
     }
 }

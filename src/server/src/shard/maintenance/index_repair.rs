@@ -2,6 +2,7 @@
 
 use crate::partition::Partition;
 use crate::shard::Shard;
+use crate::shard::failure::disk_failed;
 use corelog_base::TopicIdPartition;
 use corelog_ring::{errno, runtime};
 use std::io;
@@ -55,7 +56,7 @@ async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
                 "cannot write the rebuilt indexes of segment {base}"
             );
         }
-        Some(e) => shard.disk_failed(&partition, &e),
+        Some(e) => disk_failed(shard, &partition, &e),
     }
     if let Some(job) = void
         && let Err(e) = runtime::blocking(move || job.remove()).await

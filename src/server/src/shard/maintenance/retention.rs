@@ -6,6 +6,7 @@ use super::disk_full::handle_disk_full;
 use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
+use crate::shard::failure::disk_failed;
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
 use corelog_log::deleted::{Snapshots, delete_segments};
@@ -78,7 +79,7 @@ async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
         Err(e) => Err(e),
     };
     if let Err(e) = deleted {
-        shard.disk_failed(partition, &e);
+        disk_failed(shard, partition, &e);
     }
 }
 

@@ -8,6 +8,7 @@
 
 use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
+use crate::shard::failure::dir_failed;
 use crate::shard::maintenance::housekeeping::set_checkpoint;
 use crate::shard::placement::move_limits::MoveLimits;
 use crate::shard::{Shard, ShardIndex, SharedServices};
@@ -368,7 +369,7 @@ async fn run_move(shard: Rc<Shard>, id: TopicIdPartition, partition: Weak<Partit
             "the partition cannot be moved to another log dir"
         ),
         Err(Ended::Target(e)) => match shard.shared.log_dirs.dirs().get(one.target) {
-            Some(dir) => shard.dir_failed(dir.path(), &format!("moving {name}"), &e),
+            Some(dir) => dir_failed(&shard, dir.path(), &format!("moving {name}"), &e),
             None => tracing::error!(
                 partition = %name, error = %e,
                 "the partition cannot be moved to another log dir"

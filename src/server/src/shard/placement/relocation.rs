@@ -10,7 +10,7 @@
 use super::locations::Moving;
 use super::planner::TopicMove;
 use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
-use crate::shard::failure::dir_of;
+use crate::shard::failure::{dir_of, take_dir_offline};
 use crate::shard::maintenance::cleaner::wake_cleaner;
 use crate::shard::maintenance::flush::plan_flush_at;
 use crate::shard::{Shard, ShardIndex};
@@ -252,7 +252,7 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
         }
     }
     // Both cores may have closed the partitions of that dir while these were between them.
-    failed_dirs.iter().for_each(|dir| shard.take_dir_offline(dir));
+    failed_dirs.iter().for_each(|dir| take_dir_offline(shard, dir));
 }
 
 /// Waits until no partition is between two cores. No further move begins once the broker is stopping.

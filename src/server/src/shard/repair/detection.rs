@@ -3,7 +3,7 @@
 use super::faults::{announce, clear_fault, set_fault};
 use super::steps::take_offline;
 use crate::partition::{Partition, Verdict};
-use crate::shard::failure::dir_of;
+use crate::shard::failure::{dir_failed, dir_of};
 use crate::shard::{Shard, removal};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
@@ -78,7 +78,7 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
         shard.maintenance.cleaner.resume(&shard, id);
         let path = dir.clone();
         if !matches!(runtime::blocking(move || state_of(&path)).await, Ok(DirState::Formatted)) {
-            shard.dir_failed(&dir, &name.to_string(), &error);
+            dir_failed(&shard, &dir, &name.to_string(), &error);
         }
     })
     .detach();

@@ -2,6 +2,7 @@
 
 use super::faults::{announce, clear_fault};
 use crate::partition::Partition;
+use crate::shard::opening::open_logs;
 use crate::shard::stop::{RELEASE_TRIES, into_log};
 use crate::shard::{Shard, removal};
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
@@ -25,7 +26,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
         return;
     }
     let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
-    shard.open(&image, to_open).await;
+    open_logs(&shard, &image, to_open).await;
     ids.into_iter().for_each(|id| shard.replication.fetchers.assign(&shard, id));
     shard.coordinators.follow_leadership(&shard);
 }

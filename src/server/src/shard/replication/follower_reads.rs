@@ -271,7 +271,7 @@ pub(super) fn read_for_session(
     updates: Vec<PartitionUpdate>,
     round: Round,
 ) -> impl Future<Output = RoundResult> {
-    let new = || Rc::new(Session { watch: shard.watch_for(key.0, key.1), entries: RefCell::default() });
+    let new = || Rc::new(Session { watch: shard.waits.watch_for(&shard, key.0, key.1), entries: RefCell::default() });
     let session = shard.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
     async move {
         let (mut entries, mut result) = (session.entries.take(), RoundResult::default());

@@ -46,7 +46,7 @@ pub struct FollowerSession {
 impl FollowerSession {
     /// A session without partitions.
     pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
-        let (number, wait) = shard.begin_wait();
+        let (number, wait) = shard.waits.begin();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
         let placed_by = shard.placement.locations.owners();
         Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
@@ -164,7 +164,7 @@ impl FollowerSession {
 
 impl Drop for FollowerSession {
     fn drop(&mut self) {
-        self.shard.end_wait(self.key.1, &[]);
+        self.shard.waits.end(&self.shard, self.key.1, &[]);
         self.owners.keys().for_each(|owner| self.leave(*owner));
     }
 }

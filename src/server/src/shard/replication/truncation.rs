@@ -2,6 +2,7 @@
 
 use crate::partition::{LeaderOffsets, Partition};
 use crate::shard::Shard;
+use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use bytes::Bytes;
 use corelog_log::Truncation;
@@ -24,7 +25,7 @@ pub(super) fn start_truncation(
     let shard = shard.clone();
     runtime::spawn(async move {
         if let Err(error) = truncate(&shard, &partition, truncation).await {
-            return shard.disk_failed(&partition, &error);
+            return disk_failed(&shard, &partition, &error);
         }
         // Where this fails, the next fetch is out of range and starts over.
         if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok()) {

@@ -25,7 +25,7 @@ pub async fn run(
     if shard.now().mono >= deadline {
         return round(shard, ask, &shares, budget, None).await.answers;
     }
-    let (id, wait) = shard.begin_wait();
+    let (id, wait) = shard.waits.begin();
     let owners: Vec<ShardIndex> = shares.iter().map(|share| share.owner).collect();
     let _ended = EndWait { shard, id, owners: &owners };
     loop {
@@ -54,7 +54,7 @@ struct EndWait<'a> {
 
 impl Drop for EndWait<'_> {
     fn drop(&mut self) {
-        self.shard.end_wait(self.id, self.owners);
+        self.shard.waits.end(self.shard, self.id, self.owners);
     }
 }
 
@@ -87,7 +87,7 @@ async fn round(
         let ask = ask.clone();
         let call = shard.call(share.owner, move |owner| {
             // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
-            let watch = wait.map(|id| owner.watch_for(home, id));
+            let watch = wait.map(|id| owner.waits.watch_for(&owner, home, id));
             share_fetch(owner, ask, items, budget, watch)
         });
         // A task of its own here too: it has the turn to read of each queue, which others wait for, and a handler behind
