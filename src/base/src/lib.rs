@@ -13,6 +13,7 @@ pub mod java_text;
 pub mod local;
 pub mod logging;
 pub mod pattern;
+pub mod rate_limiter;
 pub mod request_budget;
 pub mod scram;
 pub mod state_budget;

@@ -1,23 +1,24 @@
 //! `log.cleaner.io.max.bytes.per.second`. Pure: the caller sleeps.
 
 use corelog_base::Instant;
+use corelog_base::rate_limiter::{Rate, RateLimiter};
 use std::time::Duration;
 
 /// How far the cleaner may run ahead of its rate before it has to wait.
 const AHEAD: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 /// Bytes read and written by one cleaner, held to a rate.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Throttle {
     bytes_per_second: f64,
-    /// When everything so far would be done at the rate.
-    paid_at: Option<Instant>,
+    limiter: RateLimiter,
 }
 
 impl Throttle {
     /// At most so many bytes a second.
     pub fn new(bytes_per_second: f64) -> Self {
-        Self { bytes_per_second, paid_at: None }
+        Self { bytes_per_second, limiter: RateLimiter::default() }
     }
 
     /// How much one step may handle so that pauses stay short.
@@ -28,14 +29,12 @@ impl Throttle {
 
     /// Takes note of `bytes` handled at `now`; gives how long to wait before the next.
     pub fn pause(&mut self, bytes: u64, now: Instant) -> Duration {
-        let cost = bytes as f64 / self.bytes_per_second;
-        if !cost.is_finite() || cost < 1e-9 {
+        if bytes == 0 || self.bytes_per_second <= 0.0 {
             return Duration::ZERO;
         }
-        let from = self.paid_at.map_or(now, |at| at.max(now));
-        let paid_at = from.plus(Duration::from_secs_f64(cost.min(3600.0)));
-        self.paid_at = Some(paid_at);
-        let wait = paid_at.since(now);
+        let rate = Rate { units_per_second: self.bytes_per_second, credit_max: Duration::ZERO, debt_max: PAUSE_MAX };
+        self.limiter.charge(bytes, rate, now);
+        let wait = self.limiter.debt(now);
         if wait > AHEAD { wait } else { Duration::ZERO }
     }
 }

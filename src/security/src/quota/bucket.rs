@@ -1,7 +1,4 @@
-//! A token bucket that all cores charge without a lock.
-//!
-//! Its level is kept as a time: the instant at which the rate will have paid for everything charged so far. A client is
-//! throttled by as much as that instant lies ahead.
+//! One client quota: a [`RateLimiter`] with Kafka's bursts, throttle times and metrics.
 //!
 //! Kafka divides usage by at least `quota.window.num - 1` samples, so a client that was idle may use that many seconds'
 //! worth at once. Here that burst is an advance on the seconds that follow. If it were given on top, the first 30
@@ -9,6 +6,7 @@
 
 use super::QuotaType;
 use corelog_base::Instant;
+use corelog_base::rate_limiter::{Rate, RateLimiter};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -29,7 +27,7 @@ pub struct QuotaWindow {
 pub struct Bucket {
     /// Units a second, as the bits of an `f64`.
     rate: AtomicU64,
-    paid_at: AtomicU64,
+    limiter: RateLimiter,
     /// Usage that is paid by this instant is not throttled.
     advance_until: AtomicU64,
     /// When the last excess was paid.
@@ -68,7 +66,7 @@ impl Bucket {
     pub fn new(quota_type: QuotaType, rate: f64, window: QuotaWindow) -> Self {
         Self {
             rate: rate.to_bits().into(),
-            paid_at: 0.into(),
+            limiter: RateLimiter::default(),
             advance_until: 0.into(),
             exceeded_until: 0.into(),
             used: 0.into(),
@@ -87,19 +85,17 @@ impl Bucket {
     pub(super) fn set_rate(&self, rate: f64, now: Instant) {
         let factor = f64::from_bits(self.rate.swap(rate.to_bits(), Relaxed)) / rate;
         if factor < 1.0 {
-            let shorten = |at: u64| Some(now.0 + (at.checked_sub(now.0)? as f64 * factor) as u64);
-            let _ = self.paid_at.fetch_update(Relaxed, Relaxed, shorten);
+            self.limiter.scale_debt(factor, now);
         }
     }
 
     /// Records `units` and returns the throttle time.
     pub fn charge(&self, units: u64, now: Instant) -> Duration {
-        let charged = |paid_at| Some(self.after(Instant(paid_at), units, now).0);
-        let _ = self.paid_at.fetch_update(Relaxed, Relaxed, charged);
+        self.limiter.charge(units, self.begin_charge(now), now);
         self.used.fetch_add(units, Relaxed);
         let throttle = self.throttle_time(now);
         if !throttle.is_zero() {
-            self.exceeded_until.store(self.paid_at().0, Relaxed);
+            self.exceeded_until.store(self.limiter.paid_at().0, Relaxed);
         }
         throttle
     }
@@ -109,18 +105,14 @@ impl Bucket {
     /// # Errors
     /// The throttle time that they would have caused.
     pub fn try_charge(&self, units: u64, now: Instant) -> Result<(), Duration> {
-        let mut throttle = Duration::ZERO;
-        let charged = self.paid_at.fetch_update(Relaxed, Relaxed, |paid_at| {
-            let paid_at = self.after(Instant(paid_at), units, now);
-            throttle = self.excess(paid_at, now);
-            throttle.is_zero().then_some(paid_at.0)
-        });
-        charged.map(|_| _ = self.used.fetch_add(units, Relaxed)).map_err(|_| throttle)
+        let rate = self.begin_charge(now);
+        let charged = self.limiter.try_charge(units, rate, self.allowed_until(now), now);
+        charged.map(|()| _ = self.used.fetch_add(units, Relaxed)).map_err(|excess| excess.min(self.limits.throttle))
     }
 
     /// How long a client has to wait to be within the quota again.
     pub fn throttle_time(&self, now: Instant) -> Duration {
-        self.excess(self.paid_at(), now)
+        self.limiter.debt(self.allowed_until(now)).min(self.limits.throttle)
     }
 
     /// Counts a throttled request, for the metrics.
@@ -141,34 +133,26 @@ impl Bucket {
 
     /// How long it has been as good as a new one.
     pub(super) fn idle_for(&self, now: Instant) -> Duration {
-        now.since(self.paid_at()).saturating_sub(self.limits.credit)
-    }
-
-    fn paid_at(&self) -> Instant {
-        Instant(self.paid_at.load(Relaxed))
+        now.since(self.limiter.paid_at()).saturating_sub(self.limits.credit)
     }
 
     fn allowed_until(&self, now: Instant) -> Instant {
         now.max(Instant(self.advance_until.load(Relaxed)))
     }
 
-    fn excess(&self, paid_at: Instant, now: Instant) -> Duration {
-        paid_at.since(self.allowed_until(now)).min(self.limits.throttle)
-    }
-
-    /// When `units` more are paid. Starts an advance if the bucket was idle; cores that race start the same one.
-    fn after(&self, paid_at: Instant, units: u64, now: Instant) -> Instant {
+    /// The terms of a charge. Starts an advance if the bucket was idle; cores that race start the same one.
+    fn begin_charge(&self, now: Instant) -> Rate {
         let Limits { credit, advance, debt, .. } = self.limits;
-        let idle = now.since(paid_at).saturating_sub(credit);
-        let start = if idle.is_zero() || advance.is_zero() {
-            paid_at.plus(idle)
+        let credit_max = if advance.is_zero() || self.idle_for(now).is_zero() {
+            credit
         } else {
             // A throttled client that only stalled for a moment has not earned a whole burst.
             let earned = now.since(Instant(self.exceeded_until.load(Relaxed))).max(credit);
             self.advance_until.fetch_max(now.plus(advance.min(earned)).0, Relaxed);
-            now
+            // The advance replaces the credit.
+            Duration::ZERO
         };
-        let cost = Duration::from_nanos((units as f64 * 1e9 / self.rate()) as u64);
-        start.plus(cost).min(self.allowed_until(now).plus(debt))
+        let debt_max = self.allowed_until(now).since(now).saturating_add(debt);
+        Rate { units_per_second: self.rate(), credit_max, debt_max }
     }
 }

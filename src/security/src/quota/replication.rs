@@ -1,28 +1,26 @@
 //! The rate of throttled replication in one direction, shared by all cores (KIP-73).
 
 use corelog_base::Instant;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use corelog_base::rate_limiter::{Rate, RateLimiter};
 use std::time::Duration;
 
 /// Unused time that is saved: a follower only asks again when its fetch has timed out.
 const CREDIT: Duration = Duration::from_secs(1);
 
-/// The instant at which the rate will have paid for all bytes so far.
+/// The bytes that throttled partitions have replicated.
 #[derive(Debug, Default)]
-pub struct ReplicationQuota(AtomicU64);
+pub struct ReplicationQuota(RateLimiter);
 
 impl ReplicationQuota {
     /// Records `bytes`. In-sync replicas are charged but never delayed, so debt beyond `window` is forgotten.
     pub fn charge(&self, bytes: usize, bytes_per_second: u64, window: Duration, now: Instant) {
-        let cost = Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64);
-        let earliest = now.0.saturating_sub(Instant(0).plus(CREDIT).0);
-        let charged = |paid_at: u64| Some(Instant(paid_at.max(earliest)).plus(cost).min(now.plus(window)).0);
-        let _ = self.0.fetch_update(Relaxed, Relaxed, charged);
+        let rate = Rate { units_per_second: bytes_per_second.max(1) as f64, credit_max: CREDIT, debt_max: window };
+        self.0.charge(bytes as u64, rate, now);
     }
 
     /// How long throttled replicas have to wait.
     pub fn throttle_time(&self, now: Instant) -> Duration {
-        Instant(self.0.load(Relaxed)).since(now)
+        self.0.debt(now)
     }
 }
 

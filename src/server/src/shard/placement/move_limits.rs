@@ -3,36 +3,31 @@
 //! (`replica.alter.log.dirs.io.max.bytes.per.second`). Pure: the caller waits.
 
 use corelog_base::Instant;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use corelog_base::rate_limiter::{Rate, RateLimiter};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A move waits no longer at a time: the rate may change meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// One chunk is charged for no longer, even if it is a large batch at a tiny rate.
+const CHUNK_SECONDS_MAX: u64 = 3600;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct MoveLimits(Mutex<State>);
-
-#[derive(Debug, Default)]
-struct State {
-    running: usize,
-    /// When all that was copied so far would be done at the rate.
-    paid_at: Option<Instant>,
+pub struct MoveLimits {
+    running: AtomicUsize,
+    limiter: RateLimiter,
 }
 
 impl MoveLimits {
     /// Takes a place for a move, if fewer than `most` run.
     pub fn begin(&self, most: usize) -> bool {
-        let mut state = self.state();
-        let free = state.running < most;
-        state.running += usize::from(free);
-        free
+        self.running.fetch_update(Relaxed, Relaxed, |running| (running < most).then(|| running + 1)).is_ok()
     }
 
     /// Gives the place back.
     pub fn end(&self) {
-        let mut state = self.state();
-        state.running = state.running.saturating_sub(1);
+        let _ = self.running.fetch_update(Relaxed, Relaxed, |running| running.checked_sub(1));
     }
 
     /// How much a move may copy at once, so that pauses stay short; 0: nothing for now.
@@ -42,10 +37,10 @@ impl MoveLimits {
 
     /// A move copied `bytes`.
     pub fn copied(&self, bytes: u64, bytes_per_second: u64, now: Instant) {
-        let cost = bytes as f64 / bytes_per_second.max(1) as f64;
-        let mut state = self.state();
-        let from = state.paid_at.map_or(now, |at| at.max(now));
-        state.paid_at = Some(from.plus(Duration::from_secs_f64(cost.min(3600.0))));
+        let bytes_per_second = bytes_per_second.max(1);
+        let rate =
+            Rate { units_per_second: bytes_per_second as f64, credit_max: Duration::ZERO, debt_max: Duration::MAX };
+        self.limiter.charge(bytes.min(bytes_per_second.saturating_mul(CHUNK_SECONDS_MAX)), rate, now);
     }
 
     /// How long a move has to wait before it asks again; zero: it may copy.
@@ -53,11 +48,7 @@ impl MoveLimits {
         if bytes_per_second == 0 {
             return PAUSE_MAX;
         }
-        self.state().paid_at.map_or(Duration::ZERO, |at| at.since(now)).min(PAUSE_MAX)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.limiter.debt(now).min(PAUSE_MAX)
     }
 }
 
