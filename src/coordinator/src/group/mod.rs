@@ -11,6 +11,7 @@ mod classic;
 mod config;
 mod consumer;
 mod effects;
+mod entry_codec;
 mod in_flight;
 mod machine;
 mod offsets;

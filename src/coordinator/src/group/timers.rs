@@ -1,10 +1,11 @@
 //! What the deadlines of groups are for.
 
 use crate::timers;
+use corelog_base::Now;
 use std::sync::Arc;
 
 /// A deadline of a group that cannot be touched now comes again so much later, in ms.
-pub const BUSY_MS: i64 = 20;
+const BUSY_MS: i64 = 20;
 
 /// What a deadline is for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -29,3 +30,24 @@ pub enum Timer {
 
 /// The deadlines of one coordinator.
 pub type Timers = timers::Timers<Timer>;
+
+impl Timers {
+    /// Starts a member's session timeout again.
+    pub fn restart_session(&mut self, group: &Arc<str>, member_id: &Arc<str>, timeout_ms: i32, now: Now) {
+        self.schedule(Timer::Session(group.clone(), member_id.clone()), now.mono.plus_ms(timeout_ms.into()));
+    }
+
+    /// Starts a member's rebalance timeout, or cancels it with `None` if the member has nothing to revoke.
+    pub fn set_revocation(&mut self, group: &Arc<str>, member_id: &Arc<str>, timeout_ms: Option<i32>, now: Now) {
+        let timer = Timer::Revocation(group.clone(), member_id.clone());
+        match timeout_ms {
+            Some(timeout_ms) => self.schedule(timer, now.mono.plus_ms(timeout_ms.into())),
+            None => self.cancel(&timer),
+        }
+    }
+
+    /// Lets a timer fire again shortly, because its group is waiting for a write.
+    pub fn postpone(&mut self, timer: Timer, now: Now) {
+        self.schedule(timer, now.mono.plus_ms(BUSY_MS));
+    }
+}

@@ -3,9 +3,9 @@
 
 use super::member::{ClassicMetadata, ConsumerMember, MemberState};
 use super::partitions::{Owned, Partitions};
-use crate::codec::{prefixed, read_value};
 use crate::group::classic::member::Protocol;
 use crate::group::effects::Record;
+use crate::group::entry_codec::{assignment_epochs, decode_value, encode, tombstone};
 use crate::group::records::own;
 use crate::group::str_of;
 use bytes::Bytes;
@@ -33,8 +33,6 @@ const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
 const CURRENT: i16 = 8;
 const REGEX: i16 = 16;
-/// The only version there is.
-const VALUE_VERSION: i16 = 0;
 
 /// The epoch of a group and what it was decided on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +53,11 @@ pub struct TargetEpoch {
 }
 
 impl TargetEpoch {
+    /// From the fields of a record that is read at `now`.
+    pub fn recorded(epoch: i32, timestamp_ms: i64, now: Now) -> Self {
+        Self { epoch, computed: now.recorded_at(TimestampMs(timestamp_ms)) }
+    }
+
     /// True when the time between two targets is over.
     pub fn is_next_due(&self, interval_ms: i64, now: Now) -> bool {
         now.ms_since(self.computed) >= interval_ms
@@ -95,43 +98,36 @@ impl Entry {
     /// The record in bytes.
     pub fn record(&self, group: &str) -> Record {
         let group_id = str_of(group);
-        let of_member = |id: &Arc<str>| (group_id.clone(), str_of(id));
-        let (key, value) = match self {
-            Self::Epoch(value) => (
-                prefixed(EPOCH, &ConsumerGroupMetadataKey { group_id }, 0),
-                value.map(|v| encode(&ConsumerGroupMetadataValue { epoch: v.epoch, metadata_hash: v.hash })),
-            ),
-            Self::OldMetadata(_) => (prefixed(OLD_METADATA, &ConsumerGroupPartitionMetadataKey { group_id }, 0), None),
-            Self::Subscription(id, member) => {
-                let (group_id, member_id) = of_member(id);
-                let key = ConsumerGroupMemberMetadataKey { group_id, member_id };
-                (prefixed(SUBSCRIPTION, &key, 0), member.as_ref().map(|m| encode(&subscription_value(m))))
+        match self {
+            Self::Epoch(value) => {
+                let value = value.map(|v| ConsumerGroupMetadataValue { epoch: v.epoch, metadata_hash: v.hash });
+                encode(EPOCH, &ConsumerGroupMetadataKey { group_id }, value)
             }
-            Self::TargetEpoch(value) => (
-                prefixed(TARGET_EPOCH, &ConsumerGroupTargetAssignmentMetadataKey { group_id }, 0),
-                value.map(|v| {
-                    encode(&ConsumerGroupTargetAssignmentMetadataValue {
-                        assignment_epoch: v.epoch,
-                        assignment_timestamp: v.computed.wall.0,
-                    })
-                }),
-            ),
-            Self::Target(id, partitions) => {
-                let (group_id, member_id) = of_member(id);
-                let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
-                (prefixed(TARGET, &key, 0), partitions.as_ref().map(|p| encode(&target_value(p))))
+            Self::OldMetadata(_) => tombstone(OLD_METADATA, &ConsumerGroupPartitionMetadataKey { group_id }),
+            Self::Subscription(id, value) => {
+                let key = ConsumerGroupMemberMetadataKey { group_id, member_id: str_of(id) };
+                encode(SUBSCRIPTION, &key, value.as_deref().map(subscription_value))
             }
-            Self::Current(id, member) => {
-                let (group_id, member_id) = of_member(id);
-                let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-                (prefixed(CURRENT, &key, 0), member.as_ref().map(|m| encode(&current_value(m))))
+            Self::TargetEpoch(value) => {
+                let value = value.map(|target| ConsumerGroupTargetAssignmentMetadataValue {
+                    assignment_epoch: target.epoch,
+                    assignment_timestamp: target.computed.wall.0,
+                });
+                encode(TARGET_EPOCH, &ConsumerGroupTargetAssignmentMetadataKey { group_id }, value)
             }
-            Self::Regex(regex, resolved) => {
+            Self::Target(id, value) => {
+                let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id: str_of(id) };
+                encode(TARGET, &key, value.as_deref().map(target_value))
+            }
+            Self::Current(id, value) => {
+                let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id: str_of(id) };
+                encode(CURRENT, &key, value.as_deref().map(current_value))
+            }
+            Self::Regex(regex, value) => {
                 let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression: str_of(regex) };
-                (prefixed(REGEX, &key, 0), resolved.as_ref().map(|r| encode(&regex_value(r))))
+                encode(REGEX, &key, value.as_deref().map(regex_value))
             }
-        };
-        Record { key, value }
+        }
     }
 
     /// Reads a record whose key, of type `kind`, goes on in `key`: the group and the entry. `None` for other types.
@@ -144,8 +140,8 @@ impl Entry {
         let (group, entry) = match kind {
             EPOCH => {
                 let key = ConsumerGroupMetadataKey::decode(key, 0)?;
-                let value: Option<ConsumerGroupMetadataValue> = value.map(read_value).transpose()?;
-                (key.group_id, Self::Epoch(value.map(|v| GroupEpoch { epoch: v.epoch, hash: v.metadata_hash })))
+                let epoch = |v: ConsumerGroupMetadataValue| GroupEpoch { epoch: v.epoch, hash: v.metadata_hash };
+                (key.group_id, Self::Epoch(decode_value(value, epoch)?))
             }
             OLD_METADATA => {
                 let key = ConsumerGroupPartitionMetadataKey::decode(key, 0)?;
@@ -154,47 +150,37 @@ impl Entry {
             SUBSCRIPTION => {
                 let key = ConsumerGroupMemberMetadataKey::decode(key, 0)?;
                 let id = own(&key.member_id);
-                let value = value.map(read_value).transpose()?;
-                let member = value.map(|v| Rc::new(subscribed_member(id.clone(), &v)));
+                let member = decode_value(value, |v| Rc::new(subscribed_member(id.clone(), &v)))?;
                 (key.group_id, Self::Subscription(id, member))
             }
             TARGET_EPOCH => {
                 let key = ConsumerGroupTargetAssignmentMetadataKey::decode(key, 0)?;
-                let value: Option<ConsumerGroupTargetAssignmentMetadataValue> = value.map(read_value).transpose()?;
-                let value = value.map(|v| TargetEpoch {
-                    epoch: v.assignment_epoch,
-                    computed: now.recorded_at(TimestampMs(v.assignment_timestamp)),
-                });
+                let value = decode_value(value, |v: ConsumerGroupTargetAssignmentMetadataValue| {
+                    TargetEpoch::recorded(v.assignment_epoch, v.assignment_timestamp, now)
+                })?;
                 (key.group_id, Self::TargetEpoch(value))
             }
             TARGET => {
                 let key = ConsumerGroupTargetAssignmentMemberKey::decode(key, 0)?;
-                let value: Option<ConsumerGroupTargetAssignmentMemberValue> = value.map(read_value).transpose()?;
-                let partitions = value.map(|v| {
-                    Rc::new(
-                        v.topic_partitions
-                            .iter()
-                            .map(|t| (t.topic_id, t.partitions.iter().copied().collect()))
-                            .collect(),
-                    )
-                });
+                let partitions = decode_value(value, |v: ConsumerGroupTargetAssignmentMemberValue| {
+                    let topics = v.topic_partitions.iter();
+                    Rc::new(topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect())).collect())
+                })?;
                 (key.group_id, Self::Target(own(&key.member_id), partitions))
             }
             CURRENT => {
                 let key = ConsumerGroupCurrentMemberAssignmentKey::decode(key, 0)?;
                 let id = own(&key.member_id);
-                let value = value.map(read_value).transpose()?;
-                let member = value.map(|v| Rc::new(current_member(id.clone(), &v)));
+                let member = decode_value(value, |v| Rc::new(current_member(id.clone(), &v)))?;
                 (key.group_id, Self::Current(id, member))
             }
             REGEX => {
                 let key = ConsumerGroupRegularExpressionKey::decode(key, 0)?;
-                let value: Option<ConsumerGroupRegularExpressionValue> = value.map(read_value).transpose()?;
-                let resolved = value.map(|v| {
+                let resolved = decode_value(value, |v: ConsumerGroupRegularExpressionValue| {
                     let topics = v.topics.iter().map(|topic| own(topic)).collect();
                     let looked_up = now.recorded_at(TimestampMs(v.timestamp));
                     Rc::new(Resolved { topics, version: v.version, looked_up })
-                });
+                })?;
                 (key.group_id, Self::Regex(own(&key.regular_expression), resolved))
             }
             _ => return Ok(None),
@@ -213,10 +199,6 @@ impl Entry {
             Self::Regex(_, resolved) => resolved.is_some(),
         }
     }
-}
-
-fn encode<M: Message>(value: &M) -> Bytes {
-    prefixed(VALUE_VERSION, value, VALUE_VERSION)
 }
 
 fn subscription_value(member: &ConsumerMember) -> ConsumerGroupMemberMetadataValue {
@@ -302,13 +284,7 @@ fn current_member(id: Arc<str>, value: &ConsumerGroupCurrentMemberAssignmentValu
     let default_epoch = value.member_epoch.max(0);
     let owned = |topics: &[TopicPartitions]| -> Rc<Owned> {
         let topic = |t: &TopicPartitions| {
-            let known = t.assignment_epochs.as_ref().filter(|epochs| epochs.len() == t.partitions.len());
-            let epochs = match known {
-                Some(epochs) => t.partitions.iter().copied().zip(epochs.iter().copied()).collect(),
-                // Versions before 4.2 wrote none.
-                None => t.partitions.iter().map(|partition| (*partition, default_epoch)).collect(),
-            };
-            (t.topic_id, epochs)
+            (t.topic_id, assignment_epochs(&t.partitions, t.assignment_epochs.as_deref(), default_epoch))
         };
         Rc::new(topics.iter().map(topic).collect())
     };

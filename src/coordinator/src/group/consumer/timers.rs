@@ -3,7 +3,7 @@
 use super::member::MemberState;
 use crate::group::Groups;
 use crate::group::effects::Step;
-use crate::group::timers::{BUSY_MS, Timer};
+use crate::group::timers::Timer;
 use corelog_base::Now;
 use std::sync::Arc;
 
@@ -15,8 +15,7 @@ impl Groups {
             Some(classic) => classic.session_timeout_ms,
             None => self.session_timeout_ms(id),
         };
-        let until = now.mono.plus_ms(i64::from(timeout_ms));
-        self.timers.schedule(Timer::Session(id.clone(), member_id.clone()), until);
+        self.timers.restart_session(id, member_id, timeout_ms, now);
     }
 
     fn session_timeout_ms(&self, id: &str) -> i32 {
@@ -41,15 +40,9 @@ impl Groups {
 
     /// Sets or takes away the deadline by which a member must have given up what it was told to.
     pub(super) fn schedule_revocation(&mut self, id: &Arc<str>, member_id: &Arc<str>, now: Now) {
-        let timer = Timer::Revocation(id.clone(), member_id.clone());
         let member = self.consumers.get(id).and_then(|group| group.member(member_id));
-        match member.filter(|m| m.state == MemberState::UnrevokedPartitions && m.classic.is_none()) {
-            Some(member) => {
-                let until = now.mono.plus_ms(i64::from(member.rebalance_timeout_ms));
-                self.timers.schedule(timer, until);
-            }
-            None => self.timers.cancel(&timer),
-        }
+        let revoking = member.filter(|m| m.state == MemberState::UnrevokedPartitions && m.classic.is_none());
+        self.timers.set_revocation(id, member_id, revoking.map(|member| member.rebalance_timeout_ms), now);
     }
 
     /// A member of a consumer group has missed a deadline; `timer` says which.
@@ -62,7 +55,7 @@ impl Groups {
             return;
         };
         if self.is_busy(id) {
-            return self.timers.schedule(timer.clone(), step.now.mono.plus_ms(BUSY_MS));
+            return self.timers.postpone(timer.clone(), step.now);
         }
         let Some(member) = self.consumers.get(id).and_then(|group| group.member(member_id)).cloned() else { return };
         if matches!(timer, Timer::Revocation(..)) && member.state != MemberState::UnrevokedPartitions {
@@ -70,7 +63,7 @@ impl Groups {
         }
         let (id, member_id) = (id.clone(), member_id.clone());
         if self.would_convert(&id, &[member]) && self.is_writing(&id) {
-            return self.timers.schedule(timer, step.now.mono.plus_ms(BUSY_MS));
+            return self.timers.postpone(timer, step.now);
         }
         tracing::info!(group = %id, member = %member_id, "removing a member from the consumer group: {why}");
         self.fence(&id, &[member_id], step);

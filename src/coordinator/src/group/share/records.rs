@@ -2,11 +2,11 @@
 
 use super::Partitions;
 use super::state::{Current, Entry, Named, Progress, Subscription};
-use crate::codec::{prefixed, read_value};
 use crate::group::consumer::TargetEpoch;
+use crate::group::entry_codec::{decode_value, encode};
 use crate::machine::Record;
 use bytes::Bytes;
-use corelog_base::{Now, TimestampMs, Uuid};
+use corelog_base::{Now, Uuid};
 use corelog_protocol::messages::{
     ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataKey,
     ShareGroupMemberMetadataValue, ShareGroupMetadataKey, ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey,
@@ -34,39 +34,34 @@ const STABLE: i8 = 0;
 pub fn record(group: &str, entry: &Entry) -> Record {
     let group_id = Str::from(group);
     let member = |id: &Arc<str>| Str::from(&**id);
-    let (key, value) = match entry {
-        Entry::Epoch(value) => (
-            prefixed(EPOCH, &ShareGroupMetadataKey { group_id }, 0),
-            value.map(|(epoch, metadata_hash)| prefixed(0, &ShareGroupMetadataValue { epoch, metadata_hash }, 0)),
-        ),
-        Entry::Subscription(id, value) => (
-            prefixed(MEMBER, &ShareGroupMemberMetadataKey { group_id, member_id: member(id) }, 0),
-            value.as_ref().map(|value| prefixed(0, &subscription_value(value), 0)),
-        ),
-        Entry::TargetEpoch(value) => (
-            prefixed(TARGET_EPOCH, &ShareGroupTargetAssignmentMetadataKey { group_id }, 0),
-            value.map(|target| {
-                let value = ShareGroupTargetAssignmentMetadataValue {
-                    assignment_epoch: target.epoch,
-                    assignment_timestamp: target.computed.wall.0,
-                };
-                prefixed(0, &value, 0)
-            }),
-        ),
-        Entry::Target(id, value) => (
-            prefixed(TARGET, &ShareGroupTargetAssignmentMemberKey { group_id, member_id: member(id) }, 0),
-            value.as_ref().map(|value| prefixed(0, &target_of(value), 0)),
-        ),
-        Entry::Current(id, value) => (
-            prefixed(CURRENT, &ShareGroupCurrentMemberAssignmentKey { group_id, member_id: member(id) }, 0),
-            value.as_ref().map(|value| prefixed(0, &current_of(value), 0)),
-        ),
-        Entry::Progress(value) => (
-            prefixed(PROGRESS, &ShareGroupStatePartitionMetadataKey { group_id }, 0),
-            value.as_ref().map(|value| prefixed(0, &progress_of(value), 0)),
-        ),
-    };
-    Record { key, value }
+    match entry {
+        Entry::Epoch(value) => {
+            let value = value.map(|(epoch, metadata_hash)| ShareGroupMetadataValue { epoch, metadata_hash });
+            encode(EPOCH, &ShareGroupMetadataKey { group_id }, value)
+        }
+        Entry::Subscription(id, value) => {
+            let key = ShareGroupMemberMetadataKey { group_id, member_id: member(id) };
+            encode(MEMBER, &key, value.as_ref().map(subscription_value))
+        }
+        Entry::TargetEpoch(value) => {
+            let value = value.map(|target| ShareGroupTargetAssignmentMetadataValue {
+                assignment_epoch: target.epoch,
+                assignment_timestamp: target.computed.wall.0,
+            });
+            encode(TARGET_EPOCH, &ShareGroupTargetAssignmentMetadataKey { group_id }, value)
+        }
+        Entry::Target(id, value) => {
+            let key = ShareGroupTargetAssignmentMemberKey { group_id, member_id: member(id) };
+            encode(TARGET, &key, value.as_ref().map(target_of))
+        }
+        Entry::Current(id, value) => {
+            let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id: member(id) };
+            encode(CURRENT, &key, value.as_ref().map(current_of))
+        }
+        Entry::Progress(value) => {
+            encode(PROGRESS, &ShareGroupStatePartitionMetadataKey { group_id }, value.as_ref().map(progress_of))
+        }
+    }
 }
 
 /// Reads a record whose key begins with type `kind`; `None` where it is none of a share group.
@@ -80,49 +75,45 @@ pub fn read(
     Ok(Some(match kind {
         EPOCH => {
             let key = ShareGroupMetadataKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupMetadataValue>).transpose()?;
-            (own(&key.group_id), Entry::Epoch(value.map(|v| (v.epoch, v.metadata_hash))))
+            let value = decode_value(value, |v: ShareGroupMetadataValue| (v.epoch, v.metadata_hash))?;
+            (own(&key.group_id), Entry::Epoch(value))
         }
         MEMBER => {
             let key = ShareGroupMemberMetadataKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupMemberMetadataValue>).transpose()?;
-            let value = value.map(|v| Subscription {
+            let value = decode_value(value, |v: ShareGroupMemberMetadataValue| Subscription {
                 rack: v.rack_id.as_ref().map(own),
                 client_id: own(&v.client_id),
                 client_host: own(&v.client_host),
                 topics: v.subscribed_topic_names.iter().map(own).collect(),
-            });
+            })?;
             (own(&key.group_id), Entry::Subscription(own(&key.member_id), value))
         }
         TARGET_EPOCH => {
             let key = ShareGroupTargetAssignmentMetadataKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupTargetAssignmentMetadataValue>).transpose()?;
-            let value = value.map(|v| TargetEpoch {
-                epoch: v.assignment_epoch,
-                computed: now.recorded_at(TimestampMs(v.assignment_timestamp)),
-            });
+            let value = decode_value(value, |v: ShareGroupTargetAssignmentMetadataValue| {
+                TargetEpoch::recorded(v.assignment_epoch, v.assignment_timestamp, now)
+            })?;
             (own(&key.group_id), Entry::TargetEpoch(value))
         }
         TARGET => {
             let key = ShareGroupTargetAssignmentMemberKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupTargetAssignmentMemberValue>).transpose()?;
-            let value = value.map(|v| partitions(v.topic_partitions.iter().map(|t| (t.topic_id, &t.partitions[..]))));
+            let value = decode_value(value, |v: ShareGroupTargetAssignmentMemberValue| {
+                partitions(v.topic_partitions.iter().map(|t| (t.topic_id, &t.partitions[..])))
+            })?;
             (own(&key.group_id), Entry::Target(own(&key.member_id), value))
         }
         CURRENT => {
             let key = ShareGroupCurrentMemberAssignmentKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupCurrentMemberAssignmentValue>).transpose()?;
-            let value = value.map(|v| Current {
+            let value = decode_value(value, |v: ShareGroupCurrentMemberAssignmentValue| Current {
                 epoch: v.member_epoch,
                 previous_epoch: v.previous_member_epoch,
                 assigned: partitions(v.assigned_partitions.iter().map(|t| (t.topic_id, &t.partitions[..]))),
-            });
+            })?;
             (own(&key.group_id), Entry::Current(own(&key.member_id), value))
         }
         PROGRESS => {
             let key = ShareGroupStatePartitionMetadataKey::decode(key, 0)?;
-            let value = value.map(read_value::<ShareGroupStatePartitionMetadataValue>).transpose()?;
-            (own(&key.group_id), Entry::Progress(value.as_ref().map(read_progress)))
+            (own(&key.group_id), Entry::Progress(decode_value(value, |v| read_progress(&v))?))
         }
         _ => return Ok(None),
     }))

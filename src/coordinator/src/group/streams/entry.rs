@@ -2,13 +2,13 @@
 //! (`StreamsCoordinatorRecordHelpers`).
 
 use super::tasks::{Held, TaskEpochs, TaskSets, Tasks};
-use crate::codec::{prefixed, read_value};
 use crate::group::consumer::TargetEpoch;
 use crate::group::effects::Record;
+use crate::group::entry_codec::{assignment_epochs, decode_value, encode};
 use crate::group::records::own;
 use crate::group::str_of;
 use bytes::Bytes;
-use corelog_base::{Now, TimestampMs};
+use corelog_base::Now;
 use corelog_protocol::messages::streams_group_current_member_assignment_value::TaskIds as HeldIds;
 use corelog_protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use corelog_protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
@@ -32,8 +32,6 @@ const TARGET_EPOCH: i16 = 20;
 const TARGET: i16 = 21;
 const CURRENT: i16 = 22;
 const TOPOLOGY: i16 = 23;
-/// The only version there is.
-const VALUE_VERSION: i16 = 0;
 
 /// The epoch of a group and what it was decided on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,42 +157,31 @@ impl Entry {
     /// The record in bytes.
     pub fn record(&self, group: &str) -> Record {
         let group_id = str_of(group);
-        let of_member = |id: &Arc<str>| (group_id.clone(), str_of(id));
-        let (key, value) = match self {
-            Self::Epoch(value) => (
-                prefixed(EPOCH, &StreamsGroupMetadataKey { group_id }, 0),
-                value.as_ref().map(|value| encode(&epoch_value(value))),
-            ),
-            Self::Topology(value) => (
-                prefixed(TOPOLOGY, &StreamsGroupTopologyKey { group_id }, 0),
-                value.as_ref().map(|value| encode(&**value)),
-            ),
-            Self::Member(id, value) => {
-                let (group_id, member_id) = of_member(id);
-                let key = StreamsGroupMemberMetadataKey { group_id, member_id };
-                (prefixed(MEMBER, &key, 0), value.as_ref().map(|value| encode(&member_value(value))))
+        match self {
+            Self::Epoch(value) => {
+                encode(EPOCH, &StreamsGroupMetadataKey { group_id }, value.as_deref().map(epoch_value))
             }
-            Self::TargetEpoch(value) => (
-                prefixed(TARGET_EPOCH, &StreamsGroupTargetAssignmentMetadataKey { group_id }, 0),
-                value.map(|value| {
-                    encode(&StreamsGroupTargetAssignmentMetadataValue {
-                        assignment_epoch: value.epoch,
-                        assignment_timestamp: value.computed.wall.0,
-                    })
-                }),
-            ),
+            Self::Topology(value) => encode(TOPOLOGY, &StreamsGroupTopologyKey { group_id }, value.as_deref().cloned()),
+            Self::Member(id, value) => {
+                let key = StreamsGroupMemberMetadataKey { group_id, member_id: str_of(id) };
+                encode(MEMBER, &key, value.as_deref().map(member_value))
+            }
+            Self::TargetEpoch(value) => {
+                let value = value.map(|target| StreamsGroupTargetAssignmentMetadataValue {
+                    assignment_epoch: target.epoch,
+                    assignment_timestamp: target.computed.wall.0,
+                });
+                encode(TARGET_EPOCH, &StreamsGroupTargetAssignmentMetadataKey { group_id }, value)
+            }
             Self::Target(id, value) => {
-                let (group_id, member_id) = of_member(id);
-                let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id };
-                (prefixed(TARGET, &key, 0), value.as_ref().map(|value| encode(&target_value(value))))
+                let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id: str_of(id) };
+                encode(TARGET, &key, value.as_deref().map(target_value))
             }
             Self::Current(id, value) => {
-                let (group_id, member_id) = of_member(id);
-                let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id };
-                (prefixed(CURRENT, &key, 0), value.as_ref().map(|value| encode(&current_value(value))))
+                let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id: str_of(id) };
+                encode(CURRENT, &key, value.as_deref().map(current_value))
             }
-        };
-        Record { key, value }
+        }
     }
 
     /// Reads a record whose key, of type `kind`, goes on in `key`: the group and the entry. `None` for other types.
@@ -210,29 +197,29 @@ impl Entry {
         Ok(Some(match kind {
             EPOCH => {
                 let key = StreamsGroupMetadataKey::decode(key, 0)?;
-                (own(&key.group_id), Self::Epoch(map(value, |value| Rc::new(read_epoch(&value)))?))
+                (own(&key.group_id), Self::Epoch(decode_value(value, |value| Rc::new(read_epoch(&value)))?))
             }
             TOPOLOGY => {
                 let key = StreamsGroupTopologyKey::decode(key, 0)?;
-                let value = map(value, |value: StreamsGroupTopologyValue| Rc::new(super::topology::copied(&value)))?;
+                let value =
+                    decode_value(value, |value: StreamsGroupTopologyValue| Rc::new(super::topology::copied(&value)))?;
                 (own(&key.group_id), Self::Topology(value))
             }
             MEMBER => {
                 let key = StreamsGroupMemberMetadataKey::decode(key, 0)?;
-                let value = map(value, |value| Rc::new(read_member(&value)))?;
+                let value = decode_value(value, |value| Rc::new(read_member(&value)))?;
                 (own(&key.group_id), Self::Member(own(&key.member_id), value))
             }
             TARGET_EPOCH => {
                 let key = StreamsGroupTargetAssignmentMetadataKey::decode(key, 0)?;
-                let value = map(value, |value: StreamsGroupTargetAssignmentMetadataValue| TargetEpoch {
-                    epoch: value.assignment_epoch,
-                    computed: now.recorded_at(TimestampMs(value.assignment_timestamp)),
+                let value = decode_value(value, |v: StreamsGroupTargetAssignmentMetadataValue| {
+                    TargetEpoch::recorded(v.assignment_epoch, v.assignment_timestamp, now)
                 })?;
                 (own(&key.group_id), Self::TargetEpoch(value))
             }
             TARGET => {
                 let key = StreamsGroupTargetAssignmentMemberKey::decode(key, 0)?;
-                let value = map(value, |value: StreamsGroupTargetAssignmentMemberValue| {
+                let value = decode_value(value, |value: StreamsGroupTargetAssignmentMemberValue| {
                     Rc::new(Tasks {
                         active: read_target(&value.active_tasks),
                         standby: read_target(&value.standby_tasks),
@@ -243,7 +230,7 @@ impl Entry {
             }
             CURRENT => {
                 let key = StreamsGroupCurrentMemberAssignmentKey::decode(key, 0)?;
-                let value = map(value, |value| Rc::new(read_current(&value)))?;
+                let value = decode_value(value, |value| Rc::new(read_current(&value)))?;
                 (own(&key.group_id), Self::Current(own(&key.member_id), value))
             }
             _ => return Ok(None),
@@ -261,14 +248,6 @@ impl Entry {
             Self::Current(_, value) => value.is_some(),
         }
     }
-}
-
-fn map<M: Message, T>(value: Option<&Bytes>, f: impl FnOnce(M) -> T) -> Result<Option<T>, DecodeError> {
-    value.map(|value| read_value::<M>(value).map(f)).transpose()
-}
-
-fn encode<M: Message>(value: &M) -> Bytes {
-    prefixed(VALUE_VERSION, value, VALUE_VERSION)
 }
 
 fn epoch_value(value: &GroupEpoch) -> StreamsGroupMetadataValue {
@@ -373,10 +352,8 @@ fn read_current(value: &StreamsGroupCurrentMemberAssignmentValue) -> Current {
     // Older versions wrote no epochs: the tasks count as got in the member's.
     let with_epochs = |tasks: &[HeldIds]| -> TaskEpochs {
         let ids = |ids: &HeldIds| {
-            let epochs = ids.assignment_epochs.as_ref().filter(|epochs| epochs.len() == ids.partitions.len());
-            let epoch = |at: usize| epochs.and_then(|epochs| epochs.get(at)).copied().unwrap_or(value.member_epoch);
-            let all = ids.partitions.iter().enumerate().map(|(at, partition)| (*partition, epoch(at)));
-            (own(&ids.subtopology_id), all.collect())
+            let epochs = assignment_epochs(&ids.partitions, ids.assignment_epochs.as_deref(), value.member_epoch);
+            (own(&ids.subtopology_id), epochs)
         };
         tasks.iter().map(ids).collect()
     };

@@ -3,7 +3,7 @@
 use super::entry::MemberState;
 use crate::group::Groups;
 use crate::group::effects::Step;
-use crate::group::timers::{BUSY_MS, Timer};
+use crate::group::timers::Timer;
 use corelog_base::Now;
 use std::sync::Arc;
 
@@ -11,22 +11,15 @@ impl Groups {
     /// The member has shown life.
     pub(super) fn restart_streams_session(&mut self, id: &Arc<str>, member_id: &Arc<str>, now: Now) {
         let timeout_ms = self.config.streams_settings(&self.image, id).session_timeout_ms;
-        let until = now.mono.plus_ms(i64::from(timeout_ms));
-        self.timers.schedule(Timer::Session(id.clone(), member_id.clone()), until);
+        self.timers.restart_session(id, member_id, timeout_ms, now);
     }
 
     /// Sets or takes away the deadline by which a member must have given up what it was told to.
     pub(super) fn schedule_streams_revocation(&mut self, id: &Arc<str>, member_id: &Arc<str>, now: Now) {
-        let timer = Timer::Revocation(id.clone(), member_id.clone());
         let Some(group) = self.streams.get(id) else { return };
         let revokes = group.current.get(member_id).is_some_and(|c| c.state == MemberState::UnrevokedTasks);
-        match group.members.get(member_id).filter(|_| revokes) {
-            Some(member) => {
-                let until = now.mono.plus_ms(i64::from(member.rebalance_timeout_ms));
-                self.timers.schedule(timer, until);
-            }
-            None => self.timers.cancel(&timer),
-        }
+        let revoking = group.members.get(member_id).filter(|_| revokes);
+        self.timers.set_revocation(id, member_id, revoking.map(|member| member.rebalance_timeout_ms), now);
     }
 
     /// The deadlines of all members of a group as after loading.
@@ -43,7 +36,7 @@ impl Groups {
     pub(in crate::group) fn streams_member_timer(&mut self, timer: &Timer, why: &str, step: &mut Step) {
         let (Timer::Session(id, member_id) | Timer::Revocation(id, member_id)) = timer else { return };
         if self.is_busy(id) {
-            return self.timers.schedule(timer.clone(), step.now.mono.plus_ms(BUSY_MS));
+            return self.timers.postpone(timer.clone(), step.now);
         }
         let Some(group) = self.streams.get(id).filter(|group| group.members.contains_key(member_id)) else { return };
         if matches!(timer, Timer::Revocation(..)) && group.current_of(member_id).state != MemberState::UnrevokedTasks {
@@ -56,7 +49,7 @@ impl Groups {
     /// The group has waited for more members long enough: its first target.
     pub(in crate::group) fn streams_start_timer(&mut self, id: &Arc<str>, step: &mut Step) {
         if self.is_busy(id) {
-            return self.timers.schedule(Timer::StreamsStart(id.clone()), step.now.mono.plus_ms(BUSY_MS));
+            return self.timers.postpone(Timer::StreamsStart(id.clone()), step.now);
         }
         let interval_ms = self.config.streams_settings(&self.image, id).assignment_interval_ms;
         let Some(group) = self.streams.get(id) else { return };
