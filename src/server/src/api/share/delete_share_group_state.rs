@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::share::share_state::{UNKNOWN_PARTITION, ask_each, told};
-use corelog_coordinator::share::Request;
+use corelog_coordinator::share::{Answer, Request};
 use corelog_protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
 use corelog_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
@@ -12,23 +12,17 @@ pub async fn handle(
     ctx: &RequestContext,
     request: DeleteShareGroupStateRequest,
 ) -> Result<DeleteShareGroupStateResponse, Close> {
-    if request.group_id.is_empty() || request.topics.iter().any(|t| t.partitions.is_empty()) {
-        return Ok(DeleteShareGroupStateResponse::default());
-    }
-    let flat = request.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, p.partition)));
-    let answers = ask_each(ctx, &request.group_id, flat, UNKNOWN_PARTITION, |key, _| Request::Delete(key));
-    let mut answers = answers.await.into_iter();
-    let results = request.topics.iter().map(|topic| DeleteStateResult {
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .zip(&mut answers)
-            .map(|(p, answer)| {
-                let (error_code, error_message) = told(&answer);
-                PartitionResult { partition: p.partition, error_code, error_message }
-            })
-            .collect(),
-    });
+    let topics = request.topics.iter().map(|topic| (topic.topic_id, &topic.partitions[..]));
+    let answers =
+        ask_each(ctx, &request.group_id, topics, |p| p.partition, UNKNOWN_PARTITION, |key, _| Request::Delete(key))
+            .await;
+    let results = answers
+        .into_iter()
+        .map(|topic| DeleteStateResult { topic_id: topic.topic_id, partitions: topic.results(result) });
     Ok(DeleteShareGroupStateResponse { results: results.collect() })
+}
+
+fn result(partition: i32, answer: Answer) -> PartitionResult {
+    let (error_code, error_message) = told(&answer);
+    PartitionResult { partition, error_code, error_message }
 }

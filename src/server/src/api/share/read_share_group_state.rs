@@ -12,20 +12,19 @@ pub async fn handle(
     ctx: &RequestContext,
     request: ReadShareGroupStateRequest,
 ) -> Result<ReadShareGroupStateResponse, Close> {
-    if request.group_id.is_empty() || request.topics.iter().any(|t| t.partitions.is_empty()) {
-        return Ok(ReadShareGroupStateResponse::default());
-    }
-    let flat = || request.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, p)));
-    let epochs: Vec<i32> = flat().map(|(_, p)| p.leader_epoch).collect();
-    let answers =
-        ask_each(ctx, &request.group_id, flat().map(|(id, p)| (id, p.partition)), READ_UNINITIALIZED, |key, at| {
-            Request::Read(key, epochs.get(at).copied().unwrap_or(-1))
-        });
-    let mut answers = answers.await.into_iter();
-    let results = request.topics.iter().map(|topic| ReadStateResult {
-        topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().zip(&mut answers).map(|(p, answer)| result(p.partition, answer)).collect(),
-    });
+    let topics = request.topics.iter().map(|topic| (topic.topic_id, &topic.partitions[..]));
+    let answers = ask_each(
+        ctx,
+        &request.group_id,
+        topics,
+        |p| p.partition,
+        READ_UNINITIALIZED,
+        |key, p| Request::Read(key, p.leader_epoch),
+    )
+    .await;
+    let results = answers
+        .into_iter()
+        .map(|topic| ReadStateResult { topic_id: topic.topic_id, partitions: topic.results(result) });
     Ok(ReadShareGroupStateResponse { results: results.collect() })
 }
 

@@ -12,21 +12,18 @@ pub async fn handle(
     ctx: &RequestContext,
     request: ReadShareGroupStateSummaryRequest,
 ) -> Result<ReadShareGroupStateSummaryResponse, Close> {
-    if request.group_id.is_empty() || request.topics.iter().any(|t| t.partitions.is_empty()) {
-        return Ok(ReadShareGroupStateSummaryResponse::default());
-    }
-    let flat = request.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, p.partition)));
-    let answers = ask_each(ctx, &request.group_id, flat, UNKNOWN_PARTITION, |key, _| Request::Summarize(key));
-    let mut answers = answers.await.into_iter();
-    let results = request.topics.iter().map(|topic| ReadStateSummaryResult {
-        topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().zip(&mut answers).map(|(p, answer)| result(p.partition, &answer)).collect(),
-    });
+    let topics = request.topics.iter().map(|topic| (topic.topic_id, &topic.partitions[..]));
+    let answers =
+        ask_each(ctx, &request.group_id, topics, |p| p.partition, UNKNOWN_PARTITION, |key, _| Request::Summarize(key))
+            .await;
+    let results = answers
+        .into_iter()
+        .map(|topic| ReadStateSummaryResult { topic_id: topic.topic_id, partitions: topic.results(result) });
     Ok(ReadShareGroupStateSummaryResponse { results: results.collect() })
 }
 
-fn result(partition: i32, answer: &Answer) -> PartitionResult {
-    let (error_code, error_message) = told(answer);
+fn result(partition: i32, answer: Answer) -> PartitionResult {
+    let (error_code, error_message) = told(&answer);
     let base = PartitionResult { partition, error_code, error_message, ..PartitionResult::default() };
     let Answer::Summary(summary) = answer else { return base };
     PartitionResult {

@@ -21,22 +21,45 @@ pub const WRITE_UNINITIALIZED: Refusal =
 const NEGATIVE_PARTITION: Refusal =
     Refusal { error: ErrorCode::InvalidRequest, message: Some("The partition id cannot be a negative number.") };
 
-/// Asks for each partition; the answers come in their order. `unknown` is told of those that do not exist.
-pub async fn ask_each(
+/// The answers for the partitions of one topic.
+pub struct TopicAnswers {
+    pub topic_id: Uuid,
+    answers: Vec<(i32, Answer)>,
+}
+
+impl TopicAnswers {
+    /// Makes a result of each partition's index and answer.
+    pub fn results<R>(self, result: impl Fn(i32, Answer) -> R) -> Vec<R> {
+        self.answers.into_iter().map(|(partition, answer)| result(partition, answer)).collect()
+    }
+}
+
+/// Sends `request` for each partition, and returns the answers in the same order. Partitions that do not exist get
+/// `unknown`. An empty group id or a topic without partitions gets no answers at all.
+pub async fn ask_each<'a, P: 'a>(
     ctx: &RequestContext,
     group: &str,
-    partitions: impl IntoIterator<Item = (Uuid, i32)>,
+    topics: impl Iterator<Item = (Uuid, &'a [P])> + Clone,
+    index: impl Fn(&P) -> i32,
     unknown: Refusal,
-    request: impl Fn(Key, usize) -> Request,
-) -> Vec<Answer> {
-    let asked: Vec<_> = partitions
-        .into_iter()
-        .enumerate()
-        .map(|(at, (topic_id, partition))| {
-            ask(ctx, group, TopicIdPartition { topic_id, partition }, unknown.clone(), |key| request(key, at))
-        })
-        .collect();
-    join_all(asked).await
+    request: impl Fn(Key, &P) -> Request,
+) -> Vec<TopicAnswers> {
+    if group.is_empty() || topics.clone().any(|(_, partitions)| partitions.is_empty()) {
+        return Vec::new();
+    }
+    let mut asked = Vec::new();
+    for (topic_id, partitions) in topics.clone() {
+        for partition in partitions {
+            let id = TopicIdPartition { topic_id, partition: index(partition) };
+            asked.push(ask(ctx, group, id, unknown.clone(), |key| request(key, partition)));
+        }
+    }
+    let mut answers = join_all(asked).await.into_iter();
+    let of_topic = |(topic_id, partitions): (Uuid, &[P])| TopicAnswers {
+        topic_id,
+        answers: partitions.iter().map(&index).zip(&mut answers).collect(),
+    };
+    topics.map(of_topic).collect()
 }
 
 fn ask(

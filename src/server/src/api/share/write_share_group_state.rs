@@ -4,7 +4,7 @@ use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::share::share_state::{WRITE_UNINITIALIZED, ask_each, told};
 use corelog_base::Offset;
-use corelog_coordinator::share::{Request, WriteAsk};
+use corelog_coordinator::share::{Answer, Request, WriteAsk};
 use corelog_coordinator::share_partition::StateBatch;
 use corelog_protocol::messages::write_share_group_state_request::PartitionData;
 use corelog_protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
@@ -15,31 +15,19 @@ pub async fn handle(
     ctx: &RequestContext,
     request: WriteShareGroupStateRequest,
 ) -> Result<WriteShareGroupStateResponse, Close> {
-    if request.group_id.is_empty() || request.topics.iter().any(|t| t.partitions.is_empty()) {
-        return Ok(WriteShareGroupStateResponse::default());
-    }
-    let flat = || request.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, p)));
-    let asks: Vec<WriteAsk> = flat().map(|(_, p)| ask(p)).collect();
-    let answers =
-        ask_each(ctx, &request.group_id, flat().map(|(id, p)| (id, p.partition)), WRITE_UNINITIALIZED, |key, at| {
-            match asks.get(at) {
-                Some(ask) => Request::Write(key, ask.clone()),
-                None => Request::Summarize(key),
-            }
-        });
-    let mut answers = answers.await.into_iter();
-    let results = request.topics.iter().map(|topic| WriteStateResult {
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .zip(&mut answers)
-            .map(|(p, answer)| {
-                let (error_code, error_message) = told(&answer);
-                PartitionResult { partition: p.partition, error_code, error_message }
-            })
-            .collect(),
-    });
+    let topics = request.topics.iter().map(|topic| (topic.topic_id, &topic.partitions[..]));
+    let answers = ask_each(
+        ctx,
+        &request.group_id,
+        topics,
+        |p| p.partition,
+        WRITE_UNINITIALIZED,
+        |key, p| Request::Write(key, ask(p)),
+    )
+    .await;
+    let results = answers
+        .into_iter()
+        .map(|topic| WriteStateResult { topic_id: topic.topic_id, partitions: topic.results(result) });
     Ok(WriteShareGroupStateResponse { results: results.collect() })
 }
 
@@ -57,4 +45,9 @@ fn ask(partition: &PartitionData) -> WriteAsk {
         delivery_complete_count: partition.delivery_complete_count,
         batches: batches.collect(),
     }
+}
+
+fn result(partition: i32, answer: Answer) -> PartitionResult {
+    let (error_code, error_message) = told(&answer);
+    PartitionResult { partition, error_code, error_message }
 }
