@@ -63,13 +63,9 @@ impl OffsetCheckpoint {
 
     /// Reads the text; `None` when it is malformed.
     pub fn decode(text: &str) -> Option<Self> {
-        let mut lines = text.lines();
-        if lines.next()?.trim() != "0" {
-            return None;
-        }
-        let count: usize = lines.next()?.trim().parse().ok()?;
+        let (count, lines) = split_header(text)?;
         let (mut checkpoint, mut shared) = (Self::default(), Arc::<str>::from(""));
-        for line in lines.filter(|l| !l.trim().is_empty()) {
+        for line in lines {
             let mut words = line.split_whitespace();
             let (topic, partition, offset) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
             // Consecutive lines of a topic share its name.
@@ -107,13 +103,27 @@ impl OffsetCheckpoint {
 
 /// The text of a file with these topics, partitions and offsets.
 pub(super) fn encode_lines<'a>(lines: impl Iterator<Item = (&'a str, i32, Offset)> + Clone) -> String {
-    let mut text = format!("0\n{}\n", lines.clone().count());
+    let mut text = header(lines.clone().count());
     for (topic, partition, offset) in lines {
         text.push_str(topic);
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, " {partition} {offset}");
     }
     text
+}
+
+/// The version line and the count line that begin every checkpoint file, also that of leader epochs (`CheckpointFile`).
+pub(super) fn header(count: usize) -> String {
+    format!("0\n{count}\n")
+}
+
+/// The count in the [`header`], and the lines after it that are not blank. `None` when the header is malformed.
+pub(super) fn split_header(text: &str) -> Option<(usize, impl Iterator<Item = &str>)> {
+    let mut lines = text.lines().map(str::trim);
+    if lines.next()? != "0" {
+        return None;
+    }
+    Some((lines.next()?.parse().ok()?, lines.filter(|line| !line.is_empty())))
 }
 
 #[cfg(test)]

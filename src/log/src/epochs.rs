@@ -1,6 +1,7 @@
 //! Which leader wrote from which offset on (`LeaderEpochFileCache`): what followers and consumers find the point of
 //! divergence with.
 
+use crate::checkpoint;
 use corelog_base::{LeaderEpoch, Offset};
 
 /// One leader's reign.
@@ -123,7 +124,7 @@ impl Epochs {
 
     /// `leader-epoch-checkpoint`: a version line, a count line, `epoch start` lines.
     pub fn encode(&self) -> String {
-        let mut out = format!("0\n{}\n", self.entries.len());
+        let mut out = checkpoint::header(self.entries.len());
         for e in &self.entries {
             out.push_str(&format!("{} {}\n", e.epoch, e.start));
         }
@@ -132,14 +133,10 @@ impl Epochs {
 
     /// Reads the file; `None` when it is malformed.
     pub fn decode(text: &str) -> Option<Self> {
-        let mut lines = text.lines();
-        if lines.next()?.trim() != "0" {
-            return None;
-        }
-        let count: usize = lines.next()?.trim().parse().ok()?;
+        let (count, lines) = checkpoint::split_header(text)?;
         let mut epochs = Self::default();
-        for line in lines.filter(|l| !l.trim().is_empty()) {
-            let (epoch, start) = line.trim().split_once(' ')?;
+        for line in lines {
+            let (epoch, start) = line.split_once(' ')?;
             let entry = EpochStart { epoch: LeaderEpoch(epoch.parse().ok()?), start: Offset(start.parse().ok()?) };
             if epochs.entries.last().is_some_and(|e| e.epoch >= entry.epoch || e.start > entry.start) {
                 return None;
