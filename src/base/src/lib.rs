@@ -15,7 +15,6 @@ pub mod logging;
 pub mod pattern;
 pub mod rate_limiter;
 pub mod request_budget;
-pub mod scram;
 pub mod state_budget;
 pub mod time;
 pub mod topic;

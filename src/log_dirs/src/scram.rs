@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use corelog_base::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 use corelog_metadata::MetadataRecord;
 use corelog_protocol::messages::UserScramCredentialRecord;
+use corelog_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 
 /// The first metadata.version whose log may hold such records: 3.5-IV2.
 pub const METADATA_VERSION_MIN: i16 = 11;

@@ -12,6 +12,7 @@ mod principal;
 pub mod quota;
 pub mod sasl;
 pub mod sasl_client;
+pub mod scram;
 pub mod tls;
 pub mod transport;
 

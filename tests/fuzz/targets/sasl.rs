@@ -4,7 +4,6 @@ use super::seeds_of;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use corelog::base::scram::Mechanism::Sha256;
 use corelog::base::{Instant, Now, TimestampMs};
 use corelog::config::{Config, LiveSettings};
 use corelog::metadata::MetadataImage;
@@ -12,6 +11,7 @@ use corelog::metadata::loader::Loader;
 use corelog::protocol::messages::UserScramCredentialRecord;
 use corelog::security::jaas::{self, JavaOptions};
 use corelog::security::sasl::{SaslConfig, Session, Step, StepContext};
+use corelog::security::scram::Mechanism::Sha256;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 

@@ -1,11 +1,11 @@
 //! Who may use the admin listener: a bearer token (RFC 6750), or a user and a password (RFC 7617).
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{Context, SHA256};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corelog_config::AdminAccess;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 /// The listener's name among the certificates and in the audit log.
@@ -18,13 +18,13 @@ pub struct Credential([u8; 32]);
 impl Credential {
     /// Hashes both.
     pub fn new(scheme: &str, secret: &str) -> Self {
-        Self(
-            Sha256::new_with_prefix(scheme.to_ascii_lowercase())
-                .chain_update(" ")
-                .chain_update(secret)
-                .finalize()
-                .into(),
-        )
+        let mut context = Context::new(&SHA256);
+        for part in [scheme.to_ascii_lowercase().as_str(), " ", secret] {
+            context.update(part.as_bytes());
+        }
+        let mut hash = [0; 32];
+        hash.copy_from_slice(context.finish().as_ref());
+        Self(hash)
     }
 
     /// From the `Authorization` header.

@@ -7,7 +7,7 @@ use super::{KeySource, Mechanism};
 use crate::delegation_token::TokenConfig;
 use crate::jaas::{self, JavaOptions, LoginModule};
 use crate::kerberos;
-use corelog_base::scram;
+use crate::scram;
 use corelog_config::{Listeners, LiveSettings, SecuritySettings};
 use std::collections::BTreeMap;
 use std::sync::Arc;

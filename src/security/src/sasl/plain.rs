@@ -3,7 +3,7 @@
 use super::{Exchange, Failure, Identity, Mechanism, Step, StepContext, gs2};
 use crate::jaas::{LoginModule, PLAIN_MODULE};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::SHA256;
 use std::collections::HashMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -29,7 +29,9 @@ impl Plain {
 }
 
 fn digest(password: &[u8]) -> Zeroizing<[u8; 32]> {
-    Zeroizing::new(Sha256::digest(password).into())
+    let mut hash = Zeroizing::new([0; 32]);
+    hash.copy_from_slice(aws_lc_rs::digest::digest(&SHA256, password).as_ref());
+    hash
 }
 
 impl Mechanism for Plain {

@@ -2,11 +2,11 @@
 
 use super::{Exchange, Failure, Identity, Mechanism, Step, StepContext, gs2};
 use crate::delegation_token::{TokenConfig, is_expired, split_principal};
+use crate::scram::{self, ITERATIONS_MIN};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use corelog_base::TimestampMs;
-use corelog_base::scram::{self, ITERATIONS_MIN};
 use corelog_protocol::messages::{DelegationTokenRecord, UserScramCredentialRecord};
 use std::sync::Arc;
 use zeroize::Zeroizing;

@@ -7,9 +7,9 @@ mod token_endpoint;
 
 use super::jaas::{self, JavaOptions, LoginModule};
 use super::kerberos::{Initiator, InitiatorExchange};
+use crate::scram::Mechanism;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use corelog_base::scram::Mechanism;
 use corelog_base::{Instant, TimestampMs};
 use corelog_config::SecuritySettings;
 use corelog_ring::process::random_bytes;

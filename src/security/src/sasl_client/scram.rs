@@ -1,10 +1,10 @@
 //! SCRAM (RFC 5802), with Kafka's extension for delegation tokens (KIP-48).
 
 use super::password::Password;
+use crate::scram::{ITERATIONS_MIN, Mechanism};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use corelog_base::scram::{ITERATIONS_MIN, Mechanism};
 use std::sync::{Arc, Mutex, PoisonError};
 use zeroize::Zeroizing;
 

@@ -4,7 +4,7 @@
 use super::der::{self, Element};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit, StreamCipher};
-use hmac::digest::core_api::BlockSizeUser;
+use hmac::digest::block_api::BlockSizeUser;
 use hmac::{Mac, SimpleHmac};
 use pkcs8::pkcs5::{self, pbes2::Kdf};
 use sha1::Sha1;
@@ -131,7 +131,7 @@ pub fn verify_mac(mac_data: Element, content: &[u8], password: &str) -> Result<(
 
 fn has_mac<D: Digest + BlockSizeUser>(from: &Derivation, content: &[u8], mac: &[u8]) -> bool {
     let key = from.derive::<D>(KeyUse::Mac, <D as Digest>::output_size());
-    <SimpleHmac<D> as Mac>::new_from_slice(&key).is_ok_and(|hmac| hmac.chain_update(content).verify_slice(mac).is_ok())
+    SimpleHmac::<D>::new_from_slice(&key).is_ok_and(|hmac| hmac.chain_update(content).verify_slice(mac).is_ok())
 }
 
 fn iterations(count: Element) -> Result<u32, PbeError> {

@@ -2,13 +2,13 @@
 
 use crate::controller::{Decision, Refusal};
 use corelog_base::ErrorCode;
-use corelog_base::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::Str;
 use corelog_protocol::messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use corelog_protocol::messages::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
+use corelog_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 use std::collections::BTreeMap;
 
 /// The first `metadata.version` whose log may hold credentials: 3.5-IV2.

@@ -1,7 +1,7 @@
 use super::*;
+use crate::scram::Mechanism as Hash;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use corelog_base::scram::Mechanism as Hash;
 use corelog_protocol::messages::UserScramCredentialRecord;
 
 fn with_user(hash: Hash, name: &str, client_key: &[u8]) -> StepContext {

@@ -1,10 +1,10 @@
 //! Changes to ACLs, SCRAM users and delegation tokens.
 
 use super::changes::{Changes, Codes};
+use aws_lc_rs::digest::{SHA256, digest};
 use corelog_protocol::messages::*;
 use corelog_security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 const REFUSED_RENEWERS_MAX: usize = 100;
 const TOKEN: &str = "DELEGATION_TOKEN";
@@ -66,7 +66,7 @@ pub fn alter_credentials(
 /// Renewals name a token by its HMAC, which is its password. A short hash of it ties a token's lines together.
 fn fingerprint(hmac: &[u8]) -> String {
     let bytes = if hmac.is_empty() { 0 } else { 8 };
-    Sha256::digest(hmac).iter().take(bytes).map(|byte| format!("{byte:02x}")).collect()
+    digest(&SHA256, hmac).as_ref().iter().take(bytes).map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub fn create_token(

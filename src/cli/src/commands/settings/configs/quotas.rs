@@ -8,7 +8,6 @@ use crate::client::configs::Change;
 use crate::commands::Streams;
 use crate::commands::print::{java_double, json, separated, text};
 use corelog_base::java_hash::hash_map_order;
-use corelog_base::scram::Mechanism;
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::alter_client_quotas_request as alter_quotas;
 use corelog_protocol::messages::alter_user_scram_credentials_request::{
@@ -22,6 +21,7 @@ use corelog_protocol::messages::{
     DescribeUserScramCredentialsRequest,
 };
 use corelog_ring::process::random_bytes;
+use corelog_security::scram::Mechanism;
 use std::io;
 
 /// What RFC 7677 asks for at least, and Kafka takes when told nothing.
