@@ -21,6 +21,7 @@ pub struct Rate {
 
 impl Rate {
     /// When `units` more are paid, if all earlier ones are paid at `paid_at`.
+    #[inline]
     fn paid_at_after(self, paid_at: Instant, units: u64, now: Instant) -> Instant {
         let forfeited = now.since(paid_at).saturating_sub(self.credit_max);
         let cost = Duration::from_nanos((units as f64 * 1e9 / self.units_per_second) as u64);
@@ -36,6 +37,7 @@ pub struct RateLimiter {
 
 impl RateLimiter {
     /// Records `units`.
+    #[inline]
     pub fn charge(&self, units: u64, rate: Rate, now: Instant) {
         let charged = |paid_at| Some(rate.paid_at_after(Instant(paid_at), units, now).0);
         let _ = self.paid_at.fetch_update(Relaxed, Relaxed, charged);
@@ -52,11 +54,13 @@ impl RateLimiter {
     }
 
     /// How long it takes until all usage is paid.
+    #[inline]
     pub fn debt(&self, now: Instant) -> Duration {
         self.paid_at().since(now)
     }
 
     /// When all usage is paid, or was.
+    #[inline]
     pub fn paid_at(&self) -> Instant {
         Instant(self.paid_at.load(Relaxed))
     }
