@@ -10,7 +10,9 @@ use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
 use corelog_ring::mailbox::Receiver;
 use corelog_ring::{allocator, clock, runtime};
 use corelog_server::network::{self, BoundListener};
-use corelog_server::shard::{Shard, ShardIndex};
+use corelog_server::shard::maintenance::{hold_reserves, release_reserves};
+use corelog_server::shard::security::load_certificates;
+use corelog_server::shard::{Shard, ShardIndex, wanted_logs};
 use futures_lite::future::or;
 use std::fmt::Display;
 use std::path::Path;
@@ -88,19 +90,19 @@ pub async fn begin(shard: &Rc<Shard>) -> Result<Rc<Admin>, Failure> {
         runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
         return Err(Failure(why));
     }
-    shard.release_reserves().await;
+    release_reserves(&shard.shared).await;
     Ok(admin)
 }
 
 /// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
 async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
-    shard.load_certificates().await?;
-    unless_ending(shard, shard.load_signing_keys()).await.unwrap_or(Ok(()))
+    load_certificates(shard).await?;
+    unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(()))
 }
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.
 pub async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage) -> bool {
-    let (dirs, wanted) = (shard.shared.log_dirs.clone(), shard.wanted_logs(image));
+    let (dirs, wanted) = (shard.shared.log_dirs.clone(), wanted_logs(shard, image));
     let threads = shard.shared.config.log.recovery_threads_per_dir;
     runtime::blocking(move || dirs.open_ahead(wanted, threads, clock::now(), clock::mono)).await;
     let interrupted = shard.shared.log_dirs.is_interrupted();
@@ -138,11 +140,11 @@ impl Startup {
     /// Accepts connections, and starts the background work on logs.
     pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
         self.accept(shard).await?;
-        runtime::spawn_background(shard.clone().hold_reserves()).detach();
+        runtime::spawn_background(hold_reserves(shard.clone())).detach();
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, |shard| shard.resume_moves());
+            shard.post(core, |shard| shard.placement.mover.resume(shard));
         }
-        shard.start_cleaners();
+        shard.maintenance.cleaner.start(shard);
         // Opening the logs has left free pages in the heaps of several threads.
         runtime::spawn_background(allocator::release_free_memory()).detach();
         Ok(())

@@ -26,6 +26,7 @@ use corelog_metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
 use corelog_ring::runtime::{self, Task};
 use corelog_ring::{clock, errno};
 use corelog_server::shard::cluster::membership::{BrokerState, MembershipFacts};
+use corelog_server::shard::placement::cordon_at_start;
 use corelog_server::shard::{Ending, Shard, ShardIndex, repair};
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};
@@ -68,7 +69,7 @@ struct Tasks {
 /// Starts, serves and stops. Also returns the broker epoch if the next process may continue this one's session.
 pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (Ending, Option<i64>) {
     let lifecycle = if startup.resumes_session {
-        shard.set_broker_epoch(startup.previous_epoch);
+        shard.cluster.set_broker_epoch(shard, startup.previous_epoch);
         Lifecycle::resume(config.heartbeat_interval, startup.previous_epoch)
     } else {
         Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)
@@ -136,7 +137,7 @@ impl Member {
         if !startup::open_logs(shard, &image).await {
             return Ok(());
         }
-        shard.cordon_at_start();
+        cordon_at_start(shard);
         self.publish(image).await;
         tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
         let mut repairs = repairs::Repairs::default();
@@ -148,7 +149,7 @@ impl Member {
         let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
         tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, Shard::start_replication);
+            shard.post(core, |shard| shard.replication.start(shard));
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         }
         startup.listen(shard).await?;

@@ -1,5 +1,6 @@
 //! A core's part of stopping: no more requests, everything accepted written, logs closed.
 
+use super::failure::disk_failed;
 use super::{Ending, Shard};
 use crate::partition::Partition;
 use corelog_base::local::Event;
@@ -51,7 +52,7 @@ impl Shard {
         self.stop.stopping.set(true);
         self.stop.stop_begun.notify();
         // Members that wait in a JoinGroup or SyncGroup learn that they have to look elsewhere.
-        self.resign_coordinators();
+        self.coordinators.resign(self);
         let closers = std::mem::take(&mut *self.stop.closers.borrow_mut());
         closers.into_iter().for_each(|close| close());
     }
@@ -61,7 +62,7 @@ impl Shard {
     pub async fn release_logs(self: &Rc<Self>) -> Vec<(Log, Offset)> {
         let partitions: Vec<Rc<Partition>> = self.partitions.borrow_mut().drain().map(|(_, p)| p).collect();
         // Their files were not looked at.
-        for id in self.maintenance.without_space.take() {
+        for id in self.maintenance.full_disks.take_waiting() {
             let image = self.image();
             let topic = image.topic_by_id(&id.topic_id);
             let name = topic.map(|topic| TopicPartition::new(topic.name.clone(), id.partition));
@@ -73,7 +74,7 @@ impl Shard {
         for partition in partitions {
             partition.hold_writes(false);
             if let Err(e) = partition.clone().write_accepted().await {
-                self.disk_failed(&partition, &e);
+                disk_failed(self, &partition, &e);
             }
             partition.close(ErrorCode::NotLeaderOrFollower);
             let (name, high_watermark) = (partition.name.clone(), partition.high_watermark());

@@ -3,6 +3,8 @@
 use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::change_metadata;
+use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
     AlterContext, Alteration, KeyChange, QuorumRequest, Refusal, SET, alter_configs, alter_configs_in_quorum,
@@ -103,7 +105,7 @@ async fn apply(
                 tracing::warn!("the changed SASL configuration is stored and takes effect at the next start");
             }
             if tls_changes::concerns_tls(alteration) {
-                ctx.shard.reload_certificates().await;
+                reload_certificates(&ctx.shard).await;
             }
         }
     }
@@ -128,7 +130,7 @@ async fn decide(
     if is_local {
         return decide(&ctx.shard.image()).response;
     }
-    let altered = ctx.shard.change_metadata(move |image, _| decide(image));
+    let altered = change_metadata(&ctx.shard, move |image, _| decide(image));
     altered.await.unwrap_or_else(|error| vec![Err(error.into()); count])
 }
 

@@ -10,6 +10,7 @@ use crate::api::reply::{Close, Reply, Response};
 use crate::api::request_log;
 use crate::partition::{AppendAsk, AppendOutcome, PREFETCHED_MAX, RequiredAcks, append_code};
 use crate::router::{self, Item};
+use crate::shard::replication::current_leader;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::topic::is_internal;
@@ -61,7 +62,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     ctx.pause_before_handler().await;
     let acks = RequiredAcks::from_wire(wire_acks);
     if acks == Some(RequiredAcks::None) {
-        ctx.shard.exempt_request_time();
+        ctx.shard.request_time.exempt();
     }
     let Appends { items, outcomes, transaction } = appends;
     let outcomes = match transaction {
@@ -231,7 +232,7 @@ pub(super) async fn append(
     mut outcomes: Vec<Option<AppendOutcome>>,
 ) -> Vec<AppendOutcome> {
     ctx.connection.traffic.produces(&ctx.shard, &items);
-    if ctx.shard.locations().is_any_moving(items.iter().map(|item| item.id)) {
+    if ctx.shard.placement.locations.is_any_moving(items.iter().map(|item| item.id)) {
         // The router waits for the move, and later requests must not overtake this one.
         ctx.connection.holds_up.set(true);
     }
@@ -291,7 +292,7 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {
         let mut outcome = appending.finish().await;
-        outcome.current_leader = outcome.current_leader.or_else(|| shard.current_leader(&id, outcome.error));
+        outcome.current_leader = outcome.current_leader.or_else(|| current_leader(&shard, &id, outcome.error));
         outcomes.push((slot, outcome));
     }
     outcomes

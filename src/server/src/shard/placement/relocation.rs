@@ -10,7 +10,9 @@
 use super::locations::Moving;
 use super::planner::TopicMove;
 use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
-use crate::shard::failure::dir_of;
+use crate::shard::failure::{dir_of, take_dir_offline};
+use crate::shard::maintenance::cleaner::wake_cleaner;
+use crate::shard::maintenance::flush::plan_flush_at;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::{Sender, join_all};
 use corelog_base::topic::is_internal;
@@ -55,8 +57,8 @@ impl<'a> Pins<'a> {
         let (shard, id) = (self.shard, &partition.id);
         let is_alive = |broker| shard.borrow_image().broker(broker).is_some_and(|it| !it.fenced);
         self.is_permanent(partition)
-            || shard.is_cleaning_paused(id)
-            || shard.move_of(id).is_some()
+            || shard.maintenance.cleaner.is_paused(id)
+            || shard.placement.mover.move_of(id).is_some()
             || shard.replication.suspect_logs.contains(id)
             || shard.shared.replica_faults.get(id).is_some()
             || partition.low_watermark(is_alive).is_ok_and(|low| low < partition.start_offset())
@@ -82,8 +84,9 @@ pub(super) async fn perform(shard: &Rc<Shard>, moves: &[TopicMove]) -> Outcome {
     assignments.sort_unstable();
     let mut outcome = Outcome::default();
     for assignments in assignments.chunks(PARTITIONS_PER_MOVE_MAX) {
-        shard.locations().until_not_held().await;
-        let (_turn, _publishing) = (shard.writer.turn.lock().await, shard.writer.publishing.lock().await);
+        shard.placement.locations.until_not_held().await;
+        let (_turn, _publishing) =
+            (shard.metadata_writer.change_lock().lock().await, shard.metadata_writer.publishing_lock().lock().await);
         if shard.is_stopping() {
             break;
         }
@@ -120,7 +123,7 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     let pause_max = shard.shared.config.move_pause_max;
     let deadline = shard.now().mono.plus(pause_max);
     let moving = Arc::new(assignments.iter().copied().collect::<Moving>());
-    let paused = on_all_cores(shard, move |core| core.locations().begin_move(moving.clone()));
+    let paused = on_all_cores(shard, move |core| core.placement.locations.begin_move(moving.clone()));
     let timeout = async {
         runtime::sleep_until(deadline).await;
         false
@@ -129,16 +132,16 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     if or(paused, timeout).await {
         let until = deadline.min(shard.now().mono.plus(pause_max / IN_USE_WAIT_DIVISOR));
         let mut by_owner: BTreeMap<ShardIndex, Vec<Assignment>> = BTreeMap::new();
-        assignments.iter().for_each(|it| by_owner.entry(shard.owner_of(&it.0)).or_default().push(*it));
+        assignments.iter().for_each(|it| by_owner.entry(shard.placement.owner_of(&it.0)).or_default().push(*it));
         let sends = by_owner.into_iter().map(|(core, own)| shard.call(core, move |owner| send_all(owner, own, until)));
         moved.extend(join_all(sends.collect()).await.into_iter().flatten().flatten());
     }
-    let mut owners = shard.locations().owners();
+    let mut owners = shard.placement.locations.owners();
     if !moved.is_empty() {
         owners = Arc::new(owners.after(&mut moved, |topic_id| shard.borrow_image().topic_by_id(topic_id).is_some()));
     }
     let resume = move |core: &Shard| {
-        core.locations().end_move(owners.clone());
+        core.placement.locations.end_move(owners.clone());
         true
     };
     on_all_cores(shard, resume).await;
@@ -193,12 +196,12 @@ fn send_unused(shard: &Rc<Shard>, waiting: &mut Vec<Assignment>) -> Vec<Assignme
         let ((detached, acks), transfer) = (partition.detach(), transfers.entry(to).or_default());
         transfer.partitions.push(detached);
         transfer.acks.extend(acks.into_iter().map(|(ack, producer)| (id, ack, producer)));
-        shard.assign_fetcher(id);
+        shard.replication.fetchers.assign(shard, id);
         moved.insert(id, to);
         false
     });
     for (to, Transfer { partitions, acks }) in transfers {
-        let refused = shard.replication.refused_batches.borrow_mut().split_off(|id| moved.get(id) == Some(&to));
+        let refused = shard.replication.take_refused(|id| moved.get(id) == Some(&to));
         shard.post(to, move |owner| receive(owner, partitions, refused));
         acks.into_iter().for_each(|(id, ack, producer)| forward_ack(shard, (id, to), ack, producer));
     }
@@ -214,7 +217,8 @@ fn take_if_unused(shard: &Shard, id: TopicIdPartition) -> Option<Partition> {
 /// The wait begins when the job arrives, so before the new core can take metadata that ends the leader epoch.
 fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, producer: Sender<AckResult>) {
     let result = shard.call(to, move |owner| {
-        let partition = owner.partition(&id).inspect(|partition| owner.sweep_acks(partition));
+        let partition =
+            owner.partition(&id).inspect(|partition| owner.maintenance.flusher.sweep_acks(&owner, partition));
         let waiting = partition.map(|it| it.resume_ack(ack)).ok_or_else(|| owner.why_absent(&id));
         async move {
             let Some(result) = waiting? else { return Ok(()) };
@@ -226,7 +230,7 @@ fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, produce
 
 /// On the new core.
 fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: RefusedBatches) {
-    shard.replication.refused_batches.borrow_mut().append(refused, shard.now().mono);
+    shard.replication.adopt_refused(refused, shard.now().mono);
     shard.placement.meter.restart();
     let mut failed_dirs = BTreeSet::new();
     for detached in partitions {
@@ -237,21 +241,21 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
             shard.replication.adopt(shard, &partition);
         }
         shard.stats.partitions_moved.update(|n| n + 1);
-        shard.holds_files(&partition);
-        flush_at.into_iter().for_each(|due| shard.flush_at(&partition, due));
-        shard.flush_as_asked(&partition);
+        shard.maintenance.open_files.track(&shard.shared, &partition);
+        flush_at.into_iter().for_each(|due| plan_flush_at(shard, &partition, due));
+        shard.maintenance.flusher.flush_as_asked(shard, &partition);
         if partition.with_log(|log| log.config().compact) {
-            shard.wake_cleaner();
+            wake_cleaner(shard);
         }
         if partition.with_log(|log| log.health().has_failed()) {
             failed_dirs.extend(dir_of(&partition));
         }
     }
     // Both cores may have closed the partitions of that dir while these were between them.
-    failed_dirs.iter().for_each(|dir| shard.take_dir_offline(dir));
+    failed_dirs.iter().for_each(|dir| take_dir_offline(shard, dir));
 }
 
 /// Waits until no partition is between two cores. No further move begins once the broker is stopping.
 pub async fn until_finished(shard: &Shard) {
-    drop(shard.writer.turn.lock().await);
+    drop(shard.metadata_writer.change_lock().lock().await);
 }
