@@ -416,6 +416,39 @@ fn methods_of_shard_are_counted_and_those_of_other_types_are_not() {
     assert_eq!(shard_methods("impl ShardStats {\n fn a(job: impl Fn() -> Shard) {}\n}"), None);
 }
 
+/// `path:line: name` for each `pub fn` with a `Result` whose error is text: `String` or `&str`, also in a tuple or a `Vec`.
+fn text_errors(source: &Source) -> Vec<String> {
+    let code = source.code();
+    let mut wrong = Vec::new();
+    for start in ["pub fn ", "pub async fn ", "pub const fn "] {
+        for (at, _) in code.match_indices(start) {
+            // The arrows would count as closing brackets.
+            let signature = code[at + start.len()..].split('{').next().unwrap_or_default().replace("->", "");
+            let is_text = |error: &str| has_word(error, "String") || has_word(error, "str");
+            if signature.match_indices("Result<").any(|(at, name)| is_text(error_type(&signature[at + name.len()..]))) {
+                let (line, name) = (code[..at].matches('\n').count() + 1, first_name(&signature).unwrap_or_default());
+                wrong.push(format!("{}:{line}: {name}", source.path.display()));
+            }
+        }
+    }
+    wrong
+}
+
+/// The second of the type arguments that begin here; empty for an alias such as `io::Result<T>`.
+fn error_type(arguments: &str) -> &str {
+    let (mut depth, mut begin) = (0, None);
+    for (at, c) in arguments.char_indices() {
+        match c {
+            '>' if depth == 0 => return begin.map_or("", |begin| &arguments[begin..at]),
+            ',' if depth == 0 => begin = begin.or(Some(at)),
+            '<' | '(' | '[' => depth += 1,
+            '>' | ')' | ']' => depth -= 1,
+            _ => {}
+        }
+    }
+    ""
+}
+
 #[test]
 fn the_map_names_every_crate_after_its_dependencies() {
     let page = read("docs/ARCHITECTURE.md");
@@ -517,6 +550,29 @@ fn all_crates_but_ring_forbid_unsafe() {
 fn system_calls_clocks_and_threads_stand_only_in_ring() {
     let wrong = uses_outside_ring(&sources(), ONLY_IN_RING);
     assert!(wrong.is_empty(), "outside src/ring:\n{}", wrong.join("\n"));
+}
+
+/// The commands and the program only print their errors. A function for its own crate alone is `pub(crate)`.
+#[test]
+fn errors_that_leave_a_library_crate_are_types() {
+    let sources = sources();
+    let libraries = sources.iter().filter(|source| !["cli", ROOT_CRATE].contains(&source.krate()));
+    let wrong: Vec<_> = libraries.flat_map(text_errors).collect();
+    assert!(wrong.is_empty(), "public functions whose error is text:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn errors_that_are_text_are_told_from_values_that_are() {
+    let lines = [
+        "pub fn a() -> Result<(), String> {}",
+        "pub async fn b(f: impl Fn() -> u8) -> Option<Result<Vec<(u8, u8)>, &'static str>> {}",
+        "pub fn c() -> Result<Result<[u8; 2], (ErrorCode, String)>, Close> {}",
+        "pub fn d(text: &str) -> Result<BTreeMap<String, String>, ConfigError> {}",
+        "pub fn e() -> io::Result<(bool, String)> {}",
+        "pub(crate) fn f() -> Result<(), String> {}",
+    ];
+    let found = text_errors(&Source { path: "x.rs".into(), text: lines.join("\n") });
+    assert_eq!(found, ["x.rs:1: a", "x.rs:3: c", "x.rs:2: b"]);
 }
 
 #[test]

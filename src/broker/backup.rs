@@ -4,7 +4,7 @@ use super::Handle;
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGED;
 use corelog_ring::runtime;
-use corelog_server::shard::maintenance::stage_backup;
+use corelog_server::shard::maintenance::{BackupError, stage_backup};
 use std::sync::mpsc;
 
 /// Stages the backup and returns the answer. `arguments` are its id and the number of directories that the command knows.
@@ -20,14 +20,14 @@ pub fn stage(node: &Handle, arguments: &str) -> String {
         let shard = shard.clone();
         runtime::spawn(async move { _ = sender.send(stage_backup(&shard, id).await) }).detach();
     }));
-    match receiver.recv().unwrap_or_else(|_| Err("the node is shutting down".into())) {
+    match receiver.recv().unwrap_or(Err(BackupError::Stopping)) {
         Ok(instant) => {
             tracing::info!("captured all logs for a backup as of {}", instant.utc());
             format!("{STAGED}{}", instant.0)
         }
         Err(why) => {
             tracing::warn!("backup failed: {why}");
-            why
+            why.to_string()
         }
     }
 }

@@ -85,19 +85,19 @@ pub async fn open_metadata_log<T>(
 /// Starts the admin listener and loads the keys.
 pub async fn begin(shard: &Rc<Shard>) -> Result<Rc<Admin>, Failure> {
     let admin = Admin::start(shard);
-    if let Err(why) = load_keys(shard).await {
+    if let Err(failure) = load_keys(shard).await {
         let dirs = shard.shared.log_dirs.clone();
         runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
-        return Err(Failure(why));
+        return Err(failure);
     }
     release_reserves(&shard.shared).await;
     Ok(admin)
 }
 
 /// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
-async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
-    load_certificates(shard).await?;
-    unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(()))
+async fn load_keys(shard: &Rc<Shard>) -> Result<(), Failure> {
+    load_certificates(shard).await.map_err(Failure::of)?;
+    unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(())).map_err(Failure::of)
 }
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.

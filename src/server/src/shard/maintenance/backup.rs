@@ -18,7 +18,7 @@ use corelog_ring::copy::DirLock;
 use corelog_ring::{fs, runtime};
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,20 @@ const ATTEMPTS_MAX: u32 = 20;
 /// Multiplied by the number of the attempt.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const COMMAND_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const STOPPING: &str = "the node is shutting down";
+
+/// Why the logs were not captured.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error("a log directory or partition is offline, so the backup would be incomplete")]
+    Offline,
+    /// Every attempt found a log that had changed.
+    #[error("partitions keep being truncated, moved or deleted; try again later")]
+    Unsettled,
+    #[error("cannot create hard links in {0}: {1}")]
+    HardLinks(PathBuf, #[source] io::Error),
+    #[error("the node is shutting down")]
+    Stopping,
+}
 
 /// A log's partition and generation, and its state.
 type Captured = (TopicIdPartition, u64, LogState);
@@ -73,27 +86,27 @@ impl Backup {
 }
 
 /// On the first core: fills the staging directories of backup `id` and returns the instant that they show.
-pub async fn stage_backup(shard: &Rc<Shard>, id: Uuid) -> Result<TimestampMs, String> {
+pub async fn stage_backup(shard: &Rc<Shard>, id: Uuid) -> Result<TimestampMs, BackupError> {
     // On a standalone node this keeps the metadata, and each partition's core, as they are.
     let _turn = shard.metadata_writer.change_lock().lock().await;
     let mut outcome = Ok(None);
     for attempt in 1..=ATTEMPTS_MAX {
         outcome = try_stage(shard, id).await;
-        if outcome != Ok(None) {
+        if !matches!(outcome, Ok(None)) {
             break;
         }
         runtime::sleep(RETRY_BACKOFF * attempt).await;
     }
     ask_each_core(shard, release_backup_holds).await?;
     runtime::spawn(remove_staging_after_command(shard.clone(), id)).detach();
-    outcome?.ok_or_else(|| "partitions keep being truncated, moved or deleted; try again later".into())
+    outcome?.ok_or(BackupError::Unsettled)
 }
 
 /// `None` if another attempt is needed.
-async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, String> {
+async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, BackupError> {
     let offline: usize = ask_each_core(shard, |core| core.offline_partitions()).await?.iter().sum();
     if offline > 0 || !shard.shared.log_dirs.are_all_online() {
-        return Err("a log directory or partition is offline, so the backup would be incomplete".into());
+        return Err(BackupError::Offline);
     }
     // Whatever the first step returns, the second must run: it resumes the writes.
     let paused = ask_each_core(shard, |core| core.maintenance.backup.pause_writes(core)).await;
@@ -106,13 +119,13 @@ async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, S
         match runtime::blocking(move || stage(&path, id, &logs, has_metadata)).await {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(format!("cannot create hard links in {}: {error}", dir.display())),
+            Err(error) => return Err(BackupError::HardLinks(dir, error)),
         }
     }
     let total = logs.len();
     let unchanged = ask_each_core(shard, move |core| logs.iter().filter(|log| is_unchanged(core, log)).count()).await?;
     if shard.is_stopping() {
-        return Err(STOPPING.into());
+        return Err(BackupError::Stopping);
     }
     Ok((unchanged.iter().sum::<usize>() == total).then_some(instant))
 }
@@ -120,12 +133,12 @@ async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, S
 async fn ask_each_core<R: Send + 'static>(
     shard: &Rc<Shard>,
     ask: impl Fn(&Rc<Shard>) -> R + Clone + Send + 'static,
-) -> Result<Vec<R>, String> {
+) -> Result<Vec<R>, BackupError> {
     let calls = (0..shard.shard_count()).map(|core| {
         let ask = ask.clone();
         shard.call(ShardIndex(core), move |core| async move { ask(&core) })
     });
-    join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| STOPPING.to_owned())).collect()
+    join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| BackupError::Stopping)).collect()
 }
 
 fn is_unchanged(shard: &Shard, (id, generation, _): &Captured) -> bool {

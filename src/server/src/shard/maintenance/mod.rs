@@ -11,7 +11,7 @@ pub(super) mod open_files;
 pub(super) mod retention;
 mod token_expiry;
 
-pub use backup::stage_backup;
+pub use backup::{BackupError, stage_backup};
 pub use disk_full::{hold_reserves, release_reserves};
 pub use flush::flush_dirty;
 pub use housekeeping::expire_producers;

@@ -3,7 +3,7 @@
 use crate::shard::{Shard, SharedServices};
 use corelog_config::LiveSettings;
 use corelog_ring::{clock, runtime};
-use corelog_security::tls::{ServerTls, TlsListeners};
+use corelog_security::tls::{ClientTlsError, ListenerTlsError, ServerTls, TlsListeners};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,11 +11,24 @@ const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 /// A trust store may hold hundreds of old certificates.
 const EXPIRY_WARNINGS_MAX: usize = 10;
 
+/// All stores that cannot be loaded, a line each.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+pub struct CertificateErrors(Vec<CertificateError>);
+
+#[derive(Debug, thiserror::Error)]
+enum CertificateError {
+    #[error(transparent)]
+    Listener(ListenerTlsError),
+    #[error("connections to the controllers: {0}")]
+    Controllers(#[source] ClientTlsError),
+}
+
 /// Loads the stores at the start, and watches them from then on.
-pub async fn load_certificates(shard: &Rc<Shard>) -> Result<(), String> {
+pub async fn load_certificates(shard: &Rc<Shard>) -> Result<(), CertificateErrors> {
     let errors = load_changed_stores(shard).await;
     if !errors.is_empty() {
-        return Err(errors.join("\n"));
+        return Err(CertificateErrors(errors));
     }
     let config = &shard.shared.config;
     let unused = ["ssl.keystore.location", "ssl.keystore.key"].into_iter().find(|key| config.settings.is_given(key));
@@ -55,7 +68,7 @@ pub async fn reload_certificates(shard: &Shard) {
 }
 
 /// Returns what went wrong.
-async fn load_changed_stores(shard: &Shard) -> Vec<String> {
+async fn load_changed_stores(shard: &Shard) -> Vec<CertificateError> {
     let shared = shard.shared.clone();
     let (outcomes, of_controllers) =
         runtime::blocking(move || (shared.tls.reload(), shared.outbound.reload_controller_tls())).await;
@@ -73,9 +86,8 @@ async fn load_changed_stores(shard: &Shard) -> Vec<String> {
         tls.warnings.iter().for_each(|warning| tracing::warn!(%listener, "listener {listener}: {warning}"));
         warn_of_expiry(listener, &tls);
     }
-    let of_controllers =
-        of_controllers.and_then(Result::err).map(|why| format!("connections to the controllers: {why}"));
-    outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()).chain(of_controllers).collect()
+    let of_controllers = of_controllers.and_then(Result::err).map(CertificateError::Controllers);
+    outcomes.into_iter().filter_map(Result::err).map(CertificateError::Listener).chain(of_controllers).collect()
 }
 
 async fn watch_stores(shard: Rc<Shard>) {

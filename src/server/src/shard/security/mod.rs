@@ -6,5 +6,5 @@ pub mod connection_limits;
 pub(super) mod quotas;
 pub(super) mod signing_keys;
 
-pub use certificates::{load_certificates, reload_certificates};
+pub use certificates::{CertificateErrors, load_certificates, reload_certificates};
 pub use signing_keys::reload_signing_keys;

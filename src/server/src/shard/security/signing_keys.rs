@@ -5,7 +5,7 @@ use crate::shard::{CONTROLLER, Shard, SharedServices};
 use corelog_base::Instant;
 use corelog_base::local::Lock;
 use corelog_ring::{clock, runtime};
-use corelog_security::sasl::KeySource;
+use corelog_security::sasl::{JwksError, KeySource};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ struct KeyReader {
 
 impl KeyReader {
     /// Returns after a read that began after this call. All who wait share one read; only its maker sees the error.
-    async fn read(&self) -> Result<(), String> {
+    async fn read(&self) -> Result<(), JwksError> {
         let asked = clock::mono();
         let _turn = self.turn.lock().await;
         match self.last_began.get() {
@@ -32,11 +32,11 @@ impl KeyReader {
         }
         self.last_began.set(Some(clock::mono()));
         let source = self.source.clone();
-        runtime::blocking(move || source.reload()).await.map_err(|error| error.to_string())
+        runtime::blocking(move || source.reload()).await
     }
 
     /// Asks a provider again with doubling waits, for as long as the longest backoff.
-    async fn read_with_retries(&self) -> Result<(), String> {
+    async fn read_with_retries(&self) -> Result<(), JwksError> {
         let (mut backoff, deadline) = (self.source.backoff, clock::mono().plus(self.source.backoff_max));
         loop {
             let outcome = self.read().await;
@@ -51,7 +51,7 @@ impl KeyReader {
 
 impl KeyReaders {
     /// Reads every JWKS and keeps it fresh from then on. An error refuses the start.
-    pub async fn load(&self, shared: &SharedServices) -> Result<(), String> {
+    pub async fn load(&self, shared: &SharedServices) -> Result<(), JwksError> {
         for source in &shared.sasl.key_sources {
             let reader =
                 Rc::new(KeyReader { source: source.clone(), turn: Lock::default(), last_began: Cell::default() });
@@ -84,7 +84,7 @@ async fn refresh_signing_keys(reader: Rc<KeyReader>) {
     }
 }
 
-fn warn_of_keys(outcome: Result<(), String>) {
+fn warn_of_keys(outcome: Result<(), JwksError>) {
     if let Err(reason) = outcome {
         tracing::warn!(error = %reason, "cannot refresh the OAUTHBEARER signing keys");
     }
