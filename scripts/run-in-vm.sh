@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# Runs the scenarios on Debian's kernel in a virtual machine, for what depends on the kernel or on the number of CPUs.
-#   scripts/test-in-vm.sh CPUS [ARGS...]     ARGS go to pytest. Run scripts/test.sh first, which builds and installs what they need.
+# Runs a command on Debian's kernel in a virtual machine, for what depends on the kernel or on the number of CPUs.
+#   scripts/run-in-vm.sh CPUS COMMAND...     runs in the current directory, with an empty ext4 disk as TMPDIR (tests/README.md)
 # The guest sees this machine's files read-only, and has no network but loopback. Needs root on Debian for x86-64.
 # KERNEL_PACKAGE names the kernel and MEMORY its memory. The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
 set -euo pipefail
-cd "$(dirname "$0")/.."
 cpus=${1:?the number of CPUs}; shift
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); vm=$target/test-tools/vm; mkdir -p "$vm"
-modules=(9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay)
+target=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}"); vm=$target/test-tools/vm; mkdir -p "$vm"
+modules=(9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay loop)
 
 install_tools() {
   [ -x /usr/bin/qemu-system-x86_64 ] && [ -x /bin/busybox ] && hash cpio depmod 2>/dev/null ||
@@ -27,13 +26,13 @@ write_initramfs() {
       local name; name=$(basename "$file" .xz); xz -dcf "$file" >"$root/$name"; echo "$name" >>"$root/modules"
     done
   {
-    printf 'export %q\n' "PATH=$PATH" LC_ALL=C.UTF-8 HOME=/root PYTHONDONTWRITEBYTECODE=1 "CARGO_TARGET_DIR=$target" \
+    printf 'export %q\n' "PATH=$PATH" LC_ALL=C.UTF-8 HOME=/root TMPDIR=/var/scratch "CARGO_TARGET_DIR=$target" \
       "CORELOG_BIN=${CORELOG_BIN:-$target/release/corelog}"
     printf 'mount --bind %q /lib/modules\n' "$vm/kernel/lib/modules"
     printf 'mkdir -p %q && mount --bind /var/scratch %q\n' "$target/test-scratch" "$target/test-scratch"
-    printf 'cd %q && ulimit -n 200000 && uname -r && nproc\n' "$PWD/tests"
-    printf '%q ' "$target/test-tools/venv/bin/python" -m pytest "$@"
-    printf '\necho "pytest exited with $?"\n'
+    printf 'cd %q && ulimit -n 200000 && uname -r && nproc\n' "$PWD"
+    printf '%q ' "$@"
+    printf '\necho "the command exited with $?"\n'
   } >"$root/run"
   cat >"$root/init" <<'INIT'
 #!/bin/busybox sh
@@ -63,4 +62,4 @@ qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu max -smp "$cpus" -m "${MEMORY:-8G
   -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
   -drive "file=$vm/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tee "$vm/console.log"
-grep -q 'pytest exited with 0' "$vm/console.log"
+grep -q 'the command exited with 0' "$vm/console.log"
