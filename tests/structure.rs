@@ -73,6 +73,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "security",
             "cluster",
             "maintenance",
+            "log_dirs",
             "placement",
             "replication",
             "coordination",

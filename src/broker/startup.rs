@@ -142,7 +142,7 @@ impl Startup {
         self.accept(shard).await?;
         runtime::spawn_background(hold_reserves(shard.clone())).detach();
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, |shard| shard.placement.mover.resume(shard));
+            shard.post(core, |shard| shard.log_dir_mover.resume(shard));
         }
         shard.maintenance.cleaner.start(shard);
         // Opening the logs has left free pages in the heaps of several threads.

@@ -26,7 +26,7 @@ use corelog_metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
 use corelog_ring::runtime::{self, Task};
 use corelog_ring::{clock, errno};
 use corelog_server::shard::cluster::membership::{BrokerState, MembershipFacts};
-use corelog_server::shard::placement::cordon_at_start;
+use corelog_server::shard::log_dirs::cordon_at_start;
 use corelog_server::shard::{Ending, Shard, ShardIndex, repair};
 use lifecycle::Lifecycle;
 use std::cell::{Cell, RefCell, RefMut};

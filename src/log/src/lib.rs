@@ -56,7 +56,7 @@ mod record_checks;
 pub mod recover;
 pub mod replace;
 pub mod reserve;
-pub mod retain;
+pub mod retention;
 mod scan;
 mod segment;
 mod shut;

@@ -1,5 +1,6 @@
 //! The log directories of a node as a whole: formatting them, telling about them, and taking them into use
-//! (`kafka-storage.sh`, and the beginning of every start).
+//! (`kafka-storage.sh`, and the beginning of every start). Moves between the directories of a running broker are in
+//! the server's `shard::log_dirs`.
 
 mod absent;
 pub mod feature_levels;

@@ -1,4 +1,4 @@
-//! The server's log (docs/operate/LOGGING.md). A logger is a module of the source, by its [`stable_path`] and with dots: `corelog.shard.mover`.
+//! The server's log (docs/operate/LOGGING.md). A logger is a module of the source, by its [`stable_path`] and with dots: `corelog.shard.repair`.
 //!
 //! Call sites use `tracing`'s macros. Escaping, length limits and the limit on repeated warnings are applied here.
 

@@ -12,5 +12,5 @@ mod model;
 mod read;
 mod recovery;
 mod recreate;
-mod retain;
+mod retention;
 mod truncate;

@@ -17,6 +17,7 @@ mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
+pub mod log_dirs;
 pub mod maintenance;
 mod opening;
 mod partitions;
@@ -41,11 +42,11 @@ pub use cluster::ControllerChannel;
 pub use control::{ControllerFacts, local_controller_facts, take_controller_image};
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
+pub use log_dirs::move_limits::MoveLimits;
+pub use log_dirs::usage::LogInDir;
 pub use maintenance::open_files::budget as open_files_budget;
 pub use opening::wanted_logs;
 pub use partitions::prefetch_partitions;
-pub use placement::log_dirs::LogInDir;
-pub use placement::move_limits::MoveLimits;
 pub use requester::{Requester, create_topics_for};
 pub use security::quotas::quota_registry;
 pub use services::{Endpoint, Identity, SharedServices};
@@ -99,8 +100,10 @@ pub struct Shard {
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
     offline: RefCell<HashSet<TopicIdPartition>>,
-    /// Where partitions and logs are, and their moves.
+    /// Which cores own the partitions, and their moves.
     pub placement: placement::Placement,
+    /// Moves of logs between directories.
+    pub log_dir_mover: log_dirs::mover::Mover,
     /// Flushing, compaction, checkpoints and open files.
     pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
@@ -154,6 +157,7 @@ impl Shard {
             shared,
             stats: ShardStats::default(),
             placement: placement::Placement::new(peers.len()),
+            log_dir_mover: log_dirs::mover::Mover::default(),
             peers,
             calls: calls::Calls::default(),
             cluster: cluster::Cluster::default(),

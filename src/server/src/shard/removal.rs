@@ -37,7 +37,7 @@ pub(super) async fn remove(
         let partition = shard.partitions.borrow_mut().remove(&id);
         if let Some(partition) = &partition {
             shard.replication.fetchers.assign(shard, id);
-            shard.placement.mover.cancel(&id);
+            shard.log_dir_mover.cancel(&id);
             partition.close(error);
         }
         if was_offline || partition.is_some() {

@@ -6,7 +6,7 @@ use crate::api::by_topic::merge_topics;
 use crate::api::reply::Close;
 use crate::router::{self, Item};
 use crate::shard::Shard;
-use crate::shard::placement::is_cordoned;
+use crate::shard::log_dirs::is_cordoned;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_log::names;
 use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
@@ -77,7 +77,7 @@ fn is_too_long(topic: &str, partition: i32) -> bool {
 
 async fn move_here(shard: Rc<Shard>, items: Vec<Item<usize>>) -> Vec<(usize, ErrorCode)> {
     let moved = |item: Item<usize>| {
-        (item.slot, shard.placement.mover.start(&shard, item.id, item.ask).err().unwrap_or(ErrorCode::None))
+        (item.slot, shard.log_dir_mover.start(&shard, item.id, item.ask).err().unwrap_or(ErrorCode::None))
     };
     items.into_iter().map(moved).collect()
 }

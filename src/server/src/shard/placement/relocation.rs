@@ -58,7 +58,7 @@ impl<'a> Pins<'a> {
         let is_alive = |broker| shard.borrow_image().broker(broker).is_some_and(|it| !it.fenced);
         self.is_permanent(partition)
             || shard.maintenance.cleaner.is_paused(id)
-            || shard.placement.mover.move_of(id).is_some()
+            || shard.log_dir_mover.move_of(id).is_some()
             || shard.replication.suspect_logs.contains(id)
             || shard.shared.replica_faults.get(id).is_some()
             || partition.low_watermark(is_alive).is_ok_and(|low| low < partition.start_offset())

@@ -83,7 +83,7 @@ pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc
     let partition = shard.partitions.borrow_mut().remove(&id)?;
     shard.offline.borrow_mut().insert(id);
     shard.replication.fetchers.assign(shard, id);
-    shard.placement.mover.cancel(&id);
+    shard.log_dir_mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);
     shard.maintenance.replicas_removed.notify();
     shard.coordinators.follow_leadership(shard);

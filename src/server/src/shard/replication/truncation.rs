@@ -21,7 +21,7 @@ pub(super) fn start_truncation(
     shard.replication.stats.truncations.update(|n| n + 1);
     partition.begin_truncation();
     // Its copy may hold what is removed now.
-    let moving_to = shard.placement.mover.cancel(&partition.id);
+    let moving_to = shard.log_dir_mover.cancel(&partition.id);
     let shard = shard.clone();
     runtime::spawn(async move {
         if let Err(error) = truncate(&shard, &partition, truncation).await {
@@ -36,8 +36,8 @@ pub(super) fn start_truncation(
             shard.replication.fetchers.assign(&shard, partition.id);
             shard.coordinators.follow_leadership(&shard);
         }
-        if let Some(target) = shard.placement.mover.cancel(&partition.id).or(moving_to)
-            && let Err(error) = shard.placement.mover.start(&shard, partition.id, target)
+        if let Some(target) = shard.log_dir_mover.cancel(&partition.id).or(moving_to)
+            && let Err(error) = shard.log_dir_mover.start(&shard, partition.id, target)
         {
             tracing::warn!(
                 topic = %partition.name.topic, partition = %partition.name, %error,

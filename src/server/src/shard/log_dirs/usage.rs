@@ -30,7 +30,7 @@ pub fn logs_in_dirs(shard: &Rc<Shard>) -> Vec<LogInDir> {
             (dir, log.size_bytes(), log.end_offset())
         });
         let name = partition.name.clone();
-        if let Some(moving) = shard.placement.mover.move_of(&partition.id)
+        if let Some(moving) = shard.log_dir_mover.move_of(&partition.id)
             && let Some(target) = shard.shared.log_dirs.dirs().get(moving.target)
         {
             all.push(LogInDir {

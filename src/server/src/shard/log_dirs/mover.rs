@@ -3,14 +3,14 @@
 //! A background task on the owner copies what is written, batch by batch, into a log in a `-future` directory of the
 //! target. When little is left the copy is made durable and gets the partition's name; then writes are held (accepted
 //! batches wait) for the last bytes, and the copy takes the log's place in one step. The old directory is renamed to be
-//! deleted only when the copy is on the device. How many logs move at once, and how fast, is [`crate::shard::placement::move_limits`]'; the
+//! deleted only when the copy is on the device. How many logs move at once, and how fast, is [`crate::shard::log_dirs::move_limits`]'; the
 //! owner's requests go first.
 
 use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
 use crate::shard::failure::dir_failed;
+use crate::shard::log_dirs::move_limits::MoveLimits;
 use crate::shard::maintenance::housekeeping::set_checkpoint;
-use crate::shard::placement::move_limits::MoveLimits;
 use crate::shard::{Shard, ShardIndex, SharedServices};
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition};
@@ -346,8 +346,8 @@ impl Move {
 }
 
 async fn run_move(shard: Rc<Shard>, id: TopicIdPartition, partition: Weak<Partition>, one: Rc<Move>) {
-    if !shard.placement.mover.acquire_slot(&shard, &one).await {
-        return shard.placement.mover.finish(&shard, id, &partition, &one);
+    if !shard.log_dir_mover.acquire_slot(&shard, &one).await {
+        return shard.log_dir_mover.finish(&shard, id, &partition, &one);
     }
     while !shard.maintenance.cleaner.pause(id) && !shard.is_stopping() {
         runtime::sleep(CLEANER_PAUSE).await;
@@ -359,7 +359,7 @@ async fn run_move(shard: Rc<Shard>, id: TopicIdPartition, partition: Weak<Partit
         ended = record_directory(&shard, id, one.target).await;
     }
     release_move_slot(&shard);
-    shard.placement.mover.finish(&shard, id, &partition, &one);
+    shard.log_dir_mover.finish(&shard, id, &partition, &one);
     let name = partition.upgrade().map_or_else(|| format!("{id:?}"), |p| p.name.to_string());
     match ended {
         Ok(()) => tracing::info!(partition = %name, "the partition was moved to another log dir"),
@@ -381,7 +381,7 @@ async fn run_move(shard: Rc<Shard>, id: TopicIdPartition, partition: Weak<Partit
 fn release_move_slot(shard: &Shard) {
     shard.shared.moves.end();
     for core in (0..shard.shard_count()).map(ShardIndex) {
-        shard.post(core, |shard| shard.placement.mover.freed.notify());
+        shard.post(core, |shard| shard.log_dir_mover.freed.notify());
     }
 }
 
