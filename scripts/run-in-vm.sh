@@ -58,8 +58,8 @@ install_tools
 write_initramfs "$@"
 trap 'rm -f "$vm/disk"' EXIT
 truncate -s 20G "$vm/disk" && mkfs.ext4 -q -F "$vm/disk"
-qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu max -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
-  -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1" \
+qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu max,la57=off -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
+  -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1 mitigations=off" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
   -drive "file=$vm/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tee "$vm/console.log"
 grep -q 'the command exited with 0' "$vm/console.log"
