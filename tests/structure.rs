@@ -40,7 +40,22 @@ const MODULES: &[(&str, &[&str])] = &[
     ("coordinator", &["share_partition", "*"]),
     ("server", &["partition", "telemetry", "shard", "router", "api", "network"]),
     ("http", &["http_server", "admin"]),
-    ("cli", &["arguments", "doctor", "client", "storage", "takeover", "tools", "backup", "container", "commands"]),
+    (
+        "cli",
+        &[
+            "arguments",
+            "doctor",
+            "client",
+            "storage",
+            "takeover",
+            "tools",
+            "backup",
+            "container",
+            "config_file",
+            "control",
+            "commands",
+        ],
+    ),
 ];
 
 /// The folders of a crate or module, from the bottom up.

@@ -10,52 +10,15 @@ pub use trial::try_start;
 use super::{Failure, Handle, Session};
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
-use corelog_config::Config;
+use corelog_cli::control::{READY, RESTART, RESTARTING, STATUS, STEP_TIMEOUT};
 use corelog_ring::process::{self, control, exec};
 use corelog_server::shard::{Ending, Shard};
-use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
-use std::time::Duration;
 
 /// Process id, incarnation id and broker epoch, separated by spaces.
 const SESSION_VARIABLE: &str = "CORELOG_SESSION";
-const RESTART: &str = "restart";
-const STATUS: &str = "status";
-const RESTARTING: &str = "restarting";
-const READY: &str = "ready: ";
-/// How long the command waits for each step. Flushing many logs takes the longest.
-const STEP_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The command: restarts the broker that runs with `config`, and waits until it serves. Both outcomes are a sentence.
-pub fn request(config: &Config) -> Result<String, String> {
-    let dir = &config.metadata_log_dir;
-    let (answer, pid) = control::request(dir, RESTART, STEP_TIMEOUT).map_err(|error| match error.kind() {
-        ErrorKind::ConnectionRefused | ErrorKind::NotFound => {
-            format!("No running corelog was found for {}", dir.display())
-        }
-        _ => format!("Cannot contact the broker that uses {}: {error}", dir.display()),
-    })?;
-    if answer != RESTARTING {
-        return Err(format!("Not restarted: {}", if answer.is_empty() { "the broker has stopped" } else { &answer }));
-    }
-    let outcome = control::poll(STEP_TIMEOUT, || match control::request(dir, STATUS, STEP_TIMEOUT) {
-        Ok((status, _)) => status.strip_prefix(READY).map(|what| Ok(format!("Restarted: {what}"))),
-        Err(_) => control::has_exited(pid).then(|| Err("The broker exited during the restart: see its log".into())),
-    });
-    outcome.unwrap_or_else(|| Err(format!("The broker is not ready after {STEP_TIMEOUT:?}: see its log")))
-}
-
-/// `corelog status`: succeeds if the node that runs with `config` has finished starting.
-pub fn ask_status(config: &Config) -> Result<String, String> {
-    let dir = &config.metadata_log_dir;
-    match control::request(dir, STATUS, STEP_TIMEOUT) {
-        Ok((answer, _)) if answer.starts_with(READY) => Ok(answer),
-        Ok((answer, _)) => Err(format!("not ready: {answer}")),
-        Err(error) => Err(format!("No running corelog answers for {}: {error}", dir.display())),
-    }
-}
 
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
 pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>) {

@@ -1,10 +1,14 @@
 //! All commands of the `corelog` program, and the Kafka client that they use. Nothing here depends on the server.
+//!
+//! [`commands::TOOLS`] lists every command, and [`commands::program`] dispatches to them.
 
 pub mod arguments;
 pub mod backup;
 pub mod client;
 pub mod commands;
+mod config_file;
 pub mod container;
+pub mod control;
 pub mod doctor;
 pub mod storage;
 pub mod takeover;

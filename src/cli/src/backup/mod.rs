@@ -9,7 +9,7 @@ mod restore;
 mod verify;
 
 pub use create::create;
-pub use restore::restore;
+pub use restore::{RestoreArguments, restore};
 pub use verify::{is_backup, verify};
 
 use corelog_ring::fs;

@@ -2,14 +2,31 @@
 
 use super::manifest::Manifest;
 use super::{cannot, log_dir_in, require_empty, verify};
-use crate::arguments::node::RestoreArguments;
+use crate::arguments::NodeArguments;
+use clap::Args;
 use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log_dirs::all_dirs;
 use corelog_ring::copy::{self, DirLock};
 use corelog_ring::fs;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// What `restore` takes.
+#[derive(Debug, Args)]
+pub struct RestoreArguments {
+    /// The backup
+    pub dir: PathBuf,
+    /// The node to restore.
+    #[command(flatten)]
+    pub node: NodeArguments,
+    /// Do not verify the backup first; restores what is left of a damaged one
+    #[arg(long)]
+    pub no_verify: bool,
+    /// Allow restoring a broker or controller of a cluster (see docs/operate/BACKUP.md)
+    #[arg(long)]
+    pub cluster_node: bool,
+}
 
 /// Restores a backup into the absent or empty directories of `config`. The verification reports to `out`.
 pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Write) -> Result<String, String> {

@@ -1,8 +1,9 @@
-//! Kafka's command line tools without a JVM, with the flags, output and exit codes of Kafka's scripts.
+//! All commands: corelog's own, and Kafka's tools without a JVM, with the flags, output and exit codes of Kafka's scripts.
 //! Each tool has a file in a folder by subject and a line in [`table`]. See docs/operate/TOOLS.md.
 
 mod connect;
 mod groups;
+mod local;
 mod member_doctor;
 mod node_doctor;
 mod nodes;
@@ -10,16 +11,13 @@ mod output;
 mod partitions;
 mod pattern;
 mod print;
+pub mod program;
 mod records;
 mod scripts;
 mod settings;
-mod shell_files;
 mod table;
 mod testing;
 mod top;
-
-pub use member_doctor::examine_member;
-pub use node_doctor::examine_node;
 
 use crate::client::ClientError;
 use clap::{ArgMatches, Command};
@@ -28,10 +26,7 @@ use corelog_ring::process::Signal;
 use std::io;
 
 pub use connect::{Connect, ConnectAnyNode};
-pub use nodes::storage::storage_json;
 pub use output::{Output, Streams};
-pub use scripts::{Script, command_line, scripts};
-pub use shell_files::write_shell_files;
 pub use table::TOOLS;
 
 /// A tool: `corelog NAME`, and the script that calls it.
@@ -42,11 +37,23 @@ pub struct Tool {
     pub script: &'static str,
     /// One line of help.
     pub about: &'static str,
+    style: Style,
     arguments: fn(Command) -> Command,
     run: fn(&ArgMatches, &mut Streams<'_>) -> Result<(), ToolError>,
 }
 
-/// Why a tool ends with 1.
+/// The conventions of a tool's command line, output and exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Style {
+    /// As Kafka's admin and client tools: a value may begin with a hyphen, and standard output is buffered.
+    Kafka,
+    /// clap's defaults.
+    Plain,
+    /// Like `Plain`, but exit code 1 reports a finding, so a failure to run is 2.
+    Check,
+}
+
+/// Why a tool does not end with 0.
 #[derive(Debug)]
 pub enum ToolError {
     /// The command line does not fit together.
@@ -55,6 +62,8 @@ pub enum ToolError {
     Failed(String),
     /// It did not work, and that was said already.
     Told,
+    /// The printed report calls for this exit code.
+    Exit(u8),
     /// A signal came.
     Interrupted,
     /// The text could not be written: its reader has gone, as a rule.
@@ -88,6 +97,11 @@ impl Tool {
     pub fn command(&self) -> Command {
         // The arguments' own description would stand in place of the tool's.
         let command = (self.arguments)(Command::new(self.name)).about(self.about).long_about(None);
+        match (self.style, self.script) {
+            (Style::Kafka, _) => {}
+            (_, "") => return command,
+            (_, script) => return command.about(format!("{} ({script})", self.about)),
+        }
         // Values such as -1 are values; a tool told nothing says what it could be told.
         let command = command.mut_args(|argument| {
             let needs_value = argument.get_action().takes_values()
@@ -115,14 +129,23 @@ impl Tool {
             Err(ToolError::Output(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
                 writeln!(streams.err, "Unable to write to standard out: {error}")
             }
-            Err(ToolError::Told | ToolError::Interrupted | ToolError::Output(_)) => streams.out.flush(),
+            Err(ToolError::Told | ToolError::Exit(_) | ToolError::Interrupted | ToolError::Output(_)) => {
+                streams.out.flush()
+            }
         };
         match done {
             Err(ToolError::Interrupted) => stop_signal().map_or(1, Signal::exit_code),
             // Whoever read the text has had enough of it: no failure, as in Kafka's tools.
             Err(ToolError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
+            Err(ToolError::Exit(code)) => code,
+            Err(ToolError::Usage(_) | ToolError::Failed(_)) => self.failure_code(),
             done => u8::from(done.is_err() || told.is_err()),
         }
+    }
+
+    /// The exit code of a wrong command line, or of a failure to run.
+    fn failure_code(&self) -> u8 {
+        if self.style == Style::Check { 2 } else { 1 }
     }
 }
 

@@ -21,7 +21,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Adds the flags to a command that is declared below this module.
+    /// Adds the flags to a command whose own arguments lack them.
     pub fn add_to(command: Command) -> Command {
         command.args(Self::augment_args(Command::new("output")).get_arguments().cloned())
     }
@@ -43,6 +43,9 @@ pub struct Streams<'a> {
 }
 
 impl<'a> Streams<'a> {
+    /// The buffer in front of standard output.
+    pub(super) const BUFFER_BYTES: usize = 64 << 10;
+
     /// Standard output and standard error.
     pub fn new(out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
         Self { out, err, reserved: None }

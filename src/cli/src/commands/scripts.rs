@@ -2,7 +2,7 @@
 //! from this table (`corelog scripts`), and the binary acts as a script when it is started under the script's name.
 
 use super::print::{json, text};
-use super::{Output, Streams, TOOLS, Tool, ToolError};
+use super::{Output, Streams, Style, TOOLS, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 use std::ffi::OsString;
@@ -12,6 +12,7 @@ pub const TOOL: Tool = Tool {
     name: "scripts",
     script: "",
     about: "Lists Kafka's scripts, each with its corelog subcommand or what to use instead",
+    style: Style::Kafka,
     arguments: |command| Output::augment_args(command),
     run: |matches, streams| list(&Output::from_arg_matches(matches)?, streams),
 };
@@ -45,8 +46,6 @@ const NO_ZOOKEEPER: &str = "Neither Kafka 4 nor corelog uses ZooKeeper. Leave th
 
 /// The scripts that are not in [`TOOLS`].
 const OTHERS: &[(&str, Kind, &str)] = &[
-    ("kafka-storage.sh", Kind::Tool("storage"), "Formats and describes log directories"),
-    ("kafka-dump-log.sh", Kind::Tool("dump-log"), "Prints log segments, indexes and snapshots"),
     ("kafka-server-start.sh", Kind::Shell, "Starts a node"),
     ("kafka-server-stop.sh", Kind::Shell, "Stops the nodes of this machine"),
     ("connect-distributed.sh", Kind::Java, CONNECT),

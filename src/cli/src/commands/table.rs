@@ -1,9 +1,20 @@
-//! The list of tools.
+//! The list of all commands.
 
-use super::{Tool, groups, nodes, partitions, records, scripts, settings, testing};
+use super::{Tool, groups, local, nodes, partitions, records, scripts, settings, testing};
 
-/// All tools, in the order of `corelog --help`.
+/// All commands, in the order of `corelog --help`.
 pub const TOOLS: &[Tool] = &[
+    local::storage::TOOL,
+    local::dump_log::TOOL,
+    local::verify::TOOL,
+    local::takeover::TOOL,
+    local::doctor::TOOL,
+    local::restart::RESTART,
+    local::size::TOOL,
+    local::restart::STATUS,
+    local::backup::BACKUP,
+    local::backup::RESTORE,
+    local::shell_files::TOOL,
     partitions::topics::TOOL,
     settings::configs::TOOL,
     groups::consumer_groups::TOOL,

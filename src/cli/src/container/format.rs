@@ -1,8 +1,7 @@
 //! Formatting at a container's start. `CLUSTER_ID` alone never formats: it is still set after a volume was lost.
 
 use super::{ENVIRONMENT, variable};
-use crate::arguments::{FormatArguments, StorageCommand};
-use crate::storage;
+use crate::storage::{self, FormatArguments, StorageCommand};
 use clap::{Args, Command, FromArgMatches};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};

@@ -1,9 +1,13 @@
 //! `corelog storage ...`: the commands of kafka-storage.sh.
 
+mod arguments;
 #[cfg(test)]
 mod tests;
 
-use crate::arguments::{FormatArguments, StorageCommand};
+pub use arguments::{
+    FeatureDependenciesArguments, FormatArguments, StorageArguments, StorageCommand, VersionMappingArguments,
+};
+
 use corelog_base::{Now, TimestampMs, Uuid};
 use corelog_config::{Config, ConfigError, Role};
 use corelog_log_dirs::features::Features;

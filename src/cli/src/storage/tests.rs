@@ -1,6 +1,5 @@
 use super::*;
-use crate::arguments::{Arguments, Command};
-use clap::Parser;
+use crate::arguments::parse;
 use corelog_config::Given;
 use corelog_config::meta_properties::MetaProperties;
 use corelog_config::{ConfigError, Outside};
@@ -33,10 +32,8 @@ impl Scene {
 
     /// Runs `corelog storage ARGS -c server.properties`.
     fn run(&self, arguments: &str) -> Result<String, String> {
-        let line = format!("corelog storage {arguments} -c server.properties");
-        let Some(Command::Storage(command)) = Arguments::parse_from(line.split_whitespace()).command else {
-            panic!("{line}");
-        };
+        let line = format!("{arguments} -c server.properties");
+        let StorageArguments { command } = parse(line.split_whitespace());
         let done = run(&command, &|_| self.load(), TimestampMs(1_700_000_000_000));
         if done.success { Ok(done.text) } else { Err(done.text) }
     }
@@ -164,8 +161,8 @@ fn info_tells_directories_metadata_and_problems_as_kafka_does() {
 #[test]
 fn random_uuids_differ_and_are_22_characters() {
     let scene = Scene::new("");
-    let line = "corelog storage random-uuid";
-    let Some(Command::Storage(command)) = Arguments::parse_from(line.split_whitespace()).command else { panic!() };
+    let line = "random-uuid";
+    let StorageArguments { command } = parse(line.split_whitespace());
     let draw = || run(&command, &|_| scene.load(), TimestampMs(0)).text;
     let (one, two) = (draw(), draw());
     assert!(one.len() == 22 && one != two && Uuid::parse(&one).is_some(), "{one} {two}");

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::arguments::tool::TakeoverArguments;
+use clap::Args;
 use corelog_base::TimestampMs;
 use corelog_config::value::is_true;
 use corelog_config::{Config, ConfigError};
@@ -14,7 +14,28 @@ use corelog_log_dirs::takeover::zookeeper;
 use corelog_log_dirs::takeover::{look, security};
 use corelog_log_dirs::tiered;
 use corelog_ring::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// What `takeover` takes.
+#[derive(Debug, Args)]
+pub struct TakeoverArguments {
+    /// The log directories; defaults to those in the properties file
+    #[arg(value_name = "DIR")]
+    pub dirs: Vec<PathBuf>,
+    /// Only report the planned changes and what blocks them; change nothing
+    #[arg(long)]
+    pub check: bool,
+    /// The node's properties file
+    #[arg(long, short, value_name = "server.properties")]
+    pub config: Option<PathBuf>,
+    /// Topic configurations of a ZooKeeper-era node: the output of kafka-topics.sh --describe, or lines of: topic
+    /// key=value
+    #[arg(long, value_name = "FILE", conflicts_with = "no_topic_configs")]
+    pub topic_configs: Option<PathBuf>,
+    /// Confirm that no topic of the ZooKeeper-era node has configuration overrides
+    #[arg(long)]
+    pub no_topic_configs: bool,
+}
 
 /// What the command prints and whether nothing stands against it.
 #[derive(Clone, Debug, PartialEq, Eq)]

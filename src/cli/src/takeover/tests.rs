@@ -1,7 +1,7 @@
 //! Checks and conversions on small directories; whole nodes are in `tests/scenarios/test_take_over.py`.
 
 use super::*;
-use crate::arguments::tool::TakeoverArguments;
+use crate::arguments::parse;
 use corelog_base::{TimestampMs, Uuid};
 use corelog_config::{Config, ConfigError, Given, Outside};
 use corelog_log_dirs::features::Release;
@@ -25,12 +25,7 @@ fn load(dir: &Path, more: &[(&str, &str)]) -> Result<Config, ConfigError> {
 }
 
 fn arguments(line: &[&str]) -> TakeoverArguments {
-    use clap::Parser;
-    let read = crate::arguments::Arguments::try_parse_from(["corelog", "takeover"].iter().chain(line)).unwrap();
-    match read.command {
-        Some(crate::arguments::Command::Takeover(arguments)) => arguments,
-        _ => panic!("{line:?}"),
-    }
+    parse(line.iter().copied())
 }
 
 fn takeover(dir: &Path, more: &[(&str, &str)], line: &[&str]) -> Result<Takeover, String> {

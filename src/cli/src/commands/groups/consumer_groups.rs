@@ -10,7 +10,7 @@ use crate::client::Cluster;
 use crate::client::groups::Listing;
 use crate::commands::connect::refuse_if;
 use crate::commands::print::json;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::pattern::re2::{Alphabet, Re2};
 use corelog_protocol::json::Json;
@@ -19,6 +19,7 @@ pub const TOOL: Tool = Tool {
     name: "consumer-groups",
     script: "kafka-consumer-groups.sh",
     about: "Lists, describes and deletes consumer groups, and resets their offsets",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

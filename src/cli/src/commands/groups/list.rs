@@ -2,7 +2,7 @@
 
 use crate::client::groups::Listing;
 use crate::commands::print::json;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 
@@ -10,6 +10,7 @@ pub const TOOL: Tool = Tool {
     name: "groups",
     script: "kafka-groups.sh",
     about: "Lists groups of all types",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

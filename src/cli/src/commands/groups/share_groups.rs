@@ -6,7 +6,7 @@ use super::kind::{Failure, Kind};
 use super::{delete, reset};
 use crate::client::Cluster;
 use crate::commands::print::{array, int, joined, json, number, numbers, of_partition, separated, string};
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::share_group_describe_response::Member;
@@ -16,6 +16,7 @@ pub const TOOL: Tool = Tool {
     name: "share-groups",
     script: "kafka-share-groups.sh",
     about: "Lists, describes and deletes share groups, and resets their start offsets",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

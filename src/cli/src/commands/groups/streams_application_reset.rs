@@ -8,7 +8,7 @@ use crate::client::topics::Topic;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::{refuse_if, required};
 use crate::commands::print::{array, bracketed, int, json, of_partition, string};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::json::Json;
@@ -19,6 +19,7 @@ pub const TOOL: Tool = Tool {
     name: "streams-application-reset",
     script: "kafka-streams-application-reset.sh",
     about: "Rewinds a stopped Kafka Streams application and deletes its internal topics",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command).after_help(ADVICE),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -8,7 +8,7 @@ use crate::client::Cluster;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::commands::connect::refuse_if;
 use crate::commands::print::{array, int, joined, json, number, numbers, of_partition, separated, string};
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, Member, TaskIds};
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "streams-groups",
     script: "kafka-streams-groups.sh",
     about: "Lists, describes and deletes streams groups, and resets their offsets",
+    style: Style::Kafka,
     arguments: |command| {
         Arguments::augment_args(command)
             .mut_arg("topic", |flag| flag.long("input-topic"))

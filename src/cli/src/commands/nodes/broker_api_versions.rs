@@ -3,7 +3,7 @@
 use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::commands::print::json;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::ApiKey;
 use corelog_protocol::json::Json;
@@ -14,6 +14,7 @@ pub const TOOL: Tool = Tool {
     name: "broker-api-versions",
     script: "kafka-broker-api-versions.sh",
     about: "Lists the API versions that each broker supports",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -3,7 +3,7 @@
 use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::commands::print::{json, text};
-use crate::commands::{ConnectAnyNode, Streams, Tool, ToolError};
+use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{Args, Command, FromArgMatches, Subcommand};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::UnregisterBrokerRequest;
@@ -13,6 +13,7 @@ pub const TOOL: Tool = Tool {
     name: "cluster",
     script: "kafka-cluster.sh",
     about: "Prints the cluster id, lists endpoints and unregisters brokers",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command).mut_subcommands(with_short_flags),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -1,11 +1,11 @@
 //! `corelog features` (`org.apache.kafka.tools.FeatureCommand`).
 
 use super::storage;
-use crate::arguments::{FeatureDependenciesArguments, VersionMappingArguments};
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::{json, number};
-use crate::commands::{ConnectAnyNode, Streams, Tool, ToolError};
+use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
+use crate::storage::{FeatureDependenciesArguments, VersionMappingArguments};
 use clap::{Args, FromArgMatches, Subcommand};
 use corelog_log_dirs::feature_levels;
 use corelog_log_dirs::features::Release;
@@ -19,6 +19,7 @@ pub const TOOL: Tool = Tool {
     name: "features",
     script: "kafka-features.sh",
     about: "Describes the cluster's features, and changes their levels",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -4,7 +4,7 @@ use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::commands::connect::without_broker_list_alias;
 use crate::commands::print::{joined, json};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::DescribeLogDirsRequest;
@@ -15,6 +15,7 @@ pub const TOOL: Tool = Tool {
     name: "log-dirs",
     script: "kafka-log-dirs.sh",
     about: "Lists the partitions in each log directory with their sizes, as JSON",
+    style: Style::Kafka,
     arguments: |command| without_broker_list_alias(Arguments::augment_args(command)),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ mod voters;
 use crate::client::cluster::At;
 use crate::client::{ClientError, Endpoint};
 use crate::commands::print::{json, separated, table};
-use crate::commands::{ConnectAnyNode, Streams, Tool, ToolError};
+use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches, Subcommand};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::describe_quorum_request as ask;
@@ -16,6 +16,7 @@ pub const TOOL: Tool = Tool {
     name: "metadata-quorum",
     script: "kafka-metadata-quorum.sh",
     about: "Describes the metadata quorum, and adds and removes controllers",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ mod shell;
 mod tree;
 
 use crate::commands::connect::required;
-use crate::commands::{Output, Streams, Tool, ToolError};
+use crate::commands::{Output, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::loader::Loader;
@@ -21,6 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "metadata-shell",
     script: "kafka-metadata-shell.sh",
     about: "Browses a metadata snapshot or log like a file system",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -1,7 +1,7 @@
 //! `--output json` for the describing commands of `corelog storage`, two of which `corelog features` has too.
 
-use crate::arguments::StorageCommand;
 use crate::commands::print::{array, int, number, string, text};
+use crate::storage::StorageCommand;
 use corelog_config::{Config, ConfigError};
 use corelog_log_dirs::features::Release;
 use corelog_log_dirs::{MetadataInfo, feature_levels, inspect, random_uuid};

@@ -3,7 +3,7 @@
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::json;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition, file_text};
 use corelog_protocol::json::Json;
@@ -21,6 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "delete-records",
     script: "kafka-delete-records.sh",
     about: "Deletes the records of partitions before an offset",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -3,7 +3,7 @@
 use crate::client::offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP};
 use crate::commands::pattern::Pattern;
 use crate::commands::print::{json, number};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 use corelog_protocol::json::Json;
@@ -14,6 +14,7 @@ pub const TOOL: Tool = Tool {
     name: "get-offsets",
     script: "kafka-get-offsets.sh",
     about: "Prints the latest or earliest offsets of partitions, or those at a time",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -3,7 +3,7 @@
 use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::commands::print::{json, separated};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition, file_text};
 use corelog_protocol::json::Json;
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "leader-election",
     script: "kafka-leader-election.sh",
     about: "Starts preferred or unclean leader elections",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

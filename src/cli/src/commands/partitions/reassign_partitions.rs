@@ -11,7 +11,7 @@ mod verify;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::without_broker_list_alias;
 use crate::commands::print::{joined, json, numbers};
-use crate::commands::{ConnectAnyNode, Streams, Tool, ToolError};
+use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 use corelog_protocol::json::Json;
@@ -23,6 +23,7 @@ pub const TOOL: Tool = Tool {
     name: "reassign-partitions",
     script: "kafka-reassign-partitions.sh",
     about: "Moves replicas of partitions to other brokers and log directories",
+    style: Style::Kafka,
     arguments: |command| without_broker_list_alias(Arguments::augment_args(command)),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

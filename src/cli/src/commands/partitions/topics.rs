@@ -7,7 +7,7 @@ use crate::client::topics::Topic;
 use crate::client::{ClientError, Cluster};
 use crate::commands::pattern::Pattern;
 use crate::commands::print::json;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
 
@@ -15,6 +15,7 @@ pub const TOOL: Tool = Tool {
     name: "topics",
     script: "kafka-topics.sh",
     about: "Creates, lists, describes, alters and deletes topics",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ mod hanging;
 use crate::client::cluster::{At, Coordinates};
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::{json, table};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches, Subcommand};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::json::Json;
@@ -22,6 +22,7 @@ pub const TOOL: Tool = Tool {
     name: "transactions",
     script: "kafka-transactions.sh",
     about: "Lists and describes transactions and producers, finds hanging transactions and aborts them",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ use super::formatter::Formatter;
 use super::reading::{Reading, Wanted};
 use crate::commands::connect::{Properties, refuse_if};
 use crate::commands::pattern::Pattern;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 
@@ -13,6 +13,7 @@ pub const TOOL: Tool = Tool {
     name: "console-consumer",
     script: "kafka-console-consumer.sh",
     about: "Prints the records of topics",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

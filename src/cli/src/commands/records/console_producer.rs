@@ -5,7 +5,7 @@ mod lines;
 use crate::client::producer::{Failure, Producer, ProducerConfig};
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::{key_values, load};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_ring::clock;
 use corelog_ring::plain::{Input, stop_signal};
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "console-producer",
     script: "kafka-console-producer.sh",
     about: "Writes lines of standard input to a topic",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

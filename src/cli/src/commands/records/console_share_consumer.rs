@@ -6,7 +6,7 @@ use super::settings::Settings;
 use crate::client::ClientError;
 use crate::client::share_consumer::{AcknowledgeType, ShareConsumer};
 use crate::commands::connect::required;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_ring::clock;
 use corelog_ring::plain::{Output, stopped};
@@ -17,6 +17,7 @@ pub const TOOL: Tool = Tool {
     name: "console-share-consumer",
     script: "kafka-console-share-consumer.sh",
     about: "Prints the records of a topic as a member of a share group",
+    style: Style::Kafka,
     arguments: |command| {
         Arguments::augment_args(command)
             .mut_arg("consumer_config", |flag| flag.long("consumer-config"))

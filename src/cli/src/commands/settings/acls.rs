@@ -6,7 +6,7 @@ use crate::client::acls::{ANY, Acls, Entry, MATCH, Resource};
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::principals;
 use crate::commands::print::{json, separated, text};
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use arguments::Arguments;
 use clap::{Args, FromArgMatches};
 use corelog_protocol::json::Json;
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "acls",
     script: "kafka-acls.sh",
     about: "Lists, adds and removes ACLs",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

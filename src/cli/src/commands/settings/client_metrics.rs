@@ -6,7 +6,7 @@ use crate::client::configs::Change;
 use crate::client::configs::ResourceType::ClientMetrics;
 use crate::commands::connect::{count_given, refuse_if};
 use crate::commands::print::{array, json, string};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_log_dirs::random_uuid;
 use corelog_protocol::json::Json;
@@ -15,6 +15,7 @@ pub const TOOL: Tool = Tool {
     name: "client-metrics",
     script: "kafka-client-metrics.sh",
     about: "Lists, describes, alters and deletes subscriptions to client metrics",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

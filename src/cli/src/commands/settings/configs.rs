@@ -9,7 +9,7 @@ pub use resources::item as resource_json;
 use crate::client::configs::Change;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::load;
-use crate::commands::{ConnectAnyNode, Streams, Tool, ToolError};
+use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{ArgAction, ArgMatches, Args, FromArgMatches};
 use entities::Entities;
 use std::path::PathBuf;
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "configs",
     script: "kafka-configs.sh",
     about: "Describes and alters configurations of topics, brokers, groups, clients and users",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, matches, streams),
 };
@@ -129,7 +130,7 @@ fn run(arguments: &Arguments, matches: &ArgMatches, streams: &mut Streams<'_>) -
         let cluster = arguments.connect.cluster("adminclient-1").map_err(|error| match error {
             ToolError::Usage(why) | ToolError::Failed(why) => Failure::Argument(why),
             ToolError::Output(error) => Failure::Output(error),
-            ToolError::Told | ToolError::Interrupted => Failure::Argument(String::new()),
+            ToolError::Told | ToolError::Exit(_) | ToolError::Interrupted => Failure::Argument(String::new()),
         })?;
         let mut call = Call { arguments, entities: &entities, cluster };
         match arguments.alter {
@@ -143,7 +144,7 @@ fn run(arguments: &Arguments, matches: &ArgMatches, streams: &mut Streams<'_>) -
         Err(Failure::Argument(why)) => Err(ToolError::Failed(why)),
         Err(Failure::Cluster(ClientError::Unsupported(why))) => Err(ToolError::Failed(why)),
         Err(Failure::Cluster(error)) => {
-            let words = crate::commands::command_line().unwrap_or_default();
+            let words = crate::commands::scripts::command_line().unwrap_or_default();
             let line: Vec<_> = words.iter().skip(2).map(|word| word.to_string_lossy()).collect();
             Err(ToolError::Failed(format!(
                 "Error while executing config command with args '{}'\n\

@@ -4,7 +4,7 @@ use crate::client::cluster::At;
 use crate::client::{Ask, ClientError, Cluster};
 use crate::commands::connect::principals;
 use crate::commands::print::{json, separated};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ pub const TOOL: Tool = Tool {
     name: "delegation-tokens",
     script: "kafka-delegation-tokens.sh",
     about: "Creates, renews, expires and describes delegation tokens",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -7,7 +7,7 @@ use crate::commands::pattern::Pattern;
 use crate::commands::print::{int, json};
 use crate::commands::records::reading::{Reading, Wanted};
 use crate::commands::records::settings::Settings;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::Now;
 use corelog_log_dirs::random_uuid;
@@ -19,6 +19,7 @@ pub const TOOL: Tool = Tool {
     name: "consumer-perf-test",
     script: "kafka-consumer-perf-test.sh",
     about: "Measures the throughput of a consumer",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

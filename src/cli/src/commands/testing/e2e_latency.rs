@@ -11,7 +11,7 @@ use crate::commands::connect::{Properties, refuse_if, required, set};
 use crate::commands::print::{int, json};
 use crate::commands::records::console_producer::producer;
 use crate::commands::records::settings::Settings;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches, value_parser};
 use corelog_base::ErrorCode;
 use corelog_protocol::json::Json;
@@ -23,6 +23,7 @@ pub const TOOL: Tool = Tool {
     name: "e2e-latency",
     script: "kafka-e2e-latency.sh",
     about: "Measures the time from producing a record to consuming it",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -7,7 +7,7 @@ use crate::client::producer::{NewRecord, Receipt};
 use crate::commands::connect::{Properties, key_values, print_deprecation, refuse_if, required};
 use crate::commands::print::{int, json};
 use crate::commands::records::settings::Settings;
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches, value_parser};
 use corelog_base::Instant;
 use corelog_log_dirs::random_uuid;
@@ -22,6 +22,7 @@ pub const TOOL: Tool = Tool {
     name: "producer-perf-test",
     script: "kafka-producer-perf-test.sh",
     about: "Measures the throughput and latency of a producer",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

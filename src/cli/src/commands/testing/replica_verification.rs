@@ -6,7 +6,7 @@ use crate::client::offsets::LATEST;
 use crate::client::{ClientError, Cluster};
 use crate::commands::pattern::Pattern;
 use crate::commands::print::{array, int, json, of_partition, string};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::Records;
@@ -25,6 +25,7 @@ pub const TOOL: Tool = Tool {
     name: "replica-verification",
     script: "kafka-replica-verification.sh",
     about: "Compares the batch checksums of all replicas, and reports how far behind the slowest is",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -7,7 +7,7 @@ use crate::client::share_consumer::{AcknowledgeType, ShareConsumer};
 use crate::commands::connect::{required, set};
 use crate::commands::print::{array, json};
 use crate::commands::records::settings::Settings;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches, value_parser};
 use corelog_base::Now;
 use corelog_protocol::json::Json;
@@ -21,6 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "share-consumer-perf-test",
     script: "kafka-share-consumer-perf-test.sh",
     about: "Measures the throughput of share consumers",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ use crate::commands::connect::{required, set};
 use crate::commands::print::{array, int, number, of_partition};
 use crate::commands::records::reading::{Reading, Wanted};
 use crate::commands::records::settings::Settings;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 use corelog_ring::plain::stopped;
@@ -16,6 +16,7 @@ pub const TOOL: Tool = Tool {
     name: "verifiable-consumer",
     script: "kafka-verifiable-consumer.sh",
     about: "Consumes in a group and prints rebalances, records and commits as JSON events",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -7,7 +7,7 @@ use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::commands::connect::required;
 use crate::commands::print::{int, string, text};
-use crate::commands::{Connect, Streams, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TimestampMs;
 use corelog_protocol::json::Json;
@@ -21,6 +21,7 @@ pub const TOOL: Tool = Tool {
     name: "verifiable-producer",
     script: "kafka-verifiable-producer.sh",
     about: "Produces increasing numbers and prints a JSON event for each result",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -6,7 +6,7 @@ use crate::client::share_consumer::{AcknowledgeType, ShareConsumer};
 use crate::commands::connect::required;
 use crate::commands::print::{array, int, of_partition, string};
 use crate::commands::records::settings::Settings;
-use crate::commands::{Streams, Tool, ToolError};
+use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 use corelog_protocol::json::Json;
@@ -18,6 +18,7 @@ pub const TOOL: Tool = Tool {
     name: "verifiable-share-consumer",
     script: "kafka-verifiable-share-consumer.sh",
     about: "Consumes in a share group and prints records and acknowledgements as JSON events",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -5,7 +5,7 @@ mod report;
 mod screen;
 mod source;
 
-use super::{Output, Streams, Tool, ToolError, connect, print};
+use super::{Output, Streams, Style, Tool, ToolError, connect, print};
 use clap::{Args, FromArgMatches};
 use corelog_ring::process::Signals;
 use corelog_ring::terminal::Terminal;
@@ -20,6 +20,7 @@ pub const TOOL: Tool = Tool {
     name: "top",
     script: "",
     about: "Shows the rates of topics, slow requests and the lag of groups, live",
+    style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };

@@ -1,5 +1,6 @@
 //! `corelog dump-log`: what is in segments, indexes, snapshots (`org.apache.kafka.tools.DumpLogSegments` of 4.3).
 
+mod arguments;
 mod decoder;
 mod index;
 mod lines;
@@ -9,10 +10,10 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use arguments::{DumpArguments, STRING_DECODER};
 pub use decoder::Decoder;
 
 use super::FileError;
-use crate::arguments::tool::{DumpArguments, STRING_DECODER};
 use corelog_log::files::FileKind;
 use lines::Lines;
 use std::collections::BTreeMap;

@@ -1,15 +1,13 @@
 //! What Apache Kafka 4.3.1 wrote, printed as its own tool printed it (`testdata/*.txt`).
 
 use super::*;
-use crate::arguments::{Arguments, Command};
-use clap::Parser;
+use crate::arguments::parse;
 
 const LOG: &str = "00000000000000000000";
 
 /// Runs the command line in `testdata`'s words: the files' paths are made to begin there.
 fn run(words: &[&str]) -> (String, String, Result<(), DumpError>) {
-    let arguments = Arguments::try_parse_from(["corelog", "dump-log"].iter().chain(words)).unwrap();
-    let Some(Command::DumpLog(arguments)) = arguments.command else { panic!("{words:?}") };
+    let arguments = parse(words.iter().copied());
     let mut request = DumpRequest::of(&arguments).unwrap();
     let root = format!("{}/src/tools/dump/testdata", env!("CARGO_MANIFEST_DIR"));
     request.files.iter_mut().for_each(|file| *file = Path::new(&root).join(&file));
@@ -60,9 +58,7 @@ fn unknown_files_are_passed_over_and_absent_ones_end_it() {
 
 #[test]
 fn a_class_that_needs_a_jvm_is_refused() {
-    let arguments =
-        Arguments::try_parse_from(["corelog", "dump-log", "a.log", "--value-decoder-class", "x.Y"]).unwrap();
-    let Some(Command::DumpLog(arguments)) = arguments.command else { panic!() };
+    let arguments = parse(["a.log", "--value-decoder-class", "x.Y"]);
     assert!(DumpRequest::of(&arguments).unwrap_err().contains("x.Y"));
 }
 

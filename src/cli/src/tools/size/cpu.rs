@@ -1,6 +1,6 @@
 //! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/PERFORMANCE.md.
 
-use crate::arguments::size::{ProducerCodec, SizeArguments};
+use super::arguments::{ProducerCodec, SizeArguments};
 
 const KIB: f64 = 1024.0;
 const MIB: f64 = KIB * KIB;

@@ -1,12 +1,13 @@
 //! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/operate/SIZING.md).
 
+mod arguments;
 mod cpu;
 mod plan;
 mod report;
 #[cfg(test)]
 mod tests;
 
-use crate::arguments::size::SizeArguments;
+pub use arguments::SizeArguments;
 
 /// The report as text or JSON. Fails if no cluster can carry the workload.
 pub fn run(arguments: &SizeArguments) -> Result<String, String> {

@@ -1,7 +1,7 @@
 //! The calculation. Sizes are bytes, rates are per second, and counts are whole numbers kept as `f64`.
 
+use super::arguments::SizeArguments;
 use super::cpu;
-use crate::arguments::size::SizeArguments;
 
 /// The share of disk throughput, network and CPU to plan with. The rest is for catching up and for low latency.
 pub const UTILIZATION: f64 = 0.6;

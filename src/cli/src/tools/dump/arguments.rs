@@ -1,4 +1,4 @@
-//! The command line of the tools that look into a stopped node's files.
+//! The command line of `corelog dump-log`.
 
 use clap::Args;
 use std::path::PathBuf;
@@ -57,53 +57,4 @@ pub struct DumpArguments {
     /// Decode records of __share_group_state
     #[arg(long)]
     pub share_group_state_decoder: bool,
-}
-
-/// What `verify` takes.
-#[derive(Debug, Args)]
-pub struct VerifyArguments {
-    /// A log directory or a partition directory
-    #[arg(value_name = "DIR", required = true)]
-    pub dirs: Vec<PathBuf>,
-    /// Check even if a broker is using the directory; files being written may be reported as corrupt
-    #[arg(long)]
-    pub running: bool,
-}
-
-/// What `doctor` takes.
-#[derive(Debug, Args)]
-pub struct DoctorArguments {
-    /// The node's properties file, to check its log directories and socket settings
-    #[arg(long, short, value_name = "server.properties")]
-    pub config: Option<PathBuf>,
-    /// Print one JSON object instead of text
-    #[arg(long)]
-    pub json: bool,
-    /// Also measure disk and loopback speed; takes a few seconds and writes 256 MB to each log directory
-    #[arg(long)]
-    pub self_test: bool,
-    /// The format of the report
-    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
-    pub output: String,
-}
-
-/// What `takeover` takes.
-#[derive(Debug, Args)]
-pub struct TakeoverArguments {
-    /// The log directories; defaults to those in the properties file
-    #[arg(value_name = "DIR")]
-    pub dirs: Vec<PathBuf>,
-    /// Only report the planned changes and what blocks them; change nothing
-    #[arg(long)]
-    pub check: bool,
-    /// The node's properties file
-    #[arg(long, short, value_name = "server.properties")]
-    pub config: Option<PathBuf>,
-    /// Topic configurations of a ZooKeeper-era node: the output of kafka-topics.sh --describe, or lines of: topic
-    /// key=value
-    #[arg(long, value_name = "FILE", conflicts_with = "no_topic_configs")]
-    pub topic_configs: Option<PathBuf>,
-    /// Confirm that no topic of the ZooKeeper-era node has configuration overrides
-    #[arg(long)]
-    pub no_topic_configs: bool,
 }

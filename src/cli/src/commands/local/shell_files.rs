@@ -1,15 +1,36 @@
 //! Man pages and shell completions, generated from the command line's definition.
 
-use super::scripts;
-use clap::Command;
+use crate::commands::scripts::scripts;
+use crate::commands::{Style, Tool, ToolError, program};
+use clap::{Args, Command, FromArgMatches};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use corelog_ring::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+pub const TOOL: Tool = Tool {
+    name: "shell-files",
+    script: "",
+    about: "Writes man pages, and completions for bash, zsh and fish",
+    style: Style::Plain,
+    arguments: ShellFilesArguments::augment_args,
+    run: |matches, _| run(&ShellFilesArguments::from_arg_matches(matches)?.dir),
+};
+
+#[derive(Args)]
+struct ShellFilesArguments {
+    /// A share directory, such as ~/.local/share
+    dir: PathBuf,
+}
+
+fn run(dir: &Path) -> Result<(), ToolError> {
+    write_shell_files(program::command(), dir)
+        .map_err(|error| ToolError::Failed(format!("Cannot write to {}: {error}", dir.display())))
+}
 
 /// Writes man pages and completions for `program`, and for the scripts that it stands for, below a `share` directory.
-pub fn write_shell_files(program: Command, share: &Path) -> io::Result<()> {
+fn write_shell_files(program: Command, share: &Path) -> io::Result<()> {
     let write = |dir: &str, name: &str, content: &[u8]| {
         fs::create_dir_all(&share.join(dir))?;
         fs::write_replacing(&share.join(dir).join(name), content)

@@ -1,0 +1,47 @@
+//! `corelog backup` and `corelog restore`.
+
+use super::{config_of, print_outcome};
+use crate::arguments::NodeArguments;
+use crate::backup::{self, RestoreArguments};
+use crate::commands::{Streams, Style, Tool, ToolError};
+use clap::{Args, FromArgMatches};
+use std::path::PathBuf;
+
+pub const BACKUP: Tool = Tool {
+    name: "backup",
+    script: "",
+    about: "Copies a running or stopped node as of one instant; check the copy with verify",
+    style: Style::Plain,
+    arguments: BackupArguments::augment_args,
+    run: |matches, streams| create(&BackupArguments::from_arg_matches(matches)?, streams),
+};
+
+pub const RESTORE: Tool = Tool {
+    name: "restore",
+    script: "",
+    about: "Restores a backup into empty log directories",
+    style: Style::Plain,
+    arguments: RestoreArguments::augment_args,
+    run: |matches, streams| restore(&RestoreArguments::from_arg_matches(matches)?, streams),
+};
+
+/// What `backup` takes.
+#[derive(Debug, Args)]
+pub struct BackupArguments {
+    /// Where to write the backup: a new or empty directory
+    pub dir: PathBuf,
+    /// The node to back up.
+    #[command(flatten)]
+    pub node: NodeArguments,
+    /// Copy closed segments where the file system has no reflinks, instead of hard-linking them
+    #[arg(long)]
+    pub no_hard_links: bool,
+}
+
+fn create(given: &BackupArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    print_outcome(backup::create(&config_of(&given.node)?, &given.dir, !given.no_hard_links), streams)
+}
+
+fn restore(given: &RestoreArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    print_outcome(backup::restore(&config_of(&given.node)?, given, &mut streams.out), streams)
+}

@@ -1,0 +1,47 @@
+//! `corelog doctor`.
+
+use super::{failed, print_report};
+use crate::commands::member_doctor::examine_member;
+use crate::commands::node_doctor::examine_node;
+use crate::commands::{Streams, Style, Tool, ToolError};
+use crate::{config_file, doctor};
+use clap::{Args, FromArgMatches};
+use corelog_ring::fs;
+use std::path::PathBuf;
+
+pub const TOOL: Tool = Tool {
+    name: "doctor",
+    script: "",
+    about: "Checks this machine and its settings. Exit code: 0 all checks passed, 1 a setting deviates, 2 corelog \
+            cannot run here",
+    style: Style::Check,
+    arguments: DoctorArguments::augment_args,
+    run: |matches, streams| run(DoctorArguments::from_arg_matches(matches)?, streams),
+};
+
+/// What `doctor` takes.
+#[derive(Debug, Args)]
+pub struct DoctorArguments {
+    /// The node's properties file, to check its log directories and socket settings
+    #[arg(long, short, value_name = "server.properties")]
+    pub config: Option<PathBuf>,
+    /// Print one JSON object instead of text
+    #[arg(long)]
+    pub json: bool,
+    /// Also measure disk and loopback speed; takes a few seconds and writes 256 MB to each log directory
+    #[arg(long)]
+    pub self_test: bool,
+    /// The format of the report
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
+    pub output: String,
+}
+
+fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    let config = config_file::load(arguments.config, Vec::new()).map_err(failed)?;
+    let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
+    doctor::examine_metadata_disk(&mut report, &config);
+    examine_node(&mut report, &config);
+    examine_member(&mut report, &config);
+    let is_json = arguments.json || arguments.output == "json";
+    print_report(&if is_json { report.json() } else { report.text() }, report.exit_code(), streams)
+}

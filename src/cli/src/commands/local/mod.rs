@@ -1,0 +1,40 @@
+//! The commands that work on this machine, its files or its node, without a connection to a cluster.
+
+pub mod backup;
+pub mod doctor;
+pub mod dump_log;
+pub mod restart;
+pub mod shell_files;
+pub mod size;
+pub mod storage;
+pub mod takeover;
+pub mod verify;
+
+use super::{Streams, ToolError};
+use crate::arguments::NodeArguments;
+use crate::config_file;
+use corelog_config::Config;
+use std::io::ErrorKind;
+
+fn failed(why: impl ToString) -> ToolError {
+    ToolError::Failed(why.to_string())
+}
+
+fn config_of(node: &NodeArguments) -> Result<Config, ToolError> {
+    config_file::load(node.config.clone(), node.overrides.clone()).map_err(failed)
+}
+
+/// Prints a success to standard output, or fails with the error's text.
+fn print_outcome(outcome: Result<String, String>, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    Ok(writeln!(streams.document(), "{}", outcome.map_err(failed)?)?)
+}
+
+/// Prints a report. Its exit code holds even if the reader has closed the pipe.
+fn print_report(text: &str, exit_code: u8, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    let out = streams.document();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+        _ if exit_code == 0 => Ok(()),
+        _ => Err(ToolError::Exit(exit_code)),
+    }
+}

@@ -1,0 +1,29 @@
+//! Loads a node's configuration from its properties file or from a container's environment.
+
+use crate::container;
+use corelog_config::{Config, ConfigError, Given, Outside};
+use corelog_ring::fs;
+use std::path::{Path, PathBuf};
+
+/// Loads a properties file without overrides.
+pub fn read(file: &Path) -> Result<Config, ConfigError> {
+    load(Some(file.to_owned()), Vec::new())
+}
+
+/// Reads the properties file, what it refers to, and the overrides.
+pub fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<Config, ConfigError> {
+    let read = |path: PathBuf| match fs::read(&path) {
+        Ok(bytes) => Ok((path, bytes)),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    };
+    let hostname = || {
+        let bytes = fs::read(Path::new("/proc/sys/kernel/hostname")).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).trim().to_owned()
+    };
+    let outside =
+        Outside { read_file: &|path| fs::read(path), env: &|name| std::env::var(name).ok(), hostname: &hostname };
+    if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
+        return container::load(overrides, &outside);
+    }
+    Given { file: file.map(read).transpose()?, overrides }.config(&outside)
+}
