@@ -18,5 +18,5 @@ pub use {
     corelog_cluster::{controller, peer},
     corelog_config as config, corelog_coordinator as coordinator, corelog_log as log, corelog_log_dirs as storage,
     corelog_metadata as metadata, corelog_ring as ring, corelog_security as security,
-    corelog_server::{shard, telemetry},
+    corelog_server::{node, telemetry},
 };

@@ -38,7 +38,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("security", &["*", "quota", "audit", "transport"]),
     ("cluster", &["peer", "raft", "replication", "controller"]),
     ("coordinator", &["share_partition", "*"]),
-    ("server", &["partition", "telemetry", "shard", "router", "api", "network"]),
+    ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
     ("http", &["http_server", "admin"]),
     (
         "cli",
@@ -480,6 +480,11 @@ fn only_the_tools_ask_brokers_as_a_client() {
         };
         assert!(!used.contains(&"client") && !used.contains(&"commands"), "{}", source.path.display());
     }
+}
+
+#[test]
+fn shards_are_private_to_the_server() {
+    assert!(read("src/server/src/shard/mod.rs").contains("\npub(crate) struct Shard {"));
 }
 
 #[test]

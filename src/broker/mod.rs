@@ -1,36 +1,44 @@
-//! The composition root: the order of starting and stopping. Nothing imports it.
-//!
-//! Start: log dirs locked and read, addresses bound, cores up, metadata replayed, partitions
-//! opened, registered, then served. Stop: connections closed, coordinators resigned, logs flushed
-//! and closed, checkpoints, the metadata log, and only then the clean-shutdown file. `standalone` and `member`
-//! differ in where the metadata comes from; `startup` and `stop` hold the steps that they share.
+//! The composition root. It joins the server to the HTTP listener, and adds what belongs to the process: the log, the
+//! container's entry point, and the control socket.
 
 mod backup;
-mod banner;
-mod bind;
-mod controller;
-mod cores;
-mod initial_topics;
 pub mod logging;
-mod member;
-mod notify;
 pub mod restart;
-mod run;
-mod services;
-mod standalone;
-mod startup;
-mod stop;
 
-pub use run::{Handle, Running, Session, Stopped, run, start};
+use corelog_cli::container::{self, Formatted};
+use corelog_cli::doctor;
+use corelog_config::Config;
+use corelog_http::admin::Admin;
+use corelog_ring::fs;
+use corelog_server::node::{self, Failure, Hooks, Running, Session, Stopped};
 
-/// Why the broker could not start or had to end.
-#[derive(Debug)]
-pub struct Failure(pub String);
+/// A service that runs in the node's process is started here.
+const HOOKS: Hooks =
+    Hooks { start_services: Admin::start, describe_machine: || doctor::deviations(&|path| fs::read(path)) };
 
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
+/// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
+pub fn run(config: Config) -> Result<(), Failure> {
+    let session = restart::inherited_session();
+    let mut topics = Vec::new();
+    if container::is_entry_point(&config) {
+        topics = container::initial_topics().map_err(Failure)?;
+        if container::format_if_told(&config).map_err(Failure)? == Formatted::Exit {
+            return Ok(());
+        }
+    }
+    let running = start(config, session)?;
+    if !topics.is_empty() {
+        running.handle.create_topics_when_ready(topics);
+    }
+    restart::listen(&running.handle, running.ports(), session);
+    running.handle.notify_service_manager();
+    match running.wait()? {
+        Stopped::Exit => Ok(()),
+        Stopped::Restart(session) => restart::execute(session),
     }
 }
 
-impl std::error::Error for Failure {}
+/// Starts a node with all its services. See [`node::start`].
+pub fn start(config: Config, session: Option<Session>) -> Result<Running, Failure> {
+    node::start(config, session, HOOKS)
+}

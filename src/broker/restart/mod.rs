@@ -7,25 +7,22 @@ mod trial;
 
 pub use trial::try_start;
 
-use super::{Failure, Handle, Session};
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
 use corelog_cli::control::{READY, RESTART, RESTARTING, STATUS, STEP_TIMEOUT};
 use corelog_ring::process::{self, control, exec};
-use corelog_server::shard::{Ending, Shard};
+use corelog_server::node::{Failure, Handle, Session};
 use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc;
 
 /// Process id, incarnation id and broker epoch, separated by spaces.
 const SESSION_VARIABLE: &str = "CORELOG_SESSION";
 
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
 pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>) {
-    let (node, first_core) = (handle.clone(), handle.first_core.clone());
+    let (node, restarting) = (handle.clone(), handle.clone());
     let answer = move |request: &str| {
         ControlFlow::Continue(match request {
-            _ if !node.ready.load(Ordering::Acquire) => "the broker is still starting".into(),
+            _ if !node.is_ready() => "the broker is still starting".into(),
             STATUS => status(&node, session),
             _ if request.starts_with(STAGE) => super::backup::stage(&node, &request[STAGE.len()..]),
             RESTART => match prepare(&node, &ports) {
@@ -40,18 +37,18 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
     };
     let restart = move || {
         tracing::info!("restarting in place");
-        let _ = first_core.send(Box::new(|shard| shard.end(Ending::Restart)));
+        restarting.request_restart();
     };
-    if let Err(error) = control::serve(&handle.shared.config.metadata_log_dir, answer, restart) {
+    if let Err(error) = control::serve(&handle.shared().config.metadata_log_dir, answer, restart) {
         tracing::warn!(%error, "cannot open the control socket; `corelog restart` will not reach this broker");
     }
 }
 
 fn status(node: &Handle, session: Option<Session>) -> String {
-    let identity = &node.shared.identity;
+    let identity = &node.shared().identity;
     let registration = match session.filter(|session| session.incarnation_id == identity.incarnation_id) {
         Some(session) => format!(" and kept broker epoch {}", session.broker_epoch),
-        None if node.shared.config.is_member() => " and registered again".into(),
+        None if node.shared().config.is_member() => " and registered again".into(),
         None => String::new(),
     };
     format!("{READY}node {} runs corelog {}{registration}", identity.node_id, env!("CARGO_PKG_VERSION"))
@@ -59,31 +56,14 @@ fn status(node: &Handle, session: Option<Session>) -> String {
 
 /// Everything that can be done while clients are still served.
 fn prepare(node: &Handle, ports: &[u16]) -> Result<(), String> {
-    trial::run(&node.shared.config, ports)?;
+    trial::run(&node.shared().config, ports)?;
     // Leaves the stop little to flush.
-    for dir in node.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+    for dir in node.shared().log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
         // The kernel reports an error only once, so the stop would not see it.
         let flushed = dir.sync_file_system().inspect_err(|_| dir.leave_unclean());
         flushed.map_err(|error| format!("log dir {} cannot be flushed: {error}", dir.path().display()))?;
     }
-    let (sender, receiver) = mpsc::channel();
-    let _ = node.first_core.send(Box::new(move |shard| _ = sender.send(obstacle(shard))));
-    let obstacle = receiver.recv_timeout(STEP_TIMEOUT).unwrap_or(Some("the broker is stopping"));
-    obstacle.map_or(Ok(()), |why| Err(why.into()))
-}
-
-/// Why a restart now would leave partitions without a leader.
-fn obstacle(shard: &Shard) -> Option<&'static str> {
-    if shard.is_ending() {
-        return Some("the broker is stopping");
-    }
-    let (facts, member) = (shard.membership_facts()?, shard.shared.config.member.as_ref()?);
-    let has_session = facts.last_heartbeat.is_some_and(|at| shard.now().mono.since(at) < member.session_timeout);
-    if facts.fenced || facts.active_controller.is_none() || !has_session {
-        return Some("the broker is fenced or has no active controller, so it could not resume serving immediately");
-    }
-    (!shard.shared.log_dirs.are_all_online())
-        .then_some("a directory of log.dirs is offline: stop the broker and start it")
+    node.restart_obstacle(STEP_TIMEOUT).map_or(Ok(()), |why| Err(why.into()))
 }
 
 /// The session that this very process had before it executed the program again.

@@ -1,7 +1,5 @@
 //! Before a restart the new program checks, in a child process, whatever could refuse its start. It changes no log.
 
-use crate::broker::bind;
-use crate::broker::cores::Cores;
 use corelog_config::{Config, Role};
 use corelog_log_dirs as storage;
 use corelog_metadata::store;
@@ -9,6 +7,7 @@ use corelog_ring::process::quotas::Quotas;
 use corelog_ring::process::{cores, exec};
 use corelog_ring::{fs, probe};
 use corelog_security::audit;
+use corelog_server::node::{self, Cores};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -76,7 +75,7 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     let mut listeners = config.listeners.broker.clone();
     listeners.extend(config.of_combined_controller()?.into_iter().flat_map(|it| it.listeners.controller));
     listeners.iter_mut().filter(|listener| had("ports", listener.port.into())).for_each(|listener| listener.port = 0);
-    bind::bind(&listeners).map_err(|failure| failure.0)?;
+    node::try_bind(&listeners).map_err(|failure| failure.0)?;
     storage::takeover::check_restart(config)?;
     audit::open(config)?;
     Ok(PASSED.into())

@@ -322,7 +322,7 @@ impl Cluster {
 /// Correct nodes give a controller no reason for certain errors.
 fn check_responses(node: &Node, has_had_second_quorum: bool) {
     use ErrorCode::*;
-    for (api, code, _) in node.controller_shard().map(|shard| shard.stats.apis.errors()).unwrap_or_default() {
+    for (api, code, _) in node.controller_shard().map(|shard| shard.stats().apis.errors()).unwrap_or_default() {
         match (api, ErrorCode::from_wire(code)) {
             // A voter that has stored the other quorum's leader refuses its own until the next epoch.
             (ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch, InvalidRequest) if has_had_second_quorum => {}

@@ -19,10 +19,10 @@ pub async fn vary(cluster: Rc<Cluster>) {
         sim::set_cpu_costs(sim::CpuCosts { poll, backlog_max: BACKLOG_MAX, ..Default::default() });
         pause(200..3000).await;
         for shard in cluster.nodes.iter().filter(|node| node.machine.is_running()).filter_map(|it| it.broker_shard()) {
-            if shard.stats.connections_moved.get() > 0 {
+            if shard.stats().connections_moved.get() > 0 {
                 coverage::count("samples after connections changed their core");
             }
-            if shard.stats.partitions_moved.get() > 0 {
+            if shard.stats().partitions_moved.get() > 0 {
                 coverage::count("samples after partitions changed their core");
             }
         }

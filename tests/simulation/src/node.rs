@@ -6,17 +6,16 @@ use corelog::base::local::Event;
 use corelog::base::{BrokerId, Uuid};
 use corelog::config::Config;
 use corelog::metadata::{features, store};
+use corelog::node::{self, ShardProbe, WeakShardProbe};
 use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
 use corelog::ring::{clock, runtime};
-use corelog::shard::{Ending, Shard};
 use corelog::{broker, storage};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::rc::{Rc, Weak};
-use std::sync::atomic::Ordering;
+use std::rc::Rc;
 use std::time::Duration;
 
 pub const PORT: u16 = 9092;
@@ -28,7 +27,7 @@ const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 // Mail to a shard must be `Send`, so it cannot carry these.
 thread_local! {
     /// The first shard of each machine's broker (false) and its controller (true).
-    static SHARDS: RefCell<BTreeMap<(Machine, bool), Weak<Shard>>> = RefCell::default();
+    static SHARDS: RefCell<BTreeMap<(Machine, bool), WeakShardProbe>> = RefCell::default();
     static QUORUM_CHANGED: Rc<Event> = Rc::default();
 }
 
@@ -50,9 +49,9 @@ pub struct Node {
 
 #[derive(Default)]
 struct Process {
-    handle: RefCell<Option<broker::Handle>>,
+    handle: RefCell<Option<node::Handle>>,
     /// What a restart in place hands to the next process.
-    session: Cell<Option<broker::Session>>,
+    session: Cell<Option<node::Session>>,
     /// Why it exited, if that is allowed and it has to be started again.
     allowed_exit: Cell<Option<&'static str>>,
     /// It was sent a signal, or asked to restart in place.
@@ -132,15 +131,15 @@ impl Node {
         SHARDS.with_borrow_mut(|shards| shards.retain(|(owner, _), _| *owner != machine));
         machine.start(async move {
             let running = broker::start(config, session);
-            if let Ok(broker::Running { handle, .. }) = &running {
+            if let Ok(node::Running { handle, .. }) = &running {
                 process.attach(handle);
             }
             sim::cores_ended().await;
-            match running.and_then(broker::Running::wait) {
-                Ok(broker::Stopped::Exit) => {
+            match running.and_then(node::Running::wait) {
+                Ok(node::Stopped::Exit) => {
                     assert!(process.asked_to_stop.get() || !machine.is_running(), "node {id} exited by itself");
                 }
-                Ok(broker::Stopped::Restart(session)) => process.session.set(session),
+                Ok(node::Stopped::Restart(session)) => process.session.set(session),
                 Err(failure) if failure.0.contains("has registered with node.id") => {
                     process.allowed_exit.set(Some("exits after a delayed registration"));
                 }
@@ -175,12 +174,12 @@ impl Node {
         !self.machine.has_power() || later.as_ref().is_some_and(|later| !later.contains(&incarnation))
     }
 
-    pub fn broker_shard(&self) -> Option<Rc<Shard>> {
+    pub fn broker_shard(&self) -> Option<ShardProbe> {
         SHARDS.with_borrow(|shards| shards.get(&(self.machine, false))?.upgrade())
     }
 
     /// After a crash it stays as it was, until the next start.
-    pub fn controller_shard(&self) -> Option<Rc<Shard>> {
+    pub fn controller_shard(&self) -> Option<ShardProbe> {
         SHARDS.with_borrow(|shards| shards.get(&(self.machine, true))?.upgrade())
     }
 
@@ -192,32 +191,30 @@ impl Node {
     /// What `corelog restart` asks for. False if the node does not serve yet.
     pub fn request_restart_in_place(&self) -> bool {
         self.process.asked_to_stop.set(true);
-        let handle = self.process.handle.take().filter(|handle| handle.ready.load(Ordering::Relaxed));
-        handle.is_some_and(|handle| handle.first_core.send(Box::new(|shard| shard.end(Ending::Restart))).is_ok())
+        let handle = self.process.handle.take().filter(node::Handle::is_ready);
+        handle.is_some_and(|handle| handle.request_restart())
     }
 }
 
 impl Process {
-    fn attach(&self, handle: &broker::Handle) {
+    fn attach(&self, handle: &node::Handle) {
         self.handle.replace(Some(handle.clone()));
         if let Some(incarnations) = &mut *self.since_loss.borrow_mut() {
-            incarnations.push(handle.shared.identity.incarnation_id);
+            incarnations.push(handle.shared().identity.incarnation_id);
         }
-        for mailbox in handle.shared.controller.iter().chain([&handle.first_core]) {
-            let _ = mailbox.send(Box::new(expose));
-        }
+        handle.probe(expose);
     }
 }
 
-fn expose(shard: &Rc<Shard>) {
+fn expose(shard: ShardProbe) {
     let key = (Machine::current(), shard.is_controller());
-    let is_new = SHARDS.with_borrow_mut(|shards| shards.insert(key, Rc::downgrade(shard))).is_none();
+    let is_new = SHARDS.with_borrow_mut(|shards| shards.insert(key, shard.downgrade())).is_none();
     if is_new && shard.is_controller() {
-        runtime::spawn(watch_quorum(shard.clone())).detach();
+        runtime::spawn(watch_quorum(shard)).detach();
     }
 }
 
-async fn watch_quorum(shard: Rc<Shard>) {
+async fn watch_quorum(shard: ShardProbe) {
     loop {
         match shard.quorum() {
             Some(quorum) => quorum.changed.listen().await,

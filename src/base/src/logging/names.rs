@@ -18,6 +18,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("corelog_security::audit", "corelog::audit"),
     ("corelog_security::quota", "corelog::quota"),
     ("corelog_security::transport", "corelog::transport"),
+    ("corelog_server::node", "corelog::broker"),
     ("corelog_server", "corelog"),
 ];
 
@@ -85,6 +86,7 @@ mod tests {
             ("corelog_security::quota", "corelog.quota"),
             ("corelog_security::tls", "corelog.security.tls"),
             ("corelog_security::transport::tls", "corelog.transport.tls"),
+            ("corelog_server::node::run", "corelog.broker.run"),
             ("corelog_server::shard::replication", "corelog.shard.replication"),
             ("glommio::executor", "glommio.executor"),
         ] {

@@ -70,6 +70,7 @@ impl Repeats {
 mod tests {
     use super::*;
     use crate::logging::line::Fields;
+    use crate::logging::names::logger_of;
 
     fn admitted(repeats: &mut Repeats, logger: &'static str, numbers: impl IntoIterator<Item = u32>) -> u32 {
         let fields = |n: u32| Fields { message: n.to_string(), values: Vec::new() };
@@ -100,9 +101,10 @@ mod tests {
 
     #[test]
     fn the_listing_loggers_exist_and_warn() {
-        for logger in LISTING_LOGGERS {
-            let path =
-                logger.replace("corelog.log.", "corelog.log.src.").replace('.', "/").replace("corelog", "..") + ".rs";
+        let modules = [("server", "node/run"), ("log", "open"), ("log", "recover")];
+        for (logger, (krate, module)) in LISTING_LOGGERS.into_iter().zip(modules) {
+            assert_eq!(logger_of(&format!("corelog_{krate}::{}", module.replace('/', "::"))), logger);
+            let path = format!("../{krate}/src/{module}.rs");
             assert!(std::fs::read_to_string(path).unwrap().contains("warn!"), "{logger}");
         }
     }

@@ -1,19 +1,12 @@
 //! `/health`: whether the broker serves, and which log directories take no writes, in one small JSON object.
 
-use super::member::{Member, Standing};
-use super::server::within;
 use super::{Admin, Phase};
 use corelog_base::BrokerId;
-use corelog_base::local::join_all;
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
-use corelog_server::shard::repair::FaultRecord;
-use corelog_server::shard::{ControllerFacts, Shard, ShardIndex};
+use corelog_server::monitor::{FaultRecord, Standing};
 use std::rc::Rc;
-use std::time::Duration;
 
-/// A core that does not answer within this time is not well.
-const CORE_TIME: Duration = Duration::from_secs(2);
 /// Partitions of the image that are read before other tasks get their turn.
 const PARTITIONS_AT_ONCE: usize = 2048;
 
@@ -51,19 +44,14 @@ impl Status {
 
 /// Whether clients are served and some log directory takes writes, and the report.
 pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
-    let shard = &admin.shard;
-    let cores = (0..shard.shard_count()).map(|core| {
-        let asked = shard.call(ShardIndex(core), |_| async {});
-        Box::pin(async move { (core, matches!(within(CORE_TIME, asked).await, Some(Ok(())))) })
-    });
-    let silent: Vec<usize> =
-        join_all(cores.collect()).await.into_iter().filter(|(_, ok)| !ok).map(|(c, _)| c).collect();
+    let (node, monitor) = (&admin.node, admin.node.monitor());
+    let silent = monitor.silent_cores().await;
     let phase = match admin.phase() {
         Phase::Starting => "starting",
         Phase::Serving => "serving",
         Phase::Stopping => "stopping",
     };
-    let log_dirs = &shard.shared.log_dirs;
+    let log_dirs = &node.shared().log_dirs;
     let (mut failed, mut full, mut stalled, mut writable) = (Vec::new(), Vec::new(), Vec::new(), 0);
     for dir in log_dirs.dirs() {
         if dir.health().has_failed() {
@@ -78,22 +66,22 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     }
     failed.extend(log_dirs.offline().iter().map(|path| path.display().to_string()));
     let dirs = failed.len() + full.len() + stalled.len() + writable;
-    let member = Member::of(shard);
-    let (quorum, awaited) = controller_facts(shard).await.map(|it| (it.quorum, it.awaited_brokers)).unzip();
+    let member = monitor.member();
+    let (quorum, awaited) = monitor.controller().await.map(|it| (it.quorum, it.awaited_brokers)).unzip();
     let is_in_quorum = quorum.as_ref().is_some_and(|it| it.leader.is_some() && !it.recovering && !it.disk_full);
     // The broker of a combined node serves during an election.
-    let is_active = member.map_or(is_in_quorum || !shard.is_controller(), |it| it.standing() == Standing::Active);
+    let is_active = member.map_or(is_in_quorum || !node.is_controller(), |it| it.standing() == Standing::Active);
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
-    let (fault_count, faults) = shard.shared.replica_faults.sample(FAULTS_LISTED_MAX);
+    let (fault_count, faults) = node.shared().replica_faults.sample(FAULTS_LISTED_MAX);
     let status = if status == Status::Ok && fault_count > 0 { Status::Degraded } else { status };
-    let identity = &shard.shared.identity;
+    let identity = &node.shared().identity;
     let mut report = serde_json::json!({
         "status": status.name(),
         "phase": phase,
-        "role": shard.shared.config.role.name(),
+        "role": node.shared().config.role.name(),
         "node_id": identity.node_id.0,
         "cluster_id": &*identity.cluster_id,
-        "cores": shard.shard_count(),
+        "cores": monitor.core_count(),
         "silent_cores": silent,
         "failed_log_dirs": failed,
         "full_log_dirs": full,
@@ -110,18 +98,13 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         report.insert("unhealthy_replicas".into(), fault_count.into());
         report.insert("replica_faults".into(), faults.iter().map(fault_json).collect());
         report
-            .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&shard.image(), identity.node_id).await.into());
+            .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&node.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, format!("{report}\n"))
 }
 
 fn fault_json(record: &FaultRecord) -> serde_json::Value {
     serde_json::json!({ "partition": record.name.to_string(), "fault": record.fault.name(), "cause": record.cause })
-}
-
-/// `None` also where the controller does not answer in time.
-pub(super) async fn controller_facts(shard: &Shard) -> Option<ControllerFacts> {
-    within(CORE_TIME, shard.controller_facts()).await?
 }
 
 /// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.

@@ -8,22 +8,17 @@
 mod access;
 mod body;
 mod console;
-mod coordinators;
-mod groups;
 mod health;
 mod hosts;
 mod machine;
-mod member;
 mod render;
 mod server;
-mod survey;
 mod text;
 
 use access::Access;
 use corelog_base::Now;
 use corelog_config::AdminAccess;
-use corelog_server::shard::Shard;
-use std::cell::Cell;
+use corelog_server::local::LocalNode;
 use std::rc::Rc;
 
 /// What the broker is doing.
@@ -39,10 +34,9 @@ pub enum Phase {
 
 /// What the admin listener is told of the broker. Lives on the first core.
 pub struct Admin {
-    shard: Rc<Shard>,
+    node: LocalNode,
     access: Access,
     started: Now,
-    serving: Cell<bool>,
     /// One scrape at a time; others wait for their turn.
     scraping: corelog_base::local::Lock,
 }
@@ -50,31 +44,24 @@ pub struct Admin {
 impl Admin {
     /// Serves the listener of `corelog.admin.listener`, if there is one, until the process ends. Returns at once; an
     /// address that cannot be had is told in the log, and the broker goes on.
-    pub fn start(shard: &Rc<Shard>) -> Rc<Self> {
-        let config = AdminAccess::of(&shard.shared.config.settings);
+    pub fn start(node: &LocalNode) {
+        let config = AdminAccess::of(&node.shared().config.settings);
         let admin = Rc::new(Self {
             access: Access::new(&config),
-            shard: shard.clone(),
-            started: shard.now(),
-            serving: Cell::new(false),
+            node: node.clone(),
+            started: node.now(),
             scraping: corelog_base::local::Lock::default(),
         });
-        if let Some(address) = shard.shared.config.admin_listener.clone() {
+        if let Some(address) = node.shared().config.admin_listener.clone() {
             // Loaded, checked and renewed with the certificates of the other listeners.
-            shard.shared.tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
-            corelog_ring::runtime::spawn(server::run(admin.clone(), address)).detach();
+            node.shared().tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
+            corelog_ring::runtime::spawn(server::run(admin, address)).detach();
         }
-        admin
-    }
-
-    /// The broker serves clients from now on.
-    pub fn set_serving(&self) {
-        self.serving.set(true);
     }
 
     fn phase(&self) -> Phase {
-        match self.serving.get() {
-            _ if self.shard.is_stopping() => Phase::Stopping,
+        match self.node.is_ready() {
+            _ if self.node.is_stopping() => Phase::Stopping,
             true => Phase::Serving,
             false => Phase::Starting,
         }

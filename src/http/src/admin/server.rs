@@ -9,7 +9,6 @@ use corelog_config::AdminListener;
 use corelog_ring::net::{self, Listener, ListenerOptions, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
-use futures_lite::future::or;
 use http::header::{ALLOW, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
 use std::io;
@@ -71,7 +70,7 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
     let scheme = if admin.access.uses_tls { "https" } else { "http" };
     tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
     let routes = Routes {
-        hosts: HostCheck::new(&admin.shard.shared.config, held.address().ip()),
+        hosts: HostCheck::new(&admin.node.shared().config, held.address().ip()),
         console: Console::start(&admin, held.address()),
         console_connections: Pool::new(CONSOLE_CONNECTIONS_MAX),
         console_overflow: Rc::default(),
@@ -86,7 +85,7 @@ impl Handler for Routes {
         if !self.admin.access.uses_tls {
             return Some(Transport::Plain(stream));
         }
-        let tls = self.admin.shard.shared.tls.get(LISTENER)?;
+        let tls = self.admin.node.shared().tls.get(LISTENER)?;
         let accepted = TlsStream::accept(stream, &tls, LIMITS.head_timeout).await;
         if let Some(e) = accepted.as_ref().err().filter(|e| e.kind() == io::ErrorKind::InvalidData) {
             refused(&self.admin, peer, "SSL", &e.to_string());
@@ -153,7 +152,7 @@ impl Routes {
     }
 
     fn client(&self, connection: &Connection) -> Client {
-        let certificate = match (&connection.transport, self.admin.shard.shared.tls.get(LISTENER)) {
+        let certificate = match (&connection.transport, self.admin.node.shared().tls.get(LISTENER)) {
             (Transport::Tls(stream), Some(tls)) => stream.principal(&tls).ok().filter(|it| !it.is_anonymous()),
             _ => None,
         };
@@ -172,18 +171,9 @@ impl Routes {
 }
 
 pub(super) fn refused(admin: &Admin, peer: SocketAddr, mechanism: &str, reason: &str) {
-    let shared = &admin.shard.shared;
+    let shared = admin.node.shared();
     tracing::warn!(%peer, "admin listener: refused a request: {reason}");
     if let Some(audit) = &shared.audit {
         audit.login_failed(LISTENER, peer, mechanism, None, reason);
     }
-}
-
-/// The outcome, unless it takes too long.
-pub(super) async fn within<T>(time: Duration, work: impl Future<Output = T>) -> Option<T> {
-    let too_long = async {
-        runtime::sleep(time).await;
-        None
-    };
-    or(async { Some(work.await) }, too_long).await
 }

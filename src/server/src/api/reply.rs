@@ -66,8 +66,6 @@ pub enum Close {
     Stopping,
     /// It can be read, and means nothing: what Apache Kafka refuses while it reads a request.
     Unanswerable(&'static str),
-    /// A segment ended before the promised range.
-    ShortFile,
     /// The request is over a limit. It gets an error instead where its response has a code for the whole request.
     OverLimit(OverLimit),
 }
@@ -94,7 +92,6 @@ impl std::fmt::Display for Close {
             Self::Stopping => f.write_str("the broker is stopping"),
             Self::Unanswerable(what) => write!(f, "a request with {what}"),
             Self::OverLimit(over) => over.fmt(f),
-            Self::ShortFile => f.write_str("a segment file ended before the fetch response was fully sent"),
         }
     }
 }
@@ -147,10 +144,5 @@ impl Response {
             Self::Memory(bytes) => bytes.len(),
             Self::Parts(parts) => parts.iter().map(Part::len).sum(),
         }
-    }
-
-    /// True when nothing follows the response header.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }

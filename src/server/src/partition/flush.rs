@@ -50,11 +50,6 @@ impl Partition {
         }
     }
 
-    /// When what was written first and is not flushed yet has to be, by `flush.ms`; `None` where nothing is planned.
-    pub fn timed_flush(&self) -> Option<Instant> {
-        self.flush_at.get()
-    }
-
     /// True once, until [`Self::flush_timer_fired`]: a flush by `flush.ms` is to be planned, for `due`.
     pub fn plan_timed_flush(&self, due: Instant) -> bool {
         let is_first = self.flush_at.get().is_none();

@@ -74,7 +74,7 @@ const CLIENT_INSTANCES_MAX: usize = 16_384;
 const SERIES_PER_INSTANCE_MAX: usize = 1_000;
 
 /// What lives on one core.
-pub struct Shard {
+pub(crate) struct Shard {
     /// Which core this is.
     pub index: ShardIndex,
     /// What all cores share, read-only.

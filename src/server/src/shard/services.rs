@@ -64,7 +64,7 @@ pub struct SharedServices {
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
     pub metadata_dir: Option<Arc<corelog_log::dir::LogDir>>,
     /// The mailbox of this node's controller, if it has one.
-    pub controller: Option<Sender<Job>>,
+    pub(crate) controller: Option<Sender<Job>>,
     /// So many files of logs may be open in the process; beyond, idle ones are closed.
     pub open_files_max: usize,
     /// The certificates of the listeners that use TLS.

@@ -3,23 +3,22 @@
 use super::clients::PARTITIONS;
 use crate::node::Node;
 use corelog::base::{TopicIdPartition, Uuid};
+use corelog::node::{ShardProbe, ShardStats, WeakShardProbe};
 use corelog::ring::runtime;
 use corelog::ring::sim::{self, CoreCounts, Machine};
-use corelog::shard::{Shard, ShardIndex, ShardStats};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 // Mail to a shard must be `Send`, so it cannot carry this.
 thread_local! {
-    static SHARDS: RefCell<Vec<Weak<Shard>>> = RefCell::default();
+    static SHARDS: RefCell<Vec<WeakShardProbe>> = RefCell::default();
 }
 
 pub struct Probe {
     machine: Machine,
     topic_id: Uuid,
-    pub shards: Vec<Rc<Shard>>,
+    pub shards: Vec<ShardProbe>,
 }
 
 /// The counters at one moment.
@@ -45,13 +44,15 @@ impl Probe {
     /// For a node that serves.
     pub async fn attach(node: &Node, topic_id: Uuid) -> Self {
         let first = node.broker_shard().expect("a running node");
-        for core in 0..first.shard_count() {
-            first.post(ShardIndex(core), |shard| SHARDS.with_borrow_mut(|all| all.push(Rc::downgrade(shard))));
-        }
+        first.probe_all(|shard| SHARDS.with_borrow_mut(|all| all.push(shard.downgrade())));
         while SHARDS.with_borrow(Vec::len) < first.shard_count() {
             runtime::sleep(Duration::from_millis(1)).await;
         }
-        Self { machine: node.machine, topic_id, shards: SHARDS.take().iter().filter_map(Weak::upgrade).collect() }
+        Self {
+            machine: node.machine,
+            topic_id,
+            shards: SHARDS.take().iter().filter_map(WeakShardProbe::upgrade).collect(),
+        }
     }
 
     /// How many cores own a partition of the topic.
@@ -61,11 +62,11 @@ impl Probe {
     }
 
     pub fn cores_with_connections(&self) -> usize {
-        self.shards.iter().filter(|shard| shard.stats.connections.get() > 0).count()
+        self.shards.iter().filter(|shard| shard.stats().connections.get() > 0).count()
     }
 
     pub fn sample(&self) -> Sample {
-        let sum = |counter: fn(&ShardStats) -> u64| self.shards.iter().map(|shard| counter(&shard.stats)).sum();
+        let sum = |counter: fn(&ShardStats) -> u64| self.shards.iter().map(|shard| counter(shard.stats())).sum();
         Sample {
             at: sim::elapsed(),
             cores: self.machine.core_counts(),

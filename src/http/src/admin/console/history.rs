@@ -2,11 +2,10 @@
 
 use super::Console;
 use corelog_base::Now;
-use corelog_base::histogram::{BUCKETS, Distribution, upper_bound_ns};
-use corelog_protocol::ApiKey;
+use corelog_base::histogram::{BUCKETS, upper_bound_ns};
 use corelog_ring::process::limits;
 use corelog_ring::runtime;
-use corelog_server::shard::{Shard, ShardIndex};
+use corelog_server::monitor::Totals;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -30,29 +29,9 @@ const SERIES: [&str; 10] = [
 /// Counts since the start of the process.
 #[derive(Clone, Default)]
 struct Sample {
-    bytes_in: u64,
-    bytes_out: u64,
-    records_in: u64,
-    requests: u64,
-    connections: usize,
-    produce: Distribution,
+    totals: Totals,
     cpu: Duration,
     memory_bytes: u64,
-}
-
-impl Sample {
-    fn plus(mut self, shard: &Shard) -> Self {
-        let stats = &shard.stats;
-        self.bytes_in += stats.bytes_in.get();
-        self.bytes_out += stats.fetched.all.get().bytes;
-        self.records_in += stats.records_in.get();
-        self.requests += stats.requests.get();
-        self.connections += stats.connections.get();
-        if let Some((_, produce)) = stats.apis.used().find(|(key, _)| *key == ApiKey::Produce) {
-            self.produce.add(&produce.total_time.snapshot());
-        }
-        self
-    }
 }
 
 #[derive(Clone, Default)]
@@ -67,17 +46,18 @@ impl History {
         let Some((then, before)) = self.latest.replace((now, sample.clone())) else { return };
         let seconds = now.mono.since(then.mono).as_secs_f64();
         let rate = |count: fn(&Sample) -> u64| count(sample).saturating_sub(count(&before)) as f64 / seconds;
-        let produces = std::array::from_fn(|at| sample.produce.counts[at].saturating_sub(before.produce.counts[at]));
+        let produces =
+            std::array::from_fn(|at| sample.totals.produce.counts[at].saturating_sub(before.totals.produce.counts[at]));
         if self.points.len() == POINTS_MAX {
             self.points.pop_front();
         }
         self.points.push_back([
             now.wall.0 as f64,
-            rate(|it| it.bytes_in),
-            rate(|it| it.bytes_out),
-            rate(|it| it.records_in),
-            rate(|it| it.requests),
-            sample.connections as f64,
+            rate(|it| it.totals.bytes_in),
+            rate(|it| it.totals.bytes_out),
+            rate(|it| it.totals.records_in),
+            rate(|it| it.totals.requests),
+            sample.totals.connections as f64,
             percentile_us(&produces, 50),
             percentile_us(&produces, 99),
             rate(|it| it.cpu.as_micros() as u64) / 1e4,
@@ -104,16 +84,13 @@ fn percentile_us(counts: &[u64; BUCKETS], percent: u64) -> f64 {
 
 /// Takes samples until the broker stops.
 pub(super) async fn record(console: Rc<Console>) {
-    let shard = &console.admin.shard;
-    while !shard.is_stopping() {
+    let node = &console.admin.node;
+    while !node.is_stopping() {
         let process = || (limits::cpu_time().unwrap_or_default(), limits::resident_bytes().unwrap_or_default());
         let (cpu, memory_bytes) = runtime::blocking(process).await;
-        let mut sample = Sample { cpu, memory_bytes, ..Sample::default() };
-        for core in (0..shard.shard_count()).map(ShardIndex) {
-            let Ok(sum) = shard.call(core, move |shard| async move { sample.plus(&shard) }).await else { return };
-            sample = sum;
-        }
-        console.history.borrow_mut().add(shard.now(), &sample);
+        let Some(totals) = node.monitor().totals().await else { return };
+        let sample = Sample { totals, cpu, memory_bytes };
+        console.history.borrow_mut().add(node.now(), &sample);
         runtime::sleep(INTERVAL).await;
     }
 }
@@ -127,9 +104,9 @@ mod tests {
     fn one_hour_of_rates_is_kept_and_latency_is_that_of_each_interval() {
         let (mut history, mut sample) = (History::default(), Sample::default());
         for step in 0..1000 {
-            sample.bytes_in += 500;
+            sample.totals.bytes_in += 500;
             if step == 998 {
-                (sample.produce.counts[0], sample.produce.counts[2]) = (98, 2);
+                (sample.totals.produce.counts[0], sample.totals.produce.counts[2]) = (98, 2);
             }
             history.add(Now { mono: Instant(0).plus_ms(step * 5000), wall: TimestampMs(step * 5000) }, &sample);
         }

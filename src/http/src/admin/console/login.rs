@@ -1,16 +1,16 @@
 //! Who a request is from. A SASL login runs the listener's own mechanism, with the console as the client.
 
 use super::sessions::{self, Session};
-use super::{Client, Console, Error, Head, Result, caller};
+use super::{Client, Console, Error, Head, Result};
 use crate::admin::access::Credential;
 use crate::admin::server::{REFUSAL_DELAY, refused};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use corelog_base::scram;
 use corelog_config::{AdminAccess, ConsoleLogin, ListenerConfig, SecuritySettings};
 use corelog_ring::{process, runtime};
-use corelog_security::sasl::{self, SaslListener};
-use corelog_security::{Principal, sasl_client};
-use corelog_server::api::Login;
+use corelog_security::Principal;
+use corelog_security::sasl::SaslListener;
+use corelog_server::local::Authenticated;
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ const OAUTHBEARER: &str = "OAUTHBEARER";
 impl Console {
     /// `None` where no login is needed. Not cached, because `ssl.client.auth` can change while the broker runs.
     pub(super) fn login_method(&self) -> Option<ConsoleLogin> {
-        let node = &self.admin.shard.shared.config;
+        let node = &self.admin.node.shared().config;
         let authenticates = |it: &ListenerConfig| it.protocol.uses_sasl() || self.requires_certificate(it);
         self.config.login.or_else(|| {
             if node.authorizer.is_some() || self.listeners().iter().any(authenticates) {
@@ -35,14 +35,14 @@ impl Console {
     }
 
     fn listeners(&self) -> &[ListenerConfig] {
-        let listeners = &self.admin.shard.shared.config.listeners;
-        if self.admin.shard.is_controller() { &listeners.controller } else { &listeners.broker }
+        let listeners = &self.admin.node.shared().config.listeners;
+        if self.admin.node.is_controller() { &listeners.controller } else { &listeners.broker }
     }
 
     fn requires_certificate(&self, listener: &ListenerConfig) -> bool {
         const KEY: &str = "ssl.client.auth";
         listener.protocol.uses_tls() && {
-            let settings = SecuritySettings::of_live_listener(&self.admin.shard.live(), &listener.name);
+            let settings = SecuritySettings::of_live_listener(&self.admin.node.live(), &listener.name);
             // SASL_SSL honours only the listener's own key (KIP-684).
             let applies = !listener.protocol.uses_sasl() || settings.is_prefixed(KEY);
             applies && settings.text(KEY).is_some_and(|value| value.eq_ignore_ascii_case("required"))
@@ -51,7 +51,7 @@ impl Console {
 
     /// The configured listener, or the first one for clients, unless a password alone does not open that.
     fn sasl_listener(&self) -> Option<&Arc<SaslListener>> {
-        let shared = &self.admin.shard.shared;
+        let shared = self.admin.node.shared();
         if let Some(name) = &self.config.sasl_listener {
             return shared.sasl.listener(name);
         }
@@ -68,13 +68,13 @@ impl Console {
             Some(method) => method,
         };
         let sessions = self.sessions.borrow();
-        let session = sessions.find(head.session?, self.admin.shard.now().mono)?;
+        let session = sessions.find(head.session?, self.admin.node.now().mono)?;
         let scram = session.scram.as_ref().and_then(|(id, _)| self.scram_salt(session.principal.name(), *id));
         (session.method == method && session.scram == scram).then(|| session.principal.clone())
     }
 
     fn scram_salt(&self, user: &str, mechanism: i8) -> Option<(i8, Vec<u8>)> {
-        Some((mechanism, self.admin.shard.image().scram_credential(user, mechanism)?.salt.to_vec()))
+        Some((mechanism, self.admin.node.image().scram_credential(user, mechanism)?.salt.to_vec()))
     }
 
     /// Who is logged in, and what the login form asks for.
@@ -86,16 +86,16 @@ impl Console {
             Some(ConsoleLogin::Certificate) => ("certificate", false, false),
             Some(ConsoleLogin::Sasl) => ("sasl", offers(takes_password), offers(|name| name == OAUTHBEARER)),
             Some(ConsoleLogin::Admin) => {
-                let has_password = AdminAccess::of(&self.admin.shard.shared.config.settings).basic.is_some();
+                let has_password = AdminAccess::of(&self.admin.node.shared().config.settings).basic.is_some();
                 ("admin", has_password, !has_password)
             }
         };
         let user = self.principal(client, head).map(|principal| {
             json!({
                 "principal": principal.as_str(),
-                "node": self.admin.shard.shared.identity.node_id.0,
-                "member": self.admin.shard.is_member(),
-                "controller": self.admin.shard.is_controller(),
+                "node": self.admin.node.shared().identity.node_id.0,
+                "member": self.admin.node.is_member(),
+                "controller": self.admin.node.is_controller(),
                 "changes": self.config.allows_changes,
             })
         });
@@ -123,49 +123,36 @@ impl Console {
         let mut random = [0; 32];
         process::random_bytes(&mut random);
         let token = BASE64_URL_SAFE_NO_PAD.encode(random);
-        self.sessions.borrow_mut().open(sessions::key(&token), session, self.admin.shard.now().mono);
+        self.sessions.borrow_mut().open(sessions::key(&token), session, self.admin.node.now().mono);
         Ok(json!({ "session": token }))
     }
 
     fn log_in_as_admin(&self, client: &Client, user: Option<&str>, secret: &str) -> Option<Session> {
-        let access = AdminAccess::of(&self.admin.shard.shared.config.settings);
+        let access = AdminAccess::of(&self.admin.node.shared().config.settings);
         // Beside a password, the token is the scraper's and does not open the console.
         let (name, expected) = access.basic.or(access.token.map(|token| ("admin", token)))?;
         if Credential::new("", secret) != Credential::new("", expected) || user != access.basic.map(|(name, _)| name) {
             refused(&self.admin, client.address, "HTTP", "wrong credentials for the web console");
             return None;
         }
-        let expires = self.admin.shard.now().mono.plus_ms(SESSION_MS_MAX);
+        let expires = self.admin.node.now().mono.plus_ms(SESSION_MS_MAX);
         Some(Session { principal: Principal::user(name), method: ConsoleLogin::Admin, expires, scram: None })
     }
 
     async fn log_in_by_sasl(&self, client: &Client, user: Option<&str>, secret: &str) -> Option<Session> {
-        let (shard, listener) = (&self.admin.shard, self.sasl_listener()?);
+        let listener = self.sasl_listener()?;
         let salt = |mechanism: &str| self.scram_salt(user?, scram::Mechanism::named(mechanism)?.id());
         let usable =
             listener.mechanisms().filter(|it| if user.is_some() { takes_password(it) } else { *it == OAUTHBEARER });
         let mechanism = usable.min_by_key(|it| (salt(it).is_none(), *it != "PLAIN"))?;
         let scram = salt(mechanism);
 
-        let mut server = sasl::Session::new(listener.clone());
-        server.handshake(mechanism, 1, shard.now().mono).ok()?;
-        let mut connection = caller::connection(client.address, Principal::anonymous());
-        connection.sasl = Some(Box::new(server.into()));
-        let login = Login::of(shard, &connection)?;
-        let (mut exchange, mut message) =
-            sasl_client::Exchange::with_secret(mechanism, user.unwrap_or_default(), secret);
-        let lifetime_ms = loop {
-            let answer = login.take_message(message).await.ok()?;
-            if login.session.borrow().is_authenticated() {
-                break Some(answer.session_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(SESSION_MS_MAX);
-            }
-            let challenge = answer.message.unwrap_or_default();
-            (message, exchange) = self.compute(move || Some((exchange.step(&challenge).ok()??, exchange))).await?;
-        };
-        let (identity, now) = (login.session.borrow().identity()?.clone(), shard.now());
+        let login = self.service.log_in(listener, mechanism, client.address, user.unwrap_or_default(), secret);
+        let Authenticated { identity, session_lifetime_ms } = login.await?;
+        let now = self.admin.node.now();
         // A token that expired within the allowed clock skew has a lifetime of 0, which is not "unlimited".
         let remaining_ms = identity.expires.map_or(i64::MAX, |at| at.0.saturating_sub(now.wall.0));
-        let lifetime_ms = lifetime_ms.min(remaining_ms).min(SESSION_MS_MAX);
+        let lifetime_ms = session_lifetime_ms.unwrap_or(i64::MAX).min(remaining_ms).min(SESSION_MS_MAX);
         let expires = (lifetime_ms > 0).then(|| now.mono.plus_ms(lifetime_ms))?;
         Some(Session { principal: identity.principal, method: ConsoleLogin::Sasl, expires, scram })
     }

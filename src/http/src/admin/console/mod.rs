@@ -25,6 +25,7 @@ use corelog_base::local::Lock;
 use corelog_config::ConsoleConfig;
 use corelog_ring::runtime;
 use corelog_security::Principal;
+use corelog_server::local::Service;
 use error::{Error, Result};
 use flate2::write::GzEncoder;
 use gate::Gate;
@@ -63,7 +64,7 @@ pub(super) struct Console {
     logging_in: Lock,
     /// One read of records at a time bounds their memory.
     reading: Lock,
-    computing: Lock,
+    service: Service,
     /// Each clone is a download that has not been sent yet.
     downloads: Arc<()>,
 }
@@ -84,7 +85,7 @@ enum Content {
 impl Console {
     /// For an admin listener that is bound to `address`.
     pub fn start(admin: &Rc<Admin>, address: SocketAddr) -> Rc<Self> {
-        let node = &admin.shard.shared.config;
+        let node = &admin.node.shared().config;
         let config = ConsoleConfig::of(&node.settings);
         let console = Rc::new(Self {
             admin: admin.clone(),
@@ -94,7 +95,7 @@ impl Console {
             history: RefCell::default(),
             logging_in: Lock::default(),
             reading: Lock::default(),
-            computing: Lock::default(),
+            service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),
             downloads: Arc::default(),
         });
         if console.is_enabled() {
@@ -183,8 +184,7 @@ impl Console {
 
     /// Runs `job` off the core. The console never occupies more than one thread of the pool.
     async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let _turn = self.computing.lock().await;
-        runtime::blocking(job).await
+        self.service.compute(job).await
     }
 }
 

@@ -9,17 +9,12 @@ use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use corelog_protocol::messages::{
     DescribeLogDirsRequest, DescribeLogDirsResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
-use corelog_ring::runtime;
-use corelog_server::partition::PartitionFacts;
-use corelog_server::shard::{Fetches, Shard, ShardIndex};
+use corelog_server::monitor::{Fetches, PartitionFacts};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::rc::Rc;
 use std::sync::Arc;
 
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
-/// Partitions read before other tasks of the core get their turn.
-const PARTITIONS_AT_ONCE: usize = 128;
 
 /// What other brokers are asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,22 +48,16 @@ type Responses = (ListOffsetsResponse, ListOffsetsResponse, DescribeLogDirsRespo
 impl Survey {
     /// Of `topics`, which the user may describe.
     pub(super) async fn take(caller: &Caller<'_>, topics: Vec<Arc<TopicImage>>, detail: Detail) -> Self {
-        let (shard, node, image) = (caller.shard, caller.node_id(), caller.image.clone());
+        let (node, image) = (caller.node_id(), caller.image.clone());
         let plan =
             move || (Arc::new(HashSet::from_iter(topics.iter().map(|it| it.id))), requests(&topics, node, detail));
         let (ids, requests) = caller.console.compute(plan).await;
         let remote = requests.iter().map(|(leader, requests)| Box::pin(ask_leader(caller, *leader, requests)));
         let remote = join_all(remote.collect()).await;
-        let held = shard.locations().hold().await;
-        let local = (0..shard.shard_count()).map(|core| {
-            let ids = ids.clone();
-            shard.call(ShardIndex(core), move |shard| ask_core(shard, ids))
-        });
-        let local = join_all(local.collect()).await;
-        drop(held);
+        let local = caller.node.monitor().partitions(ids).await;
         let merge = move || {
             let mut survey = Self::default();
-            local.into_iter().flatten().for_each(|(partitions, fetched)| survey.add_local(partitions, fetched));
+            local.into_iter().for_each(|(partitions, fetched)| survey.add_local(partitions, fetched));
             for (leader, responses) in requests.keys().zip(remote) {
                 let id = |name: &str| image.topic_by_name(name).map_or(Uuid::ZERO, |topic| topic.id);
                 let added = responses.and_then(|responses| survey.add_remote(*leader, &responses, id));
@@ -160,16 +149,4 @@ async fn ask_leader(caller: &Caller<'_>, leader: BrokerId, (ends, rest): &Reques
         None => Default::default(),
     };
     Ok((caller.read(leader, ends).await?, starts, dirs))
-}
-
-async fn ask_core(shard: Rc<Shard>, topics: Arc<HashSet<Uuid>>) -> (Vec<PartitionFacts>, Vec<(Uuid, Fetches)>) {
-    // By id: a partition that is closed meanwhile must not be held.
-    let ids: Vec<_> = shard.open_partitions().iter().map(|partition| partition.id).collect();
-    let mut facts = Vec::new();
-    for ids in ids.chunks(PARTITIONS_AT_ONCE) {
-        let wanted = ids.iter().filter(|id| topics.contains(&id.topic_id));
-        facts.extend(wanted.filter_map(|id| Some(shard.partition(id)?.facts())));
-        runtime::yield_now().await;
-    }
-    (facts, shard.stats.fetched.by_topic(|_| true))
 }

@@ -1,10 +1,10 @@
 //! Authentications by listener, named as Kafka's `socket-server-metrics`.
 
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
-use corelog_server::shard::security::authentication::AuthenticationEvent::{
+use corelog_server::monitor::AuthenticationEvent::{
     self, Expired, Failed, Reauthenticated, ReauthenticationFailed, Succeeded,
 };
+use corelog_server::monitor::CoreFacts;
 use std::collections::BTreeMap;
 
 const FAMILIES: [(AuthenticationEvent, &str, &str); 5] = [

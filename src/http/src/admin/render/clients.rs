@@ -1,7 +1,7 @@
 //! Metrics pushed by clients (KIP-714). Clients choose the names and labels, so both are exported as label values.
 
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
+use corelog_server::monitor::CoreFacts;
 
 /// All cores together.
 pub fn write(cores: &[CoreFacts], out: &mut Text) {

@@ -1,11 +1,9 @@
 //! Metrics of the group, transaction and share coordinators.
 
-use crate::admin::coordinators::Phases;
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupsFacts;
 use corelog_coordinator::transaction::{TransactionFacts, TxnState};
-use corelog_server::shard::ShareFacts;
+use corelog_server::monitor::{CoreFacts, Phases, ShareFacts};
 
 /// Kafka's names for the states of classic groups in `GroupMetadataManager`'s gauges.
 const CLASSIC_STATES: [(&str, &str); 5] = [

@@ -2,10 +2,10 @@
 
 use super::Snapshot;
 use super::requests::distribution;
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
 use corelog_base::histogram::Distribution;
 use corelog_base::logging::stable_path;
+use corelog_server::monitor::CoreFacts;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,12 +1,10 @@
 //! Consumer groups: state, members, committed offsets, lag.
 
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupFacts;
+use corelog_server::monitor::{CoreFacts, GROUPS_MAX};
 use std::collections::{BTreeMap, HashMap};
 
-/// Groups with lines of their own.
-pub const GROUPS_MAX: usize = 1000;
 /// Committed offsets with lines of their own, in all groups.
 pub const OFFSETS_MAX: usize = 5000;
 

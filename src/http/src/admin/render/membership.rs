@@ -1,8 +1,8 @@
 //! The cluster as this broker's metadata shows it, and a member's contact with the controllers.
 
 use super::Snapshot;
-use crate::admin::member::{Member, Standing};
 use crate::admin::text::{Kind, Text};
+use corelog_server::monitor::{Member, Standing};
 
 /// Name, help and value.
 type MemberGauge = (&'static str, &'static str, fn(&Member) -> Option<f64>);

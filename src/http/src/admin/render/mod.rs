@@ -21,8 +21,6 @@ mod topics;
 
 use super::body::Body;
 use super::machine::MachineFacts;
-use super::member::{Member, Standing};
-use super::survey::{self, CoreFacts};
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use corelog_base::request_budget::RequestBudgetUsage;
@@ -34,15 +32,12 @@ use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
-use corelog_server::shard::ControllerFacts;
+use corelog_server::monitor::{ControllerFacts, CoreFacts, Member, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
-
-pub(super) use groups::GROUPS_MAX;
-pub(super) use replication::COUNTERS as REPLICATION_COUNTERS;
 
 /// One log directory.
 pub(super) struct DirFacts {
@@ -83,13 +78,13 @@ pub(super) struct Snapshot {
 
 /// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
 pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
-    let shard = &admin.shard;
-    let cores = super::groups::with_remote_ends(shard, survey::ask_all(shard).await).await;
-    let controller = super::health::controller_facts(shard).await;
-    let shared = shard.shared.clone();
-    let (started, phase, core_count) = (admin.started.wall, admin.phase(), shard.shard_count());
-    let uptime_ms = shard.now().ms_since(admin.started);
-    let (image, member) = (shard.image(), Member::of(shard));
+    let (node, monitor) = (&admin.node, admin.node.monitor());
+    let cores = monitor.survey().await;
+    let controller = monitor.controller().await;
+    let shared = node.shared().clone();
+    let (started, phase, core_count) = (admin.started.wall, admin.phase(), monitor.core_count());
+    let uptime_ms = node.now().ms_since(admin.started);
+    let (image, member) = (node.image(), monitor.member());
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();

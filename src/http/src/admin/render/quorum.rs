@@ -4,7 +4,7 @@ use super::requests::distribution;
 use crate::admin::text::{Kind, Text};
 use corelog_base::TimestampMs;
 use corelog_cluster::raft::QuorumStatus;
-use corelog_server::shard::ControllerFacts;
+use corelog_server::monitor::ControllerFacts;
 
 /// Name, help and value. A name that ends in `_total` is a counter.
 type QuorumMetric = (&'static str, &'static str, fn(&QuorumStatus) -> i64);

@@ -2,7 +2,7 @@
 
 use crate::admin::text::{Kind, Text};
 use corelog_cluster::replication::ReplicaFault;
-use corelog_server::shard::repair::ReplicaFaults;
+use corelog_server::monitor::ReplicaFaults;
 
 /// What a scrape reports of them.
 #[derive(Default)]

@@ -3,15 +3,14 @@
 use super::Snapshot;
 use crate::admin::text::{Kind, Text};
 use corelog_base::TopicIdPartition;
-use corelog_server::partition::{PartitionFacts, ReplicationFacts};
-use corelog_server::shard::replication::ReplicationStats;
+use corelog_server::monitor::{PartitionFacts, ReplicationFacts, ReplicationStats};
 use std::collections::HashMap;
 
 /// Name, help and value.
 type Counter = (&'static str, &'static str, fn(&ReplicationStats) -> u64);
 
 /// What each core counts.
-pub const COUNTERS: [Counter; 8] = [
+const COUNTERS: [Counter; 8] = [
     ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks by this leader.", |s| s.isr_shrinks.get()),
     ("kafka_server_replicamanager_isrexpands_total", "ISR expansions by this leader.", |s| s.isr_expands.get()),
     ("kafka_server_replicamanager_failedisrupdates_total", "ISR updates that failed.", |s| s.failed_isr_updates.get()),
@@ -58,8 +57,8 @@ pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: &[&Part
     ] {
         out.gauge(&format!("kafka_server_replicamanager_{name}"), help, value);
     }
-    for (at, (name, help, _)) in COUNTERS.iter().enumerate() {
-        out.counter(name, help, snapshot.cores.iter().filter_map(|core| core.replication_counts.get(at)).sum::<u64>());
+    for (name, help, count) in COUNTERS {
+        out.counter(name, help, snapshot.cores.iter().map(|core| count(&core.replication_counts)).sum::<u64>());
     }
     // On a standalone node these series would be constant.
     let shown = if snapshot.member.is_some() { shown } else { &[] };

@@ -1,11 +1,11 @@
 //! Requests, errors, bytes and latencies by API.
 
-use crate::admin::survey::CoreFacts;
 use crate::admin::text::{Family, Kind, Text};
 use corelog_base::ErrorCode;
 use corelog_base::histogram::{Distribution, upper_bound_ns};
 use corelog_base::request_budget::RequestBudgetUsage;
 use corelog_protocol::ApiKey;
+use corelog_server::monitor::CoreFacts;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 

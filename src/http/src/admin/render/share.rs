@@ -3,8 +3,7 @@
 use super::Snapshot;
 use super::topics::{OTHERS, TOPICS_MAX};
 use crate::admin::text::{Kind, Text};
-use corelog_server::shard::Counted;
-use corelog_server::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
+use corelog_server::monitor::{ACKNOWLEDGE_TYPES, Counted, ShareRequests};
 use std::collections::BTreeMap;
 
 /// All cores together.

@@ -1,16 +1,14 @@
 use super::*;
-use crate::admin::coordinators::{CoordinatorFacts, Phases};
-use crate::admin::survey::{ApiFacts, CleanerFacts, ClientFacts, ShareTraffic};
 use corelog_base::histogram::Histogram;
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, TopicPartition, Uuid};
 use corelog_coordinator::group::{Counts, GroupFacts, GroupsFacts};
 use corelog_coordinator::transaction::TransactionFacts;
 use corelog_protocol::ApiKey;
 use corelog_ring::stats::{CoreStats, Stall};
-use corelog_server::partition::PartitionFacts;
-use corelog_server::shard::security::authentication::AuthenticationEvent;
-use corelog_server::shard::share::stats::ShareRequests;
-use corelog_server::shard::{Fetches, ShareFacts};
+use corelog_server::monitor::{
+    ApiFacts, AuthenticationEvent, CleanerFacts, ClientFacts, CoordinatorFacts, Fetches, GROUPS_MAX, PartitionFacts,
+    Phases, ReplicationStats, ShareFacts, ShareRequests, ShareTraffic,
+};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -83,7 +81,16 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
         waiting_fetches: 2,
         partitions,
         replicas: Vec::new(),
-        replication_counts: [1; 8],
+        replication_counts: ReplicationStats {
+            isr_shrinks: 1.into(),
+            isr_expands: 1.into(),
+            failed_isr_updates: 1.into(),
+            unclean_elections: 1.into(),
+            bytes_in: 1.into(),
+            bytes_out: 1.into(),
+            truncations: 1.into(),
+            failed_fetches: 1.into(),
+        },
         offline_partitions: 0,
         cleaner: CleanerFacts::default(),
         groups: Vec::new(),
@@ -260,7 +267,7 @@ fn the_text_is_bounded_and_says_what_it_sums() {
     let many = (0..topics as i32 * 3).map(|n| partition(&format!("t{:05}", n / 3), n % 3)).collect();
     let mut one = core(0, many);
     let offsets: Vec<(Arc<str>, i32, i64)> = (0..20).map(|p| ("t00000".into(), p, 0)).collect();
-    one.groups = (0..groups::GROUPS_MAX + 50).map(|n| group(&format!("g{n}"), offsets.clone())).collect();
+    one.groups = (0..GROUPS_MAX + 50).map(|n| group(&format!("g{n}"), offsets.clone())).collect();
     one.group_count = 5000;
     let text = text(&snapshot(vec![one]));
     has(&text, "corelog_metrics_topics_summed 10");
@@ -268,7 +275,7 @@ fn the_text_is_bounded_and_says_what_it_sums() {
     // 2,000 partitions are 666 whole topics of 3.
     has(&text, &format!("corelog_metrics_partitions_left_out {}", topics * 3 - 1998));
     has(&text, "corelog_metrics_groups_left_out 4000");
-    has(&text, &format!("corelog_metrics_group_offsets_left_out {}", groups::GROUPS_MAX * 20 - groups::OFFSETS_MAX));
+    has(&text, &format!("corelog_metrics_group_offsets_left_out {}", GROUPS_MAX * 20 - groups::OFFSETS_MAX));
     assert!(text.lines().count() < 50_000 && text.len() < 5 << 20, "{} bytes", text.len());
 }
 

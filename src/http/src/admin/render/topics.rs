@@ -3,8 +3,7 @@
 use super::Snapshot;
 use crate::admin::text::{Kind, Text};
 use corelog_base::Uuid;
-use corelog_server::partition::PartitionFacts;
-use corelog_server::shard::{Counted, Fetches};
+use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -79,7 +78,7 @@ fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Ar
 
 fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) {
     let (topics, summed) = by_topic(snapshot, partitions);
-    let all = |value: fn(&crate::admin::survey::CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
+    let all = |value: fn(&CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
     let families: [(&str, &str, u64, fn(&TopicSum) -> u64); 6] = [
         ("bytesin", "Bytes received from producers", all(|c| c.bytes_in), |t| t.bytes_in),
         ("messagesin", "Records received from producers", all(|c| c.records_in), |t| t.records_in),

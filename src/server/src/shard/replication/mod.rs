@@ -59,7 +59,7 @@ impl Replication {
 }
 
 /// Counters since the start.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ReplicationStats {
     /// Removals from an ISR that this leader proposed and the controller accepted.
     pub isr_shrinks: Cell<u64>,

@@ -16,7 +16,7 @@ pub(super) async fn route(caller: &Caller<'_>, endpoint: &str, head: &Head, body
     let name = || head.required::<String>("name");
     Ok(Content::Json(match endpoint {
         "overview" => overview::describe(caller).await,
-        _ if caller.shard.is_controller() => {
+        _ if caller.node.is_controller() => {
             return Err(Error::not_found("This node is a controller. Open the console of a broker."));
         }
         _ if head.is_post => changes::apply(caller, endpoint, body).await?,

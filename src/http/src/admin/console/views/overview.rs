@@ -1,24 +1,24 @@
 //! The state of the cluster and of this node.
 
 use super::Caller;
-use crate::admin::console::caller::Permissions;
 use crate::admin::health;
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
 use corelog_ring::fs;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use corelog_server::local::Permissions;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Without DESCRIBE on the cluster, only what any client can learn from Metadata and DescribeCluster.
 pub(super) async fn describe(caller: &Caller<'_>) -> Value {
     let admin = &caller.console.admin;
-    let (image, permissions, shared) = (caller.image.clone(), caller.permissions.clone(), caller.shard.shared.clone());
+    let (image, permissions, shared) = (caller.image.clone(), caller.permissions.clone(), caller.node.shared().clone());
     let node = match permissions.allow(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         true => Some((health::report(admin).await.1, caller.console.history.borrow().clone())),
         false => None,
     };
-    let uptime_ms = caller.shard.now().ms_since(admin.started);
+    let uptime_ms = caller.node.now().ms_since(admin.started);
     let render = move || {
         let mut view = cluster(&image, &permissions, node.is_some());
         view["cluster_id"] = json!(*shared.identity.cluster_id);

@@ -13,7 +13,7 @@ pub(super) async fn list(caller: &Caller<'_>) -> Value {
     let permissions = caller.permissions.clone();
     let topics = caller.console.compute(move || permissions.topics().cloned().collect()).await;
     let survey = Survey::take(caller, topics, Detail::All).await;
-    let (permissions, at) = (caller.permissions.clone(), caller.shard.now().wall.0);
+    let (permissions, at) = (caller.permissions.clone(), caller.node.now().wall.0);
     let render = move || {
         let mut view = json!({ "at": at, "warnings": survey.warnings });
         view["topics"] = permissions.topics().map(|topic| summary(topic, &survey)).collect();
@@ -25,7 +25,7 @@ pub(super) async fn list(caller: &Caller<'_>) -> Value {
 pub(super) async fn describe(caller: &Caller<'_>, name: &str) -> Result<Value> {
     let topic = caller.topic(ApiKey::Metadata, Operation::Describe, name)?;
     let survey = Survey::take(caller, vec![topic.clone()], Detail::All).await;
-    let at = caller.shard.now().wall.0;
+    let at = caller.node.now().wall.0;
     let render = move || {
         let ids = |brokers: &[BrokerId]| Value::from_iter(brokers.iter().map(|id| id.0));
         let partitions = topic.partitions.iter().map(|(index, partition)| {

@@ -1,0 +1,175 @@
+//! Kafka requests without a socket: produce, fetch and admin requests, as a principal.
+
+use super::Service;
+use crate::api::{self, ConnectionInfo, Part, Reply, RequestContext, Response};
+use bytes::Bytes;
+use corelog_base::BrokerId;
+use corelog_cluster::peer::PeerError;
+use corelog_metadata::MetadataImage;
+use corelog_metadata::image::TopicImage;
+use corelog_protocol::messages::RequestHeader;
+use corelog_protocol::{ApiKey, DecodeError, EncodeError, Request, decode_all, encode_to_bytes};
+use corelog_security::Principal;
+use corelog_security::acl::{Operation, Requester, ResourceType};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+/// One user of a [`Service`]. Its [`Permissions`] are those at its creation, so keep it for one request of the user only.
+pub struct Client<'a> {
+    service: &'a Service,
+    connection: Rc<ConnectionInfo>,
+    permissions: Permissions,
+}
+
+/// Why a request has no response. Kafka's error codes are inside responses.
+#[derive(Debug)]
+pub enum ClientError {
+    /// The request does not fit the API's newest version.
+    Encode(EncodeError),
+    /// The handler would have closed a client's connection, for this reason.
+    Refused(String),
+    /// The handler sent nothing, as for a produce request with `acks=0`.
+    NoResponse,
+    /// The fetched records could not be read from their segment.
+    Read(io::Error),
+    /// The response is malformed.
+    Decode(DecodeError),
+}
+
+impl fmt::Display for ClientError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Encode(error) => error.fmt(f),
+            Self::Refused(why) => f.write_str(why),
+            Self::NoResponse => f.write_str("no response"),
+            Self::Read(error) => error.fmt(f),
+            Self::Decode(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for ClientError {}
+
+/// The user's ACLs, for filtering lists on any thread.
+#[derive(Clone)]
+pub struct Permissions {
+    image: Arc<MetadataImage>,
+    requester: Option<Requester>,
+}
+
+impl Permissions {
+    /// The metadata that the ACLs are from.
+    pub fn image(&self) -> &Arc<MetadataImage> {
+        &self.image
+    }
+
+    pub fn allow(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        self.requester.as_ref().is_none_or(|it| it.authorizer(self.image.acls()).allows(operation, resource, name))
+    }
+
+    pub fn describe_topic(&self, name: &str) -> bool {
+        self.allow(Operation::Describe, ResourceType::Topic, name)
+    }
+
+    /// The topics that the user may know of.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.image.topics().filter(|topic| self.describe_topic(&topic.name))
+    }
+}
+
+impl<'a> Client<'a> {
+    pub(super) fn new(service: &'a Service, connection: ConnectionInfo) -> Self {
+        let (principal, host) = (connection.principal.borrow().clone(), connection.peer.into());
+        let authorizer = service.node.shared().config.authorizer.clone();
+        let requester = authorizer.map(|config| Requester { config, principal, host });
+        let permissions = Permissions { image: service.node.image(), requester };
+        Self { service, connection: Rc::new(connection), permissions }
+    }
+
+    /// Who the user is.
+    pub fn principal(&self) -> Principal {
+        self.connection.principal.borrow().clone()
+    }
+
+    /// The user's ACLs.
+    pub fn permissions(&self) -> &Permissions {
+        &self.permissions
+    }
+
+    /// Checks one permission. The audit log records a denial as one of `api_key`.
+    pub fn authorize(&self, api_key: ApiKey, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        if self.permissions.allow(operation, resource, name) {
+            return true;
+        }
+        let context = RequestContext {
+            shard: self.service.node.shard.clone(),
+            connection: self.connection.clone(),
+            api_key,
+            api_version: 0,
+            client_id: Some(self.service.client_id.into()),
+            now: self.service.node.now(),
+            denials: Default::default(),
+            charged_bytes: Default::default(),
+        };
+        context.audit_denial(operation.name(), resource.name(), name);
+        false
+    }
+
+    /// Runs this node's handler of the API's newest version, with the user's ACLs, quotas and audit log.
+    pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+        let version = api::table::find(R::API as i16).map_or(0, |api| *api.versions.end());
+        let frame = self.frame(request, version).map_err(ClientError::Encode)?;
+        let started = api::start(&self.service.node.shard, &self.connection, frame);
+        let body = match started.map_err(|why| ClientError::Refused(why.to_string()))?.reply.await {
+            Reply::Send(Response::Memory(body)) => body,
+            Reply::Send(Response::Parts(parts)) => {
+                self.service.compute(|| join(parts)).await.map_err(ClientError::Read)?
+            }
+            Reply::Silent => return Err(ClientError::NoResponse),
+            Reply::Close(why) => return Err(ClientError::Refused(why.to_string())),
+        };
+        decode_all(body, version).map_err(ClientError::Decode)
+    }
+
+    /// Asks another broker with this node's credentials, because Kafka cannot ask in a user's name. The other broker does
+    /// not check the user's ACLs: call [`Self::authorize`] first, and send no changes this way.
+    pub async fn send_as_node<R: Request>(
+        &self,
+        broker: BrokerId,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
+        self.service.node.shard.send_to_broker(broker, request, timeout).await
+    }
+
+    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Bytes, EncodeError> {
+        let header = RequestHeader {
+            request_api_key: R::API as i16,
+            request_api_version: version,
+            correlation_id: 0,
+            client_id: Some(self.service.client_id.into()),
+        };
+        let header = encode_to_bytes(&header, R::API.request_header_version(version))?;
+        Ok([header, encode_to_bytes(request, version)?].concat().into())
+    }
+}
+
+/// Reads the file ranges of a response. Blocks.
+fn join(parts: Vec<Part>) -> io::Result<Bytes> {
+    let mut body = Vec::with_capacity(parts.iter().map(Part::len).sum());
+    for part in parts {
+        match part {
+            Part::Bytes(bytes) => body.extend_from_slice(&bytes),
+            Part::File { file, position, len } => {
+                let start = body.len();
+                body.resize(start + len as usize, 0);
+                if file.read_at(&mut body[start..], position)? < len as usize {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+            }
+        }
+    }
+    Ok(body.into())
+}

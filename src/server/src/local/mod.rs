@@ -1,0 +1,79 @@
+//! The node as other crates see it, for services that run in its process, such as the console.
+//!
+//! A [`LocalNode`] tells the node's configuration and metadata. A [`Service`] makes a [`Client`] for each user, which sends
+//! Kafka requests through the node's own handlers. Metrics and health come from [`LocalNode::monitor`].
+
+mod client;
+mod service;
+
+pub use client::{Client, ClientError, Permissions};
+pub use service::{Authenticated, Service};
+
+pub use crate::shard::SharedServices;
+
+use crate::monitor::Monitor;
+use crate::shard::Shard;
+use corelog_base::Now;
+use corelog_config::LiveSettings;
+use corelog_metadata::MetadataImage;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The node of this process. It stays on the node's first core.
+#[derive(Clone)]
+pub struct LocalNode {
+    shard: Rc<Shard>,
+    ready: Arc<AtomicBool>,
+}
+
+impl LocalNode {
+    pub(crate) fn new(shard: Rc<Shard>, ready: Arc<AtomicBool>) -> Self {
+        Self { shard, ready }
+    }
+
+    /// What all cores share: the configuration at startup, the node's identity, its log directories and its budgets.
+    pub fn shared(&self) -> &Arc<SharedServices> {
+        &self.shard.shared
+    }
+
+    /// The configuration with its dynamic changes.
+    pub fn live(&self) -> Arc<LiveSettings> {
+        self.shard.live()
+    }
+
+    /// The newest metadata.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.shard.image()
+    }
+
+    /// Both clocks.
+    pub fn now(&self) -> Now {
+        self.shard.now()
+    }
+
+    /// Whether this is a broker of a cluster.
+    pub fn is_member(&self) -> bool {
+        self.shard.is_member()
+    }
+
+    /// Whether this is a controller, which has no partitions.
+    pub fn is_controller(&self) -> bool {
+        self.shard.is_controller()
+    }
+
+    /// Whether startup has finished. It stays true during shutdown.
+    pub fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Acquire)
+    }
+
+    /// Whether the node has stopped taking requests.
+    pub fn is_stopping(&self) -> bool {
+        self.shard.is_stopping()
+    }
+
+    /// Metrics and health.
+    pub fn monitor(&self) -> Monitor<'_> {
+        Monitor(&self.shard)
+    }
+}

@@ -1,0 +1,84 @@
+//! What other threads can ask of a running node.
+
+use super::{ShardProbe, initial_topics, notify};
+use crate::shard::{Ending, Job, Shard, SharedServices};
+use corelog_base::{TimestampMs, Uuid};
+use corelog_protocol::messages::create_topics_request::CreatableTopic;
+use corelog_ring::mailbox::Sender;
+use corelog_ring::runtime;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+/// Reaches a running node from any thread.
+#[derive(Clone)]
+pub struct Handle {
+    pub(super) shared: Arc<SharedServices>,
+    pub(super) first_core: Sender<Job>,
+    pub(super) ready: Arc<AtomicBool>,
+}
+
+impl Handle {
+    /// What the node's cores share.
+    pub fn shared(&self) -> &SharedServices {
+        &self.shared
+    }
+
+    /// Whether startup has finished.
+    pub fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Acquire)
+    }
+
+    /// Creates those of `topics` that do not exist, as soon as the node serves.
+    pub fn create_topics_when_ready(&self, topics: Vec<CreatableTopic>) {
+        initial_topics::create_when_ready(self, topics);
+    }
+
+    /// Reports the node's state to systemd from now on, if the process runs under it.
+    pub fn notify_service_manager(&self) {
+        notify::start(self);
+    }
+
+    /// Captures all logs as hard links, and returns the captured instant. Blocks. The error is for the operator.
+    pub fn stage_backup(&self, id: Uuid) -> Result<TimestampMs, String> {
+        let (sender, receiver) = mpsc::channel();
+        let _ = self.first_core.send(Box::new(move |shard| {
+            let shard = shard.clone();
+            runtime::spawn(async move { _ = sender.send(shard.stage_backup(id).await) }).detach();
+        }));
+        receiver.recv().unwrap_or_else(|_| Err("the node is shutting down".into()))
+    }
+
+    /// Why the node should not restart in place now. Blocks for at most `timeout`.
+    pub fn restart_obstacle(&self, timeout: Duration) -> Option<&'static str> {
+        let (sender, receiver) = mpsc::channel();
+        let _ = self.first_core.send(Box::new(move |shard| _ = sender.send(obstacle(shard))));
+        receiver.recv_timeout(timeout).unwrap_or(Some("the broker is stopping"))
+    }
+
+    /// Stops the node for a restart in place. False if it has stopped already.
+    pub fn request_restart(&self) -> bool {
+        self.first_core.send(Box::new(|shard| shard.end(Ending::Restart))).is_ok()
+    }
+
+    /// Calls `attach` on the controller's shard, if there is one, and on the node's first shard.
+    pub fn probe(&self, attach: fn(ShardProbe)) {
+        for mailbox in self.shared.controller.iter().chain([&self.first_core]) {
+            let _ = mailbox.send(Box::new(move |shard| attach(ShardProbe(shard.clone()))));
+        }
+    }
+}
+
+/// Why a restart now would leave partitions without a leader.
+fn obstacle(shard: &Shard) -> Option<&'static str> {
+    if shard.is_ending() {
+        return Some("the broker is stopping");
+    }
+    let (facts, member) = (shard.membership_facts()?, shard.shared.config.member.as_ref()?);
+    let has_session = facts.last_heartbeat.is_some_and(|at| shard.now().mono.since(at) < member.session_timeout);
+    if facts.fenced || facts.active_controller.is_none() || !has_session {
+        return Some("the broker is fenced or has no active controller, so it could not resume serving immediately");
+    }
+    (!shard.shared.log_dirs.are_all_online())
+        .then_some("a directory of log.dirs is offline: stop the broker and start it")
+}

@@ -1,0 +1,121 @@
+//! Tells the controller in which log directory each replica is (KIP-858), so that a failed disk moves the right leaders.
+//! A replica that cannot do its job is reported in the directory `LOST`.
+//!
+//! The metadata is compared with the disk whenever either changes. A report that was overtaken therefore corrects itself.
+
+use super::Member;
+use crate::shard::ControllerChannel;
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use corelog_cluster::peer::Backoff;
+use corelog_cluster::replication::ReplicaStanding;
+use corelog_metadata::MetadataImage;
+use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
+use corelog_protocol::messages::AssignReplicasToDirsRequest;
+use corelog_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use corelog_ring::runtime;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// `AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`.
+const ASSIGNMENTS_MAX: usize = 2250;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// A directory id and a replica in it.
+type Assignment = (Uuid, TopicIdPartition);
+
+/// Runs until it is cancelled.
+pub async fn run(member: Rc<Member>) {
+    loop {
+        let changed = member.shard.membership.directories_changed.listen();
+        report(&member).await;
+        changed.await;
+    }
+}
+
+/// Returns when the controller has accepted every difference.
+pub async fn report(member: &Member) {
+    let shard = &member.shard;
+    let unchecked = &shard.membership.unchecked_directories;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+    loop {
+        let image = shard.image();
+        let replicas = std::iter::from_fn(|| unchecked.borrow_mut().pop_first());
+        let assignments = next_batch(replicas.filter_map(|id| Some((unreported_directory(member, &image, id)?, id))));
+        if assignments.is_empty() {
+            return;
+        }
+        let request = AssignReplicasToDirsRequest {
+            broker_id: shard.shared.identity.node_id.0,
+            broker_epoch: shard.broker_epoch(),
+            directories: grouped(&assignments),
+        };
+        // A partition's own error means that it is no longer assigned to this broker.
+        let why =
+            match shard.send_to_controller(ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT).await {
+                Ok(response) if response.error_code == 0 => continue,
+                Ok(response) => ErrorCode::from_wire(response.error_code).to_string(),
+                Err(error) => error.to_string(),
+            };
+        tracing::warn!(
+            error = %why,
+            "cannot report the log directories of {} replicas to the controller",
+            assignments.len()
+        );
+        unchecked.borrow_mut().extend(assignments.into_iter().map(|(_, id)| id));
+        runtime::sleep(backoff.next(shard.random_u64())).await;
+    }
+}
+
+/// The directory to report for a replica, if the controller has to hear it.
+fn unreported_directory(member: &Member, image: &MetadataImage, id: TopicIdPartition) -> Option<Uuid> {
+    let shared = &member.shard.shared;
+    let (node, dirs) = (shared.identity.node_id, &shared.log_dirs);
+    let topic = image.topic_by_id(&id.topic_id).filter(|_| image.metadata_version() >= METADATA_VERSION_DIRECTORIES)?;
+    let partition = topic.partition(id.partition).filter(|p| p.replicas.contains(&node))?;
+    let (recorded, standing) = (partition.directory_of(node), ReplicaStanding::of(image, partition, node));
+    let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
+    let fault = shared.replica_faults.get(&id);
+    if standing.must_be_offline(fault, actual.is_none_or(|dir| !member.unwritable_dirs.borrow().contains(&dir))) {
+        return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(Uuid::LOST);
+    }
+    // The controller takes an unassigned replica for online.
+    let lost = (recorded.is_reserved() && dirs.is_missing(&id)).then_some(Uuid::LOST);
+    let can_lead = |dir| image.broker(node).is_some_and(|broker| broker.is_active() && broker.is_online(dir));
+    actual.or(lost).filter(|actual| *actual != recorded || (standing.awaits_election() && can_lead(*actual)))
+}
+
+fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> {
+    let mut batch: Vec<_> = assignments.take(ASSIGNMENTS_MAX).collect();
+    batch.sort();
+    batch
+}
+
+fn grouped(sorted: &[Assignment]) -> Vec<DirectoryData> {
+    let topic = |group: &[Assignment]| TopicData {
+        topic_id: group[0].1.topic_id,
+        partitions: group.iter().map(|(_, id)| PartitionData { partition_index: id.partition }).collect(),
+    };
+    let directory = |group: &[Assignment]| DirectoryData {
+        id: group[0].0,
+        topics: group.chunk_by(|a, b| a.1.topic_id == b.1.topic_id).map(topic).collect(),
+    };
+    sorted.chunk_by(|a, b| a.0 == b.0).map(directory).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_bounded_and_names_each_directory_and_topic_once() {
+        let id = |n: i32| Uuid([n as u8; 16]);
+        let mut all = (0..3000).map(|n| (id(n % 2), TopicIdPartition { topic_id: id(n % 3), partition: n }));
+        let directories = grouped(&next_batch(&mut all));
+        let sizes: Vec<_> =
+            directories.iter().flat_map(|dir| &dir.topics).map(|topic| topic.partitions.len()).collect();
+        assert_eq!((directories.len(), sizes), (2, vec![ASSIGNMENTS_MAX / 6; 6]));
+        assert_eq!(all.count(), 3000 - ASSIGNMENTS_MAX);
+    }
+}

@@ -1,0 +1,240 @@
+//! Watches for log directories that are full or stalled, and for cores that a disk blocks.
+//!
+//! Time is counted in checks, so a pause of the whole process is no stall.
+
+use super::Member;
+use crate::shard::replication::has_session_expired;
+use crate::shard::{CONTROLLER, ShardIndex};
+use corelog_base::{BrokerId, Offset};
+use corelog_log::dir::LogDir;
+use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::runtime;
+use corelog_ring::watchdog::{self, Watchdog};
+use futures_lite::future::or;
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The stall timeout spans at least so many checks.
+const CHECKS_PER_TIMEOUT_MIN: u32 = 4;
+/// A directory has to be writable for so many checks before its replicas return. Each relapse doubles that.
+const HOLD_MIN: u32 = 2;
+const HOLD_MAX: u32 = 16;
+/// After so many good checks a fault is no relapse.
+const RELAPSE_WITHIN: u32 = 60;
+
+/// Whether a directory's replicas go offline. Every change costs a metadata record per replica, so a disk that stays
+/// nearly full must not change it every second.
+#[derive(Debug)]
+struct Withdrawal {
+    is_withdrawn: bool,
+    good_checks: u32,
+    hold: u32,
+}
+
+impl Withdrawal {
+    const NEW: Self = Self { is_withdrawn: false, good_checks: RELAPSE_WITHIN, hold: HOLD_MIN };
+
+    /// True if `is_withdrawn` changed.
+    fn check(&mut self, is_writable: bool) -> bool {
+        let was_withdrawn = self.is_withdrawn;
+        if !is_writable && !was_withdrawn {
+            self.hold = if self.good_checks < RELAPSE_WITHIN { (self.hold * 2).min(HOLD_MAX) } else { HOLD_MIN };
+        }
+        self.good_checks = if is_writable { self.good_checks.saturating_add(1) } else { 0 };
+        self.is_withdrawn = self.good_checks < self.hold;
+        self.is_withdrawn != was_withdrawn
+    }
+}
+
+/// Counts the checks in a row that found no progress.
+#[derive(Clone, Copy, Debug, Default)]
+struct Stall(u32);
+
+impl Stall {
+    fn count(&mut self, has_progressed: bool) -> u32 {
+        self.0 = if has_progressed { 0 } else { self.0.saturating_add(1) };
+        self.0
+    }
+}
+
+/// What the first core shares with the watchdog's thread.
+#[derive(Debug, Default)]
+pub struct Blockage {
+    /// Another broker is active. The only one keeps serving what it can.
+    has_peers: AtomicBool,
+    wants_fence: AtomicBool,
+}
+
+impl Blockage {
+    /// True while a disk blocks another core or the publisher.
+    pub fn wants_fence(&self) -> bool {
+        self.wants_fence.load(Relaxed)
+    }
+
+    /// Takes note of the brokers in `image`.
+    pub fn follow(&self, image: &MetadataImage, node: BrokerId) {
+        self.has_peers.store(image.brokers().any(|broker| broker.id != node && broker.is_active()), Relaxed);
+    }
+}
+
+struct Watcher {
+    member: Rc<Member>,
+    /// So many checks make `corelog.log.dir.stall.timeout.ms`.
+    limit: u32,
+    dirs: Vec<(Stall, Withdrawal)>,
+    /// For each other core, whether it has answered the last call.
+    cores: Vec<(ShardIndex, Stall, Rc<Cell<bool>>)>,
+    publisher: Stall,
+    /// The applied metadata offset and the number of logs opened or deleted, at the last check.
+    published: (Offset, u64),
+}
+
+/// Runs until it is cancelled. `ports` are those of the broker's listeners.
+pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
+    let (shard, timeout) = (member.shard.clone(), member.config.log_dir_stall_timeout);
+    let interval = (timeout / CHECKS_PER_TIMEOUT_MIN).min(INTERVAL_MAX);
+    let others = (0..shard.shard_count()).map(ShardIndex).filter(|core| *core != CONTROLLER);
+    let mut watcher = Watcher {
+        member,
+        limit: u32::try_from(timeout.as_micros().div_ceil(interval.as_micros().max(1))).unwrap_or(u32::MAX),
+        dirs: shard.shared.log_dirs.dirs().iter().map(|_| (Stall::default(), Withdrawal::NEW)).collect(),
+        cores: others.map(|core| (core, Stall::default(), Rc::new(Cell::new(true)))).collect(),
+        publisher: Stall::default(),
+        published: (Offset(-1), 0),
+    };
+    let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
+    loop {
+        watcher.check_dirs();
+        watcher.check_broker();
+        or(runtime::sleep(interval), shard.membership.log_dir_full.listen()).await;
+    }
+}
+
+/// A blocked broker neither answers nor has current metadata. Its clients find the new leaders only if it sends them away.
+fn start_watchdog(member: &Member, interval: Duration, limit: u32, ports: Vec<u16>) -> Option<Watchdog> {
+    let (shared, blockage, mut was_blocked) = (member.shard.shared.clone(), member.blockage.clone(), false);
+    let on_look = move |blocked_file: Option<PathBuf>| {
+        if let Some(file) = blocked_file.as_ref().filter(|_| !was_blocked) {
+            tracing::error!(
+                file = %file.display(),
+                "a write has blocked its core for corelog.log.dir.stall.timeout.ms: the disk is stalled"
+            );
+        }
+        was_blocked = blocked_file.is_some();
+        let refuses = blockage.wants_fence() || (was_blocked && blockage.has_peers.load(Relaxed));
+        shared.refuses_connections.store(refuses, Relaxed);
+        if refuses {
+            watchdog::shut_down_connections(&ports);
+        }
+    };
+    let started = Watchdog::start(interval, limit, on_look);
+    started.inspect_err(|error| tracing::warn!(%error, "cannot start the thread that watches for blocked cores")).ok()
+}
+
+impl Watcher {
+    fn check_dirs(&mut self) {
+        let shard = &self.member.shard;
+        for (dir, (stall, withdrawal)) in shard.shared.log_dirs.dirs().iter().zip(&mut self.dirs) {
+            let health = dir.health();
+            let is_stalled = stall.count(health.check_progress()) >= self.limit;
+            match (health.set_stalled(is_stalled), is_stalled) {
+                (false, true) => tracing::error!(
+                    dir = %dir.path().display(),
+                    "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
+                ),
+                (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
+                _ => {}
+            }
+            if withdrawal.check(!is_stalled && !health.is_full()) {
+                set_withdrawn(&self.member, dir, withdrawal.is_withdrawn);
+            }
+        }
+    }
+
+    /// A write blocks its core while it waits for a frozen file system. Such a core serves none of its partitions, and keeps
+    /// all cores from following the metadata.
+    fn check_broker(&mut self) {
+        let shard = &self.member.shard;
+        let is_left_behind = self.member.is_metadata_stalled.get() && has_session_expired(shard, shard.now().mono);
+        let cause = match (self.blocked_core(), self.is_publisher_blocked() || is_left_behind) {
+            (Some(core), _) => Some(format!("core {} has not responded", core.0)),
+            (None, true) => Some("new metadata could not be applied".to_owned()),
+            (None, false) => None,
+        };
+        let member = &self.member;
+        let cause = cause.filter(|_| member.blockage.has_peers.load(Relaxed));
+        if member.blockage.wants_fence.swap(cause.is_some(), Relaxed) == cause.is_some() {
+            return;
+        }
+        member.shard.shared.refuses_connections.store(cause.is_some(), Relaxed);
+        match cause {
+            Some(cause) => tracing::error!(
+                "{cause} for too long, probably because of a disk; asking the controller to fence this broker, and \
+                 refusing connections"
+            ),
+            None => tracing::info!("the broker is no longer blocked; asking the controller to unfence it"),
+        }
+        member.shard.membership.heartbeat_wanted.notify();
+    }
+
+    fn blocked_core(&mut self) -> Option<ShardIndex> {
+        let mut blocked = None;
+        for (core, stall, answered) in &mut self.cores {
+            let has_answered = answered.replace(false);
+            if has_answered {
+                let (call, answered) = (self.member.shard.call(*core, |_| async {}), answered.clone());
+                runtime::spawn(async move { answered.set(call.await.is_ok()) }).detach();
+            }
+            blocked = blocked.or((stall.count(has_answered) >= self.limit).then_some(*core));
+        }
+        blocked
+    }
+
+    fn is_publisher_blocked(&mut self) -> bool {
+        let member = &self.member;
+        let published = (member.facts().applied_offset, member.shard.shared.log_dirs.opened_or_deleted());
+        let is_current = member.committed.borrow().as_ref().is_none_or(|image| image.offset() <= published.0);
+        let has_progressed = std::mem::replace(&mut self.published, published) != published;
+        self.publisher.count(is_current || has_progressed) >= self.limit
+    }
+}
+
+fn set_withdrawn(member: &Member, dir: &LogDir, is_withdrawn: bool) {
+    let Some(id) = dir.meta().directory_id else { return };
+    if is_withdrawn {
+        tracing::warn!(dir = %dir.path().display(), "taking the log dir's replicas offline where others can take over");
+        member.unwritable_dirs.borrow_mut().insert(id);
+    } else {
+        tracing::info!(dir = %dir.path().display(), "taking the log dir's replicas online again");
+        member.unwritable_dirs.borrow_mut().remove(&id);
+    }
+    let (image, node) = (member.shard.image(), member.shard.shared.identity.node_id);
+    let all = MetadataDelta::all_of(&image);
+    let here = all.changed_partitions(&image).filter(|(_, _, partition)| partition.replicas.contains(&node));
+    member.shard.membership.check_directories(here.map(|(id, ..)| id));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The good checks that it takes to return after one bad check.
+    fn checks_until_return(withdrawal: &mut Withdrawal) -> Option<u32> {
+        assert!(withdrawal.check(false) && withdrawal.is_withdrawn);
+        (1..100).find(|_| withdrawal.check(true))
+    }
+
+    #[test]
+    fn a_relapse_doubles_the_wait_up_to_a_bound_and_a_quiet_time_resets_it() {
+        let mut withdrawal = Withdrawal::NEW;
+        assert!(!withdrawal.check(true));
+        let waits: Vec<_> = (0..5).filter_map(|_| checks_until_return(&mut withdrawal)).collect();
+        assert_eq!(waits, [2, 4, 8, 16, 16]);
+        assert!((0..RELAPSE_WITHIN).all(|_| !withdrawal.check(true)));
+        assert_eq!(checks_until_return(&mut withdrawal), Some(HOLD_MIN));
+    }
+}

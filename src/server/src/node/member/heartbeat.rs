@@ -1,0 +1,156 @@
+//! Sends what the lifecycle asks for, and ends the broker when the controller stays out of reach for something vital.
+
+use super::lifecycle::Request;
+use super::{Member, registration};
+use crate::shard::{ControllerChannel, Ending};
+use corelog_base::{ErrorCode, Instant, Uuid};
+use corelog_cluster::peer::{PeerError, before};
+use corelog_log::dir::LogDir;
+use corelog_metadata::features::METADATA_VERSION_CORDONING;
+use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
+use corelog_ring::{clock, runtime};
+use futures_lite::future::or;
+use std::rc::Rc;
+use std::time::Duration;
+
+enum RequestError {
+    Refused(ErrorCode),
+    Unreachable(PeerError),
+    /// The controller of this combined node, from which the broker has its metadata, does not respond.
+    OwnControllerStalled,
+}
+
+fn check(code: i16) -> Result<(), RequestError> {
+    let error = ErrorCode::from_wire(code);
+    if error.is_ok() { Ok(()) } else { Err(RequestError::Refused(error)) }
+}
+
+struct Sender {
+    member: Rc<Member>,
+    started: Instant,
+    /// How many failed log directories the controller knows of.
+    reported_dirs: usize,
+    /// Since when more than these have failed.
+    unreported_since: Option<Instant>,
+}
+
+/// Runs until the broker may exit.
+pub async fn run(member: Rc<Member>) {
+    let started = clock::mono();
+    let mut sender = Sender { member: member.clone(), started, reported_dirs: 0, unreported_since: None };
+    let next_request = || member.lifecycle.borrow().next_request();
+    while let Some(request) = next_request() {
+        let wanted = member.shard.membership.heartbeat_wanted.listen();
+        let outcome = sender.send(request).await.or_else(|error| sender.failed(error));
+        member.facts().fenced = member.lifecycle.borrow().is_fenced();
+        member.changed.notify();
+        if let Err(why) = outcome {
+            return member.shard.end(Ending::Failed(why));
+        }
+        let delay = member.lifecycle.borrow_mut().next_delay();
+        or(wanted, runtime::sleep(delay)).await;
+    }
+    member.shard.end(Ending::Asked);
+}
+
+impl Sender {
+    async fn send(&mut self, request: Request) -> Result<(), RequestError> {
+        let offline_log_dirs = self.directory_ids(|dir| dir.health().has_failed());
+        if offline_log_dirs.len() > self.reported_dirs {
+            self.unreported_since.get_or_insert_with(clock::mono);
+        }
+        let (shard, deadline) = (&self.member.shard, clock::mono().plus(self.timeout()));
+        if shard.shared.controller.is_some() {
+            let facts = before(deadline, shard.controller_facts()).await;
+            self.member.is_metadata_stalled.set(facts.is_none());
+            facts.ok_or(RequestError::OwnControllerStalled)?;
+        }
+        match request {
+            Request::Register { previous_epoch } => self.register(previous_epoch).await,
+            Request::Heartbeat { epoch, want_fence, want_shut_down } => {
+                // Until the cores have their first image, it is not known what is cordoned.
+                let can_cordon = shard.image().metadata_version() >= METADATA_VERSION_CORDONING;
+                let request = BrokerHeartbeatRequest {
+                    broker_id: shard.shared.identity.node_id.0,
+                    broker_epoch: epoch,
+                    current_metadata_offset: self.member.facts().applied_offset.0,
+                    want_fence: want_fence || self.member.blockage.wants_fence(),
+                    want_shut_down,
+                    offline_log_dirs,
+                    cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
+                    log_ends: self.member.log_ends.take_answers(),
+                };
+                self.heartbeat(&request).await
+            }
+        }
+    }
+
+    fn directory_ids(&self, select: impl Fn(&LogDir) -> bool) -> Vec<Uuid> {
+        let dirs = self.member.shard.shared.log_dirs.dirs().iter();
+        dirs.filter(|dir| select(dir)).filter_map(|dir| dir.meta().directory_id).collect()
+    }
+
+    /// Leaves time for a second attempt within the session.
+    fn timeout(&self) -> Duration {
+        self.member.config.session_timeout / 2
+    }
+
+    async fn register(&self, previous_epoch: i64) -> Result<(), RequestError> {
+        let Member { shard, lifecycle, config, .. } = &*self.member;
+        let request = registration::request(&shard.shared, previous_epoch);
+        let timeout = self.timeout().min(config.registration_timeout);
+        let response = shard.send_to_controller(ControllerChannel::Heartbeat, &request, timeout).await;
+        let response = response.map_err(RequestError::Unreachable)?;
+        check(response.error_code)?;
+        tracing::info!("registered with broker epoch {} (last clean epoch: {previous_epoch})", response.broker_epoch);
+        shard.set_broker_epoch(response.broker_epoch);
+        lifecycle.borrow_mut().registered(response.broker_epoch, clock::mono());
+        Ok(())
+    }
+
+    async fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> Result<(), RequestError> {
+        let (member, sent) = (&self.member, clock::mono());
+        let response = member.shard.send_to_controller(ControllerChannel::Heartbeat, request, self.timeout()).await;
+        let response = response.map_err(RequestError::Unreachable)?;
+        check(response.error_code)?;
+        let now = clock::mono();
+        member.lifecycle.borrow_mut().heartbeat_accepted(&response, now);
+        if !response.is_fenced {
+            member.shard.renew_session(sent);
+        }
+        member.facts().last_heartbeat = Some(now);
+        member.log_ends.ask(response.wanted_log_ends);
+        (self.reported_dirs, self.unreported_since) = (request.offline_log_dirs.len(), None);
+        Ok(())
+    }
+
+    /// The error is why the broker has to end.
+    fn failed(&mut self, error: RequestError) -> Result<(), String> {
+        let Member { shard, lifecycle, config, committed, no_leader, .. } = &*self.member;
+        let (code, why) = match error {
+            RequestError::Refused(code) => {
+                (Some(code), registration::explain(code, &shard.shared, committed.borrow().as_deref()))
+            }
+            RequestError::OwnControllerStalled => (None, "this node's controller or its disk has stalled".into()),
+            RequestError::Unreachable(error) => {
+                let cause = no_leader.borrow().clone().unwrap_or_else(|| error.to_string());
+                (None, format!("no active controller responds ({}): {cause}", config.controllers_property))
+            }
+        };
+        lifecycle.borrow_mut().request_failed(code);
+        let (now, joined) = (clock::mono(), lifecycle.borrow().last_contact().is_some());
+        if !joined && matches!(code, Some(ErrorCode::UnsupportedVersion | ErrorCode::InvalidRegistration)) {
+            return Err(why);
+        }
+        if !joined && now.since(self.started) >= config.registration_timeout {
+            let limit = config.registration_timeout.as_millis();
+            return Err(format!("not registered within initial.broker.registration.timeout.ms={limit}: {why}"));
+        }
+        if self.unreported_since.is_some_and(|since| now.since(since) >= config.log_dir_failure_timeout) {
+            let limit = config.log_dir_failure_timeout.as_millis();
+            return Err(format!("a failed log dir was not reported within log.dir.failure.timeout.ms={limit}: {why}"));
+        }
+        tracing::warn!("{}: {why}", if joined { "heartbeat failed" } else { "waiting to register" });
+        Ok(())
+    }
+}

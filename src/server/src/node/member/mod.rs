@@ -1,0 +1,213 @@
+//! Start and stop of a member: a broker under KRaft controllers. All of it runs on the first core.
+//!
+//! Start: follow the quorum and register, catch up with the own registration, open the logs against that metadata, report
+//! their directories, replicate and listen, and only then ask to be unfenced. Stop: leaderships are handed over first.
+
+mod directories;
+mod disks;
+mod heartbeat;
+mod lifecycle;
+mod log_ends;
+mod publisher;
+mod reachability;
+mod registration;
+mod repairs;
+mod shutdown;
+
+use super::Failure;
+use super::startup::{self, Startup, unless_ending};
+use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
+use crate::shard::{Ending, Shard, ShardIndex, repair};
+use corelog_base::Uuid;
+use corelog_base::local::Event;
+use corelog_cluster::raft::{Driver, ObserverConfig};
+use corelog_config::MemberConfig;
+use corelog_log_dirs::{self as storage, member::Checkpoints};
+use corelog_metadata::MetadataImage;
+use corelog_metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
+use corelog_ring::runtime::{self, Task};
+use corelog_ring::{clock, errno};
+use lifecycle::Lifecycle;
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// What the tasks of a member share.
+struct Member {
+    shard: Rc<Shard>,
+    config: MemberConfig,
+    lifecycle: RefCell<Lifecycle>,
+    log_ends: log_ends::LogEnds,
+    /// The newest committed metadata, which the cores may not have yet.
+    committed: RefCell<Option<Arc<MetadataImage>>>,
+    /// Why no active controller is known.
+    no_leader: RefCell<Option<String>>,
+    /// The observer has to stop.
+    closing: Cell<bool>,
+    /// Any of the above, or the facts, changed.
+    changed: Event,
+    /// The log directories that are full or stalled, or were a moment ago.
+    unwritable_dirs: RefCell<BTreeSet<Uuid>>,
+    /// This node's own disk or controller keeps it from following the metadata.
+    is_metadata_stalled: Cell<bool>,
+    blockage: Arc<disks::Blockage>,
+}
+
+/// The tasks that the start has begun.
+#[derive(Default)]
+struct Tasks {
+    observer: Option<Task<()>>,
+    heartbeat: Option<Task<()>>,
+    /// Present once the cores have opened their logs.
+    publisher: Option<Task<()>>,
+    /// These can be cancelled at any point.
+    reporters: Vec<Task<()>>,
+}
+
+/// Starts, serves and stops. Also returns the broker epoch if the next process may continue this one's session.
+pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (Ending, Option<i64>) {
+    let lifecycle = if startup.resumes_session {
+        shard.set_broker_epoch(startup.previous_epoch);
+        Lifecycle::resume(config.heartbeat_interval, startup.previous_epoch)
+    } else {
+        Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)
+    };
+    let member = Rc::new(Member {
+        shard: shard.clone(),
+        config,
+        lifecycle: RefCell::new(lifecycle),
+        log_ends: log_ends::LogEnds::default(),
+        committed: RefCell::default(),
+        no_leader: RefCell::default(),
+        closing: Cell::new(false),
+        changed: Event::default(),
+        unwritable_dirs: RefCell::default(),
+        is_metadata_stalled: Cell::new(false),
+        blockage: Arc::default(),
+    });
+    let mut tasks = Tasks::default();
+    let ending = match member.start(startup, &mut tasks).await {
+        Ok(()) => shard.until_end().await,
+        Err(Failure(why)) => Ending::Failed(why),
+    };
+    let session = member.stop(&ending, tasks).await;
+    (ending, session)
+}
+
+impl Member {
+    fn facts(&self) -> RefMut<'_, MembershipFacts> {
+        self.shard.membership.facts.borrow_mut()
+    }
+
+    /// Waits until `check` gives something.
+    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.listen();
+            if let Some(found) = check() {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// Returns early when the broker has to end meanwhile.
+    async fn start(self: &Rc<Self>, mut startup: Startup, tasks: &mut Tasks) -> Result<(), Failure> {
+        let shard = &self.shard;
+        tasks.observer =
+            startup.quorum_events.take().map(|events| runtime::spawn(self.clone().follow_own_controller(events)));
+        startup::begin(shard, &startup).await?;
+        if tasks.observer.is_none() {
+            let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open_log).await else {
+                return Ok(());
+            };
+            let log = log.map_err(|error| Failure(storage::member::unusable_metadata(&shard.shared.config, &error)))?;
+            tasks.observer = Some(self.observe(log));
+        }
+        tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
+        let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
+        self.facts().state = BrokerState::Recovery;
+        let (shared, known) = (shard.shared.clone(), image.clone());
+        let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
+        if runtime::blocking(reconcile).await.map_err(Failure)? == Checkpoints::MustBeWritten {
+            let Some(written) = write_checkpoints(shard).await else { return Ok(()) };
+            written?;
+        }
+        if !startup::open_logs(shard, &image).await {
+            return Ok(());
+        }
+        shard.cordon_at_start();
+        self.publish(image).await;
+        tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
+        let mut repairs = repairs::Repairs::default();
+        repairs.perform_due(shard).await;
+        // Unfencing elects leaders, but only among replicas that the controller knows to be in an online directory.
+        let Some(()) = unless_ending(shard, directories::report(self)).await else { return Ok(()) };
+        tasks.reporters.push(runtime::spawn(directories::run(self.clone())));
+        tasks.reporters.push(runtime::spawn(repairs.run(shard.clone())));
+        let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
+        tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
+        for core in (0..shard.shard_count()).map(ShardIndex) {
+            shard.post(core, Shard::start_replication);
+            shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
+        }
+        startup.listen(shard).await?;
+        tasks.reporters.push(runtime::spawn(log_ends::run(self.clone())));
+        self.lifecycle.borrow_mut().serve();
+        shard.membership.heartbeat_wanted.notify();
+        let unfenced = || (!self.facts().fenced && self.is_unfenced_in_all_cores()).then_some(());
+        let Some(()) = unless_ending(shard, self.until(unfenced)).await else { return Ok(()) };
+        self.facts().state = BrokerState::Running;
+        tasks.reporters.push(runtime::spawn(reachability::check(shard.clone())));
+        startup.announce_ready();
+        Ok(())
+    }
+
+    fn is_unfenced_in_all_cores(&self) -> bool {
+        let image = self.shard.image();
+        self.is_unfenced_in(&image) && self.facts().applied_offset >= image.offset()
+    }
+
+    /// Older metadata could name this broker the leader of partitions whose records it lost in a crash.
+    fn image_with_own_epoch(&self) -> Option<Arc<MetadataImage>> {
+        let (epoch, node) = (self.lifecycle.borrow().accepted_epoch()?, self.shard.shared.identity.node_id);
+        self.committed.borrow().clone().filter(|image| image.broker(node).is_some_and(|own| own.epoch == epoch))
+    }
+
+    fn observe(self: &Rc<Self>, log: ObservedLog) -> Task<()> {
+        let shared = &self.shard.shared;
+        let config = ObserverConfig {
+            node_id: shared.identity.node_id,
+            cluster_id: shared.identity.cluster_id.clone(),
+            directory_id: shared.identity.metadata_directory_id,
+            member: self.config.clone(),
+        };
+        let member = self.clone();
+        runtime::spawn(async move {
+            match Driver::run(member.clone(), config, log).await {
+                Ok(()) => {}
+                Err(why) if member.closing.get() => tracing::error!(error = %why, "closing the metadata log failed"),
+                Err(why) => member.shard.end(Ending::Failed(why)),
+            }
+        })
+    }
+}
+
+async fn open_log(store: StoreConfig, peeked: Option<Peeked>) -> Result<ObservedLog, StoreError> {
+    let now = clock::now();
+    runtime::blocking(move || ObservedLog::open(store, now, peeked)).await
+}
+
+/// `None` if the broker has to end while it waits for disk space.
+async fn write_checkpoints(shard: &Shard) -> Option<Result<(), Failure>> {
+    for (index, dir) in shard.shared.log_dirs.dirs().iter().enumerate() {
+        let write = async || {
+            let dirs = shard.shared.log_dirs.clone();
+            runtime::blocking(move || dirs.dirs()[index].write_checkpoints()).await
+        };
+        if let Err(error) = startup::retry_while_full(shard, dir.path(), errno::is_disk_full, write).await? {
+            return Some(Err(Failure(format!("log dir {}: {error}", dir.path().display()))));
+        }
+    }
+    Some(Ok(()))
+}

@@ -1,0 +1,143 @@
+//! Hands committed metadata to the cores. A task of its own, so that slow opening of logs never hides a controller fail-over.
+
+use super::{Member, registration, repairs};
+use crate::node::controller::QuorumEvent;
+use crate::shard::Ending;
+use crate::shard::cluster::membership::BrokerState;
+use corelog_cluster::peer::{Connection, Node};
+use corelog_cluster::raft::QuorumHost;
+use corelog_log_dirs::takeover;
+use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::mailbox::Receiver;
+use futures_lite::future::or;
+use std::rc::Rc;
+use std::sync::Arc;
+
+impl QuorumHost for Member {
+    fn connection(&self, controller: Node) -> Connection {
+        self.shard.controller_connection(controller, "raft")
+    }
+
+    fn leader_changed(&self, leader: Result<&Node, &str>) {
+        let was_known =
+            std::mem::replace(&mut self.facts().active_controller, leader.ok().map(|node| node.id)).is_some();
+        self.no_leader.replace(leader.err().map(str::to_owned));
+        if was_known || leader.is_ok() {
+            self.shard.set_active_controller(leader.ok().cloned());
+        }
+    }
+
+    fn committed(&self, image: &MetadataImage) {
+        self.blockage.follow(image, self.shard.shared.identity.node_id);
+        self.committed.replace(Some(Arc::new(image.clone())));
+        self.changed.notify();
+    }
+
+    fn set_stalled(&self, is_stalled: bool) {
+        self.is_metadata_stalled.set(is_stalled);
+    }
+
+    async fn until_closing(&self) {
+        self.until(|| self.closing.get().then_some(())).await;
+    }
+
+    fn random(&self) -> u64 {
+        self.shard.random_u64()
+    }
+}
+
+/// Publishes the newest committed image, skipping those in between, until the broker shuts down.
+pub async fn run(member: Rc<Member>) {
+    let next = || {
+        let facts = *member.facts();
+        let newer = member.committed.borrow().clone().filter(|image| image.offset() > facts.applied_offset);
+        if facts.state == BrokerState::ShuttingDown { Some(None) } else { newer.map(Some) }
+    };
+    while let Some(image) = member.until(next).await {
+        if let Some(why) = member.replaced_in(&image) {
+            // The leaderships in this image are the other process's.
+            return member.shard.end(Ending::Failed(why));
+        }
+        if member.shard.image().acls().is_empty()
+            && let Err(why) = takeover::check_acls(&member.shard.shared.config, &image)
+        {
+            member.shard.end(Ending::Failed(why));
+        }
+        member.publish(image).await;
+    }
+}
+
+impl Member {
+    /// In a combined node: takes the metadata from this node's controller, and stops that when the broker closes.
+    pub(super) async fn follow_own_controller(self: Rc<Self>, mut events: Receiver<QuorumEvent>) {
+        let stop_controller = async {
+            self.until_closing().await;
+            if let Some(controller) = &self.shard.shared.controller {
+                let _ = controller.send(Box::new(|shard| shard.end(Ending::Asked)));
+            }
+            std::future::pending().await
+        };
+        let follow = async {
+            loop {
+                match events.recv().await {
+                    Some(QuorumEvent::Leader(leader)) => self.leader_changed(leader.as_ref().map_err(String::as_str)),
+                    Some(QuorumEvent::Committed(image)) => self.committed(&image),
+                    Some(QuorumEvent::Stopped(Err(why))) => return self.shard.end(Ending::Failed(why)),
+                    Some(QuorumEvent::Stopped(Ok(()))) | None => return,
+                }
+            }
+        };
+        or(follow, stop_controller).await;
+    }
+
+    /// Returns when all cores have applied `image`. One that adds only NoOp records does not reach them.
+    pub(super) async fn publish(&self, image: Arc<MetadataImage>) {
+        let before = self.shard.image();
+        if !image.shares_content_with(&before) {
+            let delta = Arc::new(MetadataDelta::between(&before, &image));
+            self.shard.publish(image.clone(), delta.clone()).await;
+            self.follow_changes(&before, &image, &delta);
+        }
+        let mut facts = self.facts();
+        (facts.applied_offset, facts.last_record_timestamp) = (image.offset(), image.provenance().timestamp);
+        self.changed.notify();
+    }
+
+    fn follow_changes(&self, before: &MetadataImage, image: &MetadataImage, delta: &MetadataDelta) {
+        let (membership, node) = (&self.shard.membership, self.shard.shared.identity.node_id);
+        // A new metadata.version may be the first that records directories.
+        let all = delta.features_changed.then(|| MetadataDelta::all_of(image));
+        let changed = all.as_ref().unwrap_or(delta).changed_partitions(image);
+        membership.check_directories(changed.filter(|(_, _, p)| p.replicas.contains(&node)).map(|(id, ..)| id));
+        repairs::follow_tiered_topics(&self.shard, image, delta);
+        if delta.features_changed && registration::is_outdated(&self.shard.shared, image) {
+            self.lifecycle.borrow_mut().amend();
+        }
+        // Another broker's controlled shutdown waits until this one has reported the offset.
+        let is_leaving = |id| image.broker(id).is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
+        if delta.brokers.iter().any(|id| *id == node || is_leaving(*id)) {
+            membership.heartbeat_wanted.notify();
+        }
+        if self.facts().state == BrokerState::Running {
+            match (self.is_unfenced_in(before), self.is_unfenced_in(image)) {
+                (true, false) => {
+                    tracing::warn!("the controller has fenced this broker; it leads no partitions until it is unfenced")
+                }
+                (false, true) => tracing::info!("the controller has unfenced this broker"),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn is_unfenced_in(&self, image: &MetadataImage) -> bool {
+        image.broker(self.shard.shared.identity.node_id).is_some_and(|broker| !broker.fenced)
+    }
+
+    /// Says so if another process has registered with this node id after this one.
+    fn replaced_in(&self, image: &MetadataImage) -> Option<String> {
+        let identity = &self.shard.shared.identity;
+        let other = image.broker(identity.node_id).filter(|broker| broker.incarnation_id != identity.incarnation_id)?;
+        let at = other.endpoints.first().map(|at| format!(" at {}:{}", at.host.escape_debug(), at.port));
+        Some(format!("another broker{} has registered with node.id={}", at.unwrap_or_default(), identity.node_id))
+    }
+}

@@ -1,0 +1,51 @@
+//! Warns of an inter-broker listener that others cannot reach. The controller never connects to a broker, so it cannot tell.
+//!
+//! Only a warning: behind a load balancer or NAT a broker may be the only one that cannot reach its own address.
+
+use crate::shard::Shard;
+use corelog_protocol::ApiKey;
+use corelog_ring::runtime;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Runs until this broker has reached itself once.
+pub async fn check(shard: Rc<Shard>) {
+    let listener = &shard.shared.config.listeners.inter_broker;
+    let Some(own) = shard.broker_node(shard.shared.identity.node_id) else { return };
+    let advertised = format!("{listener}://{}:{} of advertised.listeners", own.host.escape_debug(), own.port);
+    for broker in shard.image().live_brokers() {
+        let id = broker.id;
+        match broker.endpoint(listener) {
+            None => tracing::warn!(
+                broker = %id,
+                "broker {id} has no listener {listener}: check inter.broker.listener.name"
+            ),
+            Some(other) if is_loopback(&own.host) && !is_loopback(&other.host) => {
+                tracing::warn!(
+                    broker = %id,
+                    "{advertised} is a loopback address: broker {id} cannot reach it from another machine"
+                );
+            }
+            Some(other) if id != own.id && (&other.host, other.port) == (&own.host, own.port) => {
+                tracing::warn!(
+                    broker = %id,
+                    "{advertised} is also the address of broker {id}: each broker needs its own address"
+                );
+            }
+            Some(_) => {}
+        }
+    }
+    let mut connection = shard.broker_connection(own, "self-check");
+    while let Err(error) = connection.version(ApiKey::Fetch, TIMEOUT).await {
+        tracing::warn!("this broker cannot reach {advertised}, from which other brokers replicate: {error}");
+        runtime::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}

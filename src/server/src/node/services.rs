@@ -1,0 +1,120 @@
+//! Builds what shards share. A combined node has two servers, its broker and its controller, each with its own listeners.
+
+use super::Failure;
+use super::bind::{self, Held};
+use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
+use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_registry};
+use corelog_base::request_budget::RequestBudget;
+use corelog_base::state_budget::{self, StateBudget};
+use corelog_base::{BrokerId, Uuid};
+use corelog_config::{Config, LiveSettings};
+use corelog_log::dir::LogDir;
+use corelog_log::dirs::LogDirs;
+use corelog_log_dirs::Opened;
+use corelog_ring::mailbox::Sender;
+use corelog_ring::process;
+use corelog_ring::process::limits;
+use corelog_security::audit::AuditLog;
+use corelog_security::jaas::JavaOptions;
+use corelog_security::outbound::Outbound;
+use corelog_security::sasl::SaslConfig;
+use corelog_security::tls::TlsListeners;
+use std::sync::Arc;
+
+/// ListTransactions requests with a pattern that run or wait at once. Each holds a list of all transactional ids.
+const PATTERN_LISTINGS_MAX: usize = 8;
+
+/// What the servers of a node have in common.
+#[derive(Clone)]
+pub struct NodeResources {
+    pub identity: Identity,
+    pub log_dirs: Arc<LogDirs>,
+    pub controller: Option<Sender<Job>>,
+    metadata_dir: Option<Arc<LogDir>>,
+    audit: Option<Arc<AuditLog>>,
+    open_files_max: usize,
+}
+
+impl NodeResources {
+    pub fn new(
+        config: &Config,
+        opened: Opened,
+        audit: Option<Arc<AuditLog>>,
+        open_files_max: usize,
+    ) -> Result<Self, Failure> {
+        let mut incarnation = [0; 16];
+        process::random_bytes(&mut incarnation);
+        let of_metadata =
+            opened.metadata_dir.iter().chain(&opened.dirs).find(|dir| dir.path() == config.metadata_log_dir);
+        let identity = Identity {
+            node_id: BrokerId(config.node.node_id),
+            cluster_id: opened.cluster_id.into(),
+            incarnation_id: Uuid::from_random(incarnation).unwrap_or(Uuid(incarnation)),
+            directory_ids: opened.dirs.iter().filter_map(|dir| dir.meta().directory_id).collect(),
+            metadata_directory_id: of_metadata.and_then(|dir| dir.meta().directory_id).unwrap_or_default(),
+        };
+        let log_dirs = LogDirs::new(opened.dirs, opened.offline)
+            .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
+        let metadata_dir = opened.metadata_dir.map(Arc::new);
+        Ok(Self { identity, log_dirs: Arc::new(log_dirs), controller: None, metadata_dir, audit, open_files_max })
+    }
+}
+
+/// A broker or a controller whose listeners are bound.
+pub struct Server {
+    pub config: Config,
+    held: Held,
+    tls: TlsListeners,
+    outbound: Outbound,
+    sasl: SaslConfig,
+}
+
+impl Server {
+    /// Blocking.
+    pub fn bind(config: Config, live: &LiveSettings) -> Result<Self, Failure> {
+        let tls = TlsListeners::new(&config, live);
+        let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure)?;
+        sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let outbound = Outbound::load(&config, live).map_err(Failure)?;
+        Ok(Self { held: bind::bind(&config.listeners.broker)?, config, tls, outbound, sasl })
+    }
+
+    pub fn into_services(self, node: NodeResources) -> (Arc<SharedServices>, Held) {
+        let Self { config, held, tls, outbound, sasl } = self;
+        let NodeResources { identity, log_dirs, controller, metadata_dir, audit, open_files_max } = node;
+        let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
+        let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
+        let services = SharedServices {
+            replica_faults: Default::default(),
+            refuses_connections: false.into(),
+            request_budget: RequestBudget::new(request_memory),
+            endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
+            identity,
+            log_dirs,
+            open_files_max,
+            sasl,
+            tls,
+            outbound,
+            connection_limits: ConnectionLimits::new(Bounds::of(config.connection_limits.clone())),
+            fetch_sessions: slots(config.network.fetch_session_cache_slots),
+            share_sessions: slots(config.share.sessions_max),
+            pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
+            subscription_patterns: Arc::default(),
+            state_budget: state_budget(&config),
+            moves: MoveLimits::default(),
+            quotas: quota_registry(&config),
+            audit,
+            metadata_dir,
+            controller,
+            config: Arc::new(config),
+        };
+        (Arc::new(services), held)
+    }
+}
+
+fn state_budget(config: &Config) -> StateBudget {
+    StateBudget::new(match config.settings.number(state_budget::KEY) {
+        0 => corelog_ring::process::limits::part_of_memory(4),
+        configured => configured,
+    })
+}

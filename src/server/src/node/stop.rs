@@ -1,0 +1,90 @@
+//! Shutdown: every acknowledged record is written, and the log directories are marked clean for corelog and Apache
+//! Kafka.
+
+use crate::shard::placement::relocation;
+use crate::shard::{Shard, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_log::dirs::LogDirs;
+use corelog_ring::runtime;
+use std::rc::Rc;
+
+fn cores(shard: &Shard) -> impl Iterator<Item = ShardIndex> {
+    (0..shard.shard_count()).map(ShardIndex)
+}
+
+/// Closes the connections of all cores.
+pub async fn stop_serving(shard: &Rc<Shard>) {
+    tracing::info!("stopping");
+    for core in cores(shard) {
+        let _ = shard.call(core, |shard| async move { shard.stop_serving() }).await;
+    }
+    relocation::until_finished(shard).await;
+    tell_served(shard).await;
+}
+
+/// Flushes and closes the logs of all cores. False if a core did not hand its logs over.
+pub async fn close_logs(shard: &Rc<Shard>) -> bool {
+    shard.release_reserves().await;
+    let releasing = cores(shard).map(|core| shard.call(core, |shard| async move { shard.release_logs().await }));
+    let released: Vec<_> = join_all(releasing.collect()).await;
+    let whole = released.iter().all(Result::is_ok);
+    let logs = released.into_iter().flatten().flatten().collect();
+    let dirs = shard.shared.log_dirs.clone();
+    let threads = shard.live().settings.number("num.recovery.threads.per.data.dir");
+    runtime::blocking(move || dirs.close_all(logs, threads)).await;
+    whole
+}
+
+/// What the cores did, in one line: the ratio of hops to requests shows how well clients and cores fit.
+async fn tell_served(shard: &Rc<Shard>) {
+    let mut sum = [0u64; 4];
+    for core in cores(shard) {
+        let counts = shard.call(core, |shard| async move {
+            let s = &shard.stats;
+            [s.requests.get(), s.hops.get(), s.batches_appended.get(), s.writes.get()]
+        });
+        for (total, count) in sum.iter_mut().zip(counts.await.unwrap_or_default()) {
+            *total += count;
+        }
+    }
+    let [requests, hops, batches, writes] = sum;
+    tracing::info!("served {requests} requests with {hops} hops between cores; {batches} batches in {writes} writes");
+}
+
+/// Marks the log directories clean if there is a `clean_epoch`, and lets the threads of all cores end.
+pub async fn finish(shard: &Rc<Shard>, clean_epoch: Option<i64>) {
+    let dirs = shard.shared.log_dirs.clone();
+    let unclean = runtime::blocking(move || finish_dirs(&dirs, clean_epoch)).await;
+    match unclean.as_slice() {
+        [] => tracing::info!("stopped"),
+        some => tracing::warn!("stopped; the next start recovers the logs in {}", some.join(", ")),
+    }
+    for core in cores(shard) {
+        let _ = shard.call(core, |shard| async move { shard.leave() }).await;
+    }
+}
+
+/// Writes the checkpoints and, last, when all the rest is on the device, the clean-shutdown files. Gives the directories
+/// that the next start has to recover.
+fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
+    let mut unclean = Vec::new();
+    for dir in dirs.dirs() {
+        let finished = dir.write_checkpoints().and_then(|()| match clean.filter(|_| !dir.is_left_unclean()) {
+            Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
+            None => Ok(dir.has_clean_shutdown()),
+        });
+        let path = dir.path().display();
+        match finished {
+            Ok(true) => {}
+            Ok(false) => unclean.push(path.to_string()),
+            Err(e) => {
+                tracing::error!(
+                    dir = %path, error = %e,
+                    "cannot write the checkpoint files; the next start recovers this log directory"
+                );
+                unclean.push(path.to_string());
+            }
+        }
+    }
+    unclean
+}
