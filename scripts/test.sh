@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Installs what the tests need, builds, and runs all tests. The last line is `N passed, N failed`.
 #   scripts/test.sh                        everything
+#   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
+#   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
 #   scripts/test.sh lint                   only rustfmt and clippy
 #   scripts/test.sh packages [ARGS...]     only the .deb, the contents of the image, install.sh --home and promtool
@@ -127,6 +129,16 @@ start_lint() {
   in_background clippy tests/clippy.py
 }
 start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
+# scenario_tools: builds the clients, and waits for what is fetched in the background
+scenario_tools() {
+  step "librdkafka" librdkafka
+  step "franz-go" franz_go
+  step "python packages" wait "$python"
+  step "Apache Kafka tools" wait "$maven"
+  { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
+  step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
+  step "old clients" wait "$old"
+}
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
   local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
@@ -151,6 +163,17 @@ step "Debian packages" packages
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
 # Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
 workspace=(--workspace --exclude corelog-clients)
+tested=("${workspace[@]}" --exclude simulation --exclude quorum-simulation)
+if [ "$only" = quick ]; then
+  # With a test among the targets the features are those of cargo test, so the two share one build.
+  step "debug build" cargo build "${tested[@]}" --bin corelog --test structure
+  if [ $# -eq 0 ]; then
+    rust_tests rust "${tested[@]}" --lib --test structure --test local_client
+    set -- scenarios/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
+  fi
+  scenario_tools
+  CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish
+fi
 # At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
 nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation \
   >"$logs/release-build.log" 2>&1 & release=$!
@@ -159,17 +182,10 @@ if [ "$only" = packages ]; then
   start_packaging; collect packaging; scenarios packages packages "$@"; finish
 fi
 if [ "$only" = all ]; then
-  tested=("${workspace[@]}" --exclude simulation --exclude quorum-simulation)
   step "debug build" cargo build "${tested[@]}" --bins --tests
   rust_tests rust "${tested[@]}"
 fi
-step "librdkafka" librdkafka
-step "franz-go" franz_go
-step "python packages" wait "$python"
-step "Apache Kafka tools" wait "$maven"
-{ tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
-step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
-step "old clients" wait "$old"
+scenario_tools
 step "release build" wait "$release"
 if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
