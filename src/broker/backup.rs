@@ -19,7 +19,7 @@ pub fn stage(node: &Handle, arguments: &str) -> String {
         }
         Err(why) => {
             tracing::warn!("backup failed: {why}");
-            why
+            why.to_string()
         }
     }
 }

@@ -141,7 +141,8 @@ impl<'a> Client<'a> {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, PeerError> {
-        self.service.node.shard.send_to_broker(broker, request, timeout).await
+        let shard = &self.service.node.shard;
+        shard.cluster.send_to_broker(shard, broker, request, timeout).await
     }
 
     fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Bytes, EncodeError> {

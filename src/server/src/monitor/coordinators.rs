@@ -21,7 +21,7 @@ pub struct Phases {
 impl Phases {
     fn of<M: Hosted>(shard: &Shard) -> Self {
         let mut phases = Self::default();
-        for coordinator in shard.coordinators_of::<M>() {
+        for coordinator in shard.coordinators.running::<M>() {
             match coordinator.phase() {
                 Phase::Loading => phases.loading += 1,
                 Phase::Active => phases.active += 1,
@@ -56,21 +56,21 @@ pub struct CoordinatorFacts {
 /// Looks at one coordinator after another; others have their turn in between.
 pub async fn ask(shard: &Rc<Shard>) -> CoordinatorFacts {
     let mut facts = CoordinatorFacts {
-        share: shard.share_facts(),
+        share: shard.share_queues.facts(),
         group_phases: Phases::of::<Groups>(shard),
         transaction_phases: Phases::of::<Transactions>(shard),
         share_phases: Phases::of::<ShareStates>(shard),
         ..Default::default()
     };
-    for coordinator in shard.coordinators_of::<Groups>() {
+    for coordinator in shard.coordinators.running::<Groups>() {
         facts.groups.add(coordinator.look(Groups::facts));
         runtime::yield_now().await;
     }
-    for coordinator in shard.coordinators_of::<Transactions>() {
+    for coordinator in shard.coordinators.running::<Transactions>() {
         facts.transactions.add(coordinator.look(Transactions::facts));
         runtime::yield_now().await;
     }
-    for coordinator in shard.coordinators_of::<ShareStates>() {
+    for coordinator in shard.coordinators.running::<ShareStates>() {
         facts.share_states += coordinator.look(Machine::len);
     }
     facts

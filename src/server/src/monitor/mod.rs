@@ -17,7 +17,7 @@ pub use groups::GROUPS_MAX;
 pub use member::{Member, Standing};
 pub use survey::{ApiFacts, CleanerFacts, ClientFacts, CoreFacts, ShareTraffic};
 
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, local_controller_facts};
 use corelog_base::Uuid;
 use corelog_base::histogram::Distribution;
 use corelog_base::local::join_all;
@@ -72,7 +72,7 @@ impl Monitor<'_> {
 
     /// `None` if the node has no controller, or if that does not answer in time.
     pub async fn controller(self) -> Option<ControllerFacts> {
-        within(HEALTH_TIMEOUT, self.0.controller_facts()).await?
+        within(HEALTH_TIMEOUT, local_controller_facts(&self.0.shared)).await?
     }
 
     /// `None` unless the node is a broker of a cluster.
@@ -92,7 +92,7 @@ impl Monitor<'_> {
     /// For each core, its partitions of `topics`, and its fetches by topic.
     pub async fn partitions(self, topics: Arc<HashSet<Uuid>>) -> Vec<(Vec<PartitionFacts>, Vec<(Uuid, Fetches)>)> {
         // A partition that changes its core meanwhile would be missed, or seen twice.
-        let _held = self.0.locations().hold().await;
+        let _held = self.0.placement.locations.hold().await;
         let cores = (0..self.core_count()).map(|core| {
             let topics = topics.clone();
             self.0.call(ShardIndex(core), move |shard| partitions_of_core(shard, topics))

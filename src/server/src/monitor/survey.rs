@@ -114,7 +114,7 @@ pub struct CoreFacts {
 /// Asks every core once; those that do not answer are missing.
 pub async fn ask_all(shard: &Rc<Shard>) -> Vec<CoreFacts> {
     // Each partition is seen on one core, and on one alone; unless a core is stuck with one that moves.
-    let _held = within(CORE_TIME, Box::pin(shard.locations().hold())).await;
+    let _held = within(CORE_TIME, Box::pin(shard.placement.locations.hold())).await;
     let asked = (0..shard.shard_count()).map(|core| {
         let facts = shard.call(ShardIndex(core), ask_core);
         Box::pin(async move { within(CORE_TIME, facts).await?.ok() })
@@ -147,7 +147,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         connections_moved: counts.connections_moved.get(),
         partitions_moved: counts.partitions_moved.get(),
         moves_in_vain: counts.moves_in_vain.get(),
-        authentications: shard.authentication_counts(),
+        authentications: shard.authentication.counts(),
         connections_refused: counts.connections_refused.get(),
         bytes_in: counts.bytes_in.get(),
         records_in: counts.records_in.get(),
@@ -164,7 +164,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             locks_timed_out: counts.share.locks_timed_out.get(),
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
-        waiting_fetches: shard.waiting_fetches().0,
+        waiting_fetches: shard.waits.counts().0,
         partitions,
         replicas,
         replication_counts: shard.replication.stats.clone(),
@@ -174,7 +174,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             bytes: counts.cleaned.bytes.get(),
             bytes_freed: counts.cleaned.bytes_freed.get(),
             running: counts.cleaned.running.get(),
-            uncleanable: shard.uncleanable_logs(),
+            uncleanable: shard.maintenance.cleaner.uncleanable_logs(),
         },
         groups: groups.0,
         group_count: groups.1,

@@ -1,6 +1,7 @@
 //! What other threads can ask of a running node.
 
 use super::{ShardProbe, initial_topics, notify};
+use crate::shard::maintenance::{BackupError, stage_backup};
 use crate::shard::{Ending, Job, Shard, SharedServices};
 use corelog_base::{TimestampMs, Uuid};
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
@@ -39,14 +40,14 @@ impl Handle {
         notify::start(self);
     }
 
-    /// Captures all logs as hard links, and returns the captured instant. Blocks. The error is for the operator.
-    pub fn stage_backup(&self, id: Uuid) -> Result<TimestampMs, String> {
+    /// Captures all logs as hard links, and returns the captured instant. Blocks.
+    pub fn stage_backup(&self, id: Uuid) -> Result<TimestampMs, BackupError> {
         let (sender, receiver) = mpsc::channel();
         let _ = self.first_core.send(Box::new(move |shard| {
             let shard = shard.clone();
-            runtime::spawn(async move { _ = sender.send(shard.stage_backup(id).await) }).detach();
+            runtime::spawn(async move { _ = sender.send(stage_backup(&shard, id).await) }).detach();
         }));
-        receiver.recv().unwrap_or_else(|_| Err("the node is shutting down".into()))
+        receiver.recv().unwrap_or(Err(BackupError::Stopping))
     }
 
     /// Why the node should not restart in place now. Blocks for at most `timeout`.
@@ -74,7 +75,7 @@ fn obstacle(shard: &Shard) -> Option<&'static str> {
     if shard.is_ending() {
         return Some("the broker is stopping");
     }
-    let (facts, member) = (shard.membership_facts()?, shard.shared.config.member.as_ref()?);
+    let (facts, member) = (shard.membership.snapshot(shard)?, shard.shared.config.member.as_ref()?);
     let has_session = facts.last_heartbeat.is_some_and(|at| shard.now().mono.since(at) < member.session_timeout);
     if facts.fenced || facts.active_controller.is_none() || !has_session {
         return Some("the broker is fenced or has no active controller, so it could not resume serving immediately");

@@ -21,6 +21,7 @@ mod startup;
 mod stop;
 
 pub use crate::shard::ShardStats;
+pub use crate::shard::maintenance::BackupError;
 pub use cores::Cores;
 pub use handle::Handle;
 pub use probe::{ShardProbe, WeakShardProbe};
@@ -53,6 +54,12 @@ pub fn try_bind(listeners: &[ListenerConfig]) -> Result<(), Failure> {
 /// Why the broker could not start or had to end.
 #[derive(Debug)]
 pub struct Failure(pub String);
+
+impl Failure {
+    fn of(error: impl std::error::Error) -> Self {
+        Self(error.to_string())
+    }
+}
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -36,7 +36,7 @@ impl ShardProbe {
 
     /// `None` on a broker, and until a controller has opened its log.
     pub fn quorum(&self) -> Option<Rc<Quorum>> {
-        self.0.quorum()
+        self.0.control.quorum()
     }
 
     pub fn image(&self) -> Arc<MetadataImage> {
@@ -49,7 +49,7 @@ impl ShardProbe {
 
     /// The index of the shard that owns the partition.
     pub fn owner_of(&self, id: &TopicIdPartition) -> usize {
-        self.0.owner_of(id).0
+        self.0.placement.owner_of(id).0
     }
 }
 

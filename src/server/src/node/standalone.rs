@@ -2,7 +2,9 @@
 
 use super::startup::{self, Startup};
 use super::{Failure, stop};
-use crate::shard::{Ending, Shard, SharedServices};
+use crate::shard::maintenance::sweep_delegation_tokens;
+use crate::shard::placement::cordon_at_start;
+use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
 use corelog_log_dirs::{KnownDirs, MissingPartitions};
@@ -21,7 +23,7 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
     stop::stop_serving(shard).await;
     let clean = stop::close_logs(shard).await && !matches!(ending, Ending::Failed(_));
     let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);
-    let metadata_closed = match shard.release_metadata_log().await {
+    let metadata_closed = match shard.metadata_writer.release_log().await {
         Some(log) => close(shard, log, clean)
             .await
             .map_err(|e| tracing::error!(error = %e, "closing the metadata log failed"))
@@ -38,19 +40,19 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
     let log = log.map_err(|error| Failure(error.to_string()))?;
     let image = Arc::new(log.image().clone());
-    shard.take_metadata_log(log);
+    shard.metadata_writer.set_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
     if !startup::open_logs(shard, &image).await {
         return Ok(());
     }
     let delta = Arc::new(MetadataDelta::all_of(&image));
-    shard.publish(image, delta).await;
+    shard.metadata_writer.publish(shard, image, delta).await;
     let Some(registered) = register(shard).await else { return Ok(()) };
     registered.map_err(|error| Failure(format!("this broker cannot be registered in the metadata log: {error}")))?;
-    shard.cordon_at_start();
+    cordon_at_start(shard);
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
-    runtime::spawn(shard.clone().sweep_delegation_tokens()).detach();
+    runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();
     startup.announce_ready();
     Ok(())
 }
@@ -81,10 +83,10 @@ async fn register(shard: &Rc<Shard>) -> Option<Result<(), ErrorCode>> {
     let fenced = async || {
         let (start, dirs) = (broker_start(&shard.shared), shard.shared.log_dirs.clone());
         // Before the directories are registered: where each log lies decides later which directory is missed.
-        shard.change_metadata(move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await?;
-        shard.change_metadata(move |image, now| register_broker(image, &start, now.next_offset)).await
+        change_metadata(shard, move |image, _| assign_directories(image, node, |name| dirs.directory_id(name))).await?;
+        change_metadata(shard, move |image, now| register_broker(image, &start, now.next_offset)).await
     };
-    let unfence = async || shard.change_metadata(move |image, _| unfence_broker(image, node)).await;
+    let unfence = async || change_metadata(shard, move |image, _| unfence_broker(image, node)).await;
     // Any other failure of the metadata log has the same code, but also ends the broker.
     let lacks_space = |error: &ErrorCode| *error == ErrorCode::KafkaStorageError;
     let dir = &shard.shared.config.metadata_log_dir;

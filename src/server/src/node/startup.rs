@@ -4,7 +4,9 @@ use super::controller::QuorumEvent;
 use super::{Failure, Hooks};
 use crate::local::LocalNode;
 use crate::network::{self, BoundListener};
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::maintenance::{hold_reserves, release_reserves};
+use crate::shard::security::load_certificates;
+use crate::shard::{Shard, ShardIndex, wanted_logs};
 use corelog_log::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
@@ -84,24 +86,24 @@ pub async fn open_metadata_log<T>(
 /// Starts the services of other crates, such as the admin listener, and loads the keys.
 pub async fn begin(shard: &Rc<Shard>, startup: &Startup) -> Result<(), Failure> {
     (startup.hooks.start_services)(&LocalNode::new(shard.clone(), startup.ready.clone()));
-    if let Err(why) = load_keys(shard).await {
+    if let Err(failure) = load_keys(shard).await {
         let dirs = shard.shared.log_dirs.clone();
         runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
-        return Err(Failure(why));
+        return Err(failure);
     }
-    shard.release_reserves().await;
+    release_reserves(&shard.shared).await;
     Ok(())
 }
 
 /// The listeners' certificates and JWKS. A stop does not wait for an OAuth provider that is down.
-async fn load_keys(shard: &Rc<Shard>) -> Result<(), String> {
-    shard.load_certificates().await?;
-    unless_ending(shard, shard.load_signing_keys()).await.unwrap_or(Ok(()))
+async fn load_keys(shard: &Rc<Shard>) -> Result<(), Failure> {
+    load_certificates(shard).await.map_err(Failure::of)?;
+    unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(())).map_err(Failure::of)
 }
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.
 pub async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage) -> bool {
-    let (dirs, wanted) = (shard.shared.log_dirs.clone(), shard.wanted_logs(image));
+    let (dirs, wanted) = (shard.shared.log_dirs.clone(), wanted_logs(shard, image));
     let threads = shard.shared.config.log.recovery_threads_per_dir;
     runtime::blocking(move || dirs.open_ahead(wanted, threads, clock::now(), clock::mono)).await;
     let interrupted = shard.shared.log_dirs.is_interrupted();
@@ -139,11 +141,11 @@ impl Startup {
     /// Accepts connections, and starts the background work on logs.
     pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
         self.accept(shard).await?;
-        runtime::spawn_background(shard.clone().hold_reserves()).detach();
+        runtime::spawn_background(hold_reserves(shard.clone())).detach();
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, |shard| shard.resume_moves());
+            shard.post(core, |shard| shard.placement.mover.resume(shard));
         }
-        shard.start_cleaners();
+        shard.maintenance.cleaner.start(shard);
         // Opening the logs has left free pages in the heaps of several threads.
         runtime::spawn_background(allocator::release_free_memory()).detach();
         Ok(())

@@ -1,5 +1,9 @@
 //! Following the metadata: opening the partitions this core gained, closing those it lost.
 
+use super::coordination::transactions::transaction_version;
+use super::maintenance::cleaner::wake_cleaner;
+use super::opening::open_logs;
+use super::security::quotas::take_quotas;
 use super::{Shard, removal};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_config::TopicConfig;
@@ -25,7 +29,7 @@ impl Shard {
         let resettled = self.take_settings(&image, delta).await;
         let (mut gained, mut reassigned) = (Vec::new(), Vec::new());
         // By id first: all cores would contend for the reference counts of names and registrations.
-        for id in delta.changed_partition_ids().filter(|id| self.owner_of(id) == self.index) {
+        for id in delta.changed_partition_ids().filter(|id| self.placement.owner_of(id) == self.index) {
             let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else {
                 continue;
             };
@@ -33,29 +37,29 @@ impl Shard {
             let is_replica = registration.replicas.contains(&node);
             reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
-                Some(partition) => self.apply_registration(&partition, registration),
+                Some(partition) => self.replication.apply_registration(self, &partition, registration),
                 None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
                 None => gained.push((id, name, registration)),
             }
         }
-        self.open(&image, gained).await;
-        let version = self.transaction_version();
-        self.take_quotas(&image);
+        open_logs(self, &image, gained).await;
+        let version = transaction_version(&self.image());
+        take_quotas(self, &image);
         *self.image.borrow_mut() = image;
-        if version != self.transaction_version() {
-            self.configure_transactions();
+        if version != transaction_version(&self.image()) {
+            self.coordinators.configure_transactions(self);
         }
         if resettled {
-            self.configure_groups();
+            self.coordinators.configure_groups(self);
         }
         if self.is_member() {
-            self.update_replication(delta, resettled);
+            self.replication.take_image(self, delta, resettled);
         }
         self.reconfigure(delta, resettled).await;
         removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
         removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
-        self.follow_leadership();
-        self.tell_coordinators(delta);
+        self.coordinators.follow_leadership(self);
+        self.coordinators.take_image(self, delta);
         self.image_taken.notify();
     }
 
@@ -77,12 +81,12 @@ impl Shard {
             let topic = &partition.name.topic;
             let settings = known.entry(topic.clone()).or_insert_with(|| self.topic_config(&image, topic));
             partition.reconfigure(self.log_config(settings), settings.min_insync_replicas);
-            self.flush_as_asked(&partition);
+            self.maintenance.flusher.flush_as_asked(self, &partition);
             drop(partition);
             if done % RECONFIGURED_AT_ONCE == RECONFIGURED_AT_ONCE - 1 {
                 runtime::yield_now().await;
             }
         }
-        self.wake_cleaner();
+        wake_cleaner(self);
     }
 }

@@ -1,19 +1,23 @@
 //! One core: its mailbox, its partitions, its coordinators, its view of the metadata.
 //!
 //! A [`Shard`] is an `Rc` that never leaves its thread. Other cores reach it by mail only: a job
-//! that runs here and an answer that goes home. Everything a handler needs hangs off it.
+//! that runs here and an answer that goes home.
+//!
+//! Its own methods are the runtime of the core: the image and settings, the table of partitions, calls between
+//! cores, and the stop. Each subsystem is a field with its own state and methods. Tasks and operations without state
+//! are functions of their modules, which are given the shard.
 
 mod auto_create;
 mod calls;
 mod changes;
 pub mod cluster;
 mod control;
-mod coordination;
+pub mod coordination;
 mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
-mod maintenance;
+pub mod maintenance;
 mod opening;
 mod partitions;
 pub mod placement;
@@ -32,16 +36,17 @@ mod stop;
 mod waits;
 
 pub use calls::{CallFuture, Job, ShardStopped};
-pub use changes::{CONTROLLER, Circumstances};
+pub use changes::{CONTROLLER, Circumstances, change_metadata};
 pub use cluster::ControllerChannel;
-pub use control::ControllerFacts;
+pub use control::{ControllerFacts, local_controller_facts, take_controller_image};
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use maintenance::open_files::budget as open_files_budget;
+pub use opening::wanted_logs;
 pub use partitions::prefetch_partitions;
 pub use placement::log_dirs::LogInDir;
 pub use placement::move_limits::MoveLimits;
-pub use requester::Requester;
+pub use requester::{Requester, create_topics_for};
 pub use security::quotas::quota_registry;
 pub use services::{Endpoint, Identity, SharedServices};
 pub use share::ShareFacts;
@@ -53,11 +58,10 @@ use crate::telemetry::{Telemetry, TelemetryConfig};
 use corelog_base::local::Event;
 use corelog_base::state_budget::StateKind;
 use corelog_base::{IdMap, Now, TopicIdPartition};
-use corelog_config::LiveSettings;
+use corelog_config::{LiveSettings, Role};
 use corelog_metadata::MetadataImage;
 use corelog_ring as ring;
 use corelog_ring::mailbox::Sender;
-use corelog_security::quota::Bucket;
 use fetch_session::SessionCache;
 use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, HashSet};
@@ -83,20 +87,28 @@ pub(crate) struct Shard {
     pub stats: ShardStats,
     peers: Vec<Sender<Job>>,
     calls: calls::Calls,
-    cluster: cluster::Cluster,
-    control: control::Control,
-    authentication: security::authentication::Authentication,
+    /// The broker epoch, the active controller, and connections to other nodes.
+    pub cluster: cluster::Cluster,
+    /// The quorum and the active controller, on a controller's shard.
+    pub control: control::Control,
+    /// Counters and limits of logins.
+    pub authentication: security::authentication::Authentication,
+    /// Reads the signing keys of OAUTHBEARER listeners.
+    pub key_readers: security::signing_keys::KeyReaders,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
     partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
     offline: RefCell<HashSet<TopicIdPartition>>,
     /// Where partitions and logs are, and their moves.
     pub placement: placement::Placement,
-    maintenance: maintenance::Maintenance,
+    /// Flushing, compaction, checkpoints and open files.
+    pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
-    waits: waits::Waits,
-    coordinators: coordination::coordinators::Coordinators,
+    /// Fetches that wait for records.
+    pub waits: waits::Waits,
+    /// The group, transaction and share coordinators of this core.
+    pub coordinators: coordination::coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.
     pub share_queues: share::ShareQueues,
     /// Incremental fetch sessions opened on this core.
@@ -105,12 +117,16 @@ pub(crate) struct Shard {
     pub telemetry: RefCell<Telemetry>,
     /// A member's standing in its cluster.
     pub membership: cluster::membership::Membership,
-    writer: changes::Writer,
-    auto_create: auto_create::AutoCreate,
-    streams_topics: coordination::streams_topics::StreamsTopics,
-    producer_ids: producer_ids::ProducerIds,
-    /// The `request_percentage` bucket of the request that runs at this moment.
-    request_time: RefCell<Option<Arc<Bucket>>>,
+    /// Writes the metadata log of a standalone node, and publishes images to the cores.
+    pub metadata_writer: changes::MetadataWriter,
+    /// Creates topics that clients ask for.
+    pub auto_create: auto_create::AutoCreate,
+    /// Creates the internal topics of streams applications.
+    pub streams_topics: coordination::streams_topics::StreamsTopics,
+    /// Hands out producer ids.
+    pub producer_ids: producer_ids::ProducerIds,
+    /// Charges the running request to its `request_percentage` quota.
+    pub request_time: security::quotas::RequestTime,
     image_taken: Event,
     stop: stop::StopState,
 }
@@ -143,6 +159,7 @@ impl Shard {
             cluster: cluster::Cluster::default(),
             control: control::Control::default(),
             authentication: security::authentication::Authentication::default(),
+            key_readers: security::signing_keys::KeyReaders::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
             partitions: RefCell::default(),
@@ -155,11 +172,11 @@ impl Shard {
             fetch_sessions: RefCell::new(SessionCache::new(fetch_sessions, fetch_budget)),
             telemetry: RefCell::new(Telemetry::new(telemetry, telemetry_budget)),
             membership: cluster::membership::Membership::default(),
-            writer: changes::Writer::default(),
+            metadata_writer: changes::MetadataWriter::default(),
             auto_create: auto_create::AutoCreate::default(),
             streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
-            request_time: RefCell::default(),
+            request_time: security::quotas::RequestTime::default(),
             image_taken: Event::default(),
             stop: stop::StopState::default(),
         })
@@ -190,5 +207,15 @@ impl Shard {
         let mut bytes = [0; 8];
         ring::process::random_bytes(&mut bytes);
         u64::from_ne_bytes(bytes)
+    }
+
+    /// True for a broker under a quorum of controllers, false for a standalone node.
+    pub fn is_member(&self) -> bool {
+        self.shared.config.is_member()
+    }
+
+    /// True for the shard that serves the controller listeners. It holds no partitions.
+    pub fn is_controller(&self) -> bool {
+        self.shared.config.role == Role::Controller
     }
 }

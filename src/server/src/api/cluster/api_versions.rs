@@ -43,7 +43,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
 
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
     let image = ctx.shard.image();
-    let controller = ctx.shard.controller_versions();
+    let controller = ctx.shard.cluster.controller_versions();
     let in_cluster = ctx.shard.is_member() || ctx.shard.is_controller();
     let served = if in_cluster { features::REGISTERED } else { features::SUPPORTED };
     // Kafka leaves out a feature whose lowest version is 0 before v4: older clients cannot read it.
@@ -62,7 +62,13 @@ fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
         finalized_features: image
             .features()
             .filter(|(name, _)| in_cluster || features::is_served(name))
-            .chain(ctx.shard.quorum().map(|quorum| ("kraft.version", quorum.kraft_version())).filter(|it| it.1 > 0))
+            .chain(
+                ctx.shard
+                    .control
+                    .quorum()
+                    .map(|quorum| ("kraft.version", quorum.kraft_version()))
+                    .filter(|it| it.1 > 0),
+            )
             .map(|(name, level)| FinalizedFeatureKey {
                 name: Str::from(name),
                 max_version_level: level,

@@ -7,7 +7,8 @@ mod registration;
 
 use super::Failure;
 use super::startup::{self, Startup};
-use crate::shard::{Ending, Shard};
+use crate::shard::cluster::controller_connection;
+use crate::shard::{Ending, Shard, take_controller_image};
 use corelog_cluster::peer::{Connection, Node};
 use corelog_cluster::raft::{Endpoint, Quorum, QuorumConfig, QuorumHost};
 use corelog_metadata::loader::Loader;
@@ -55,7 +56,7 @@ impl Controller {
         let bootstrap = runtime::blocking(move || store::read_bootstrap_checkpoint(&dir)).await;
         let bootstrap = bootstrap.map_err(|error| Failure(error.to_string()))?;
         let bootstrap = bootstrap.unwrap_or_else(|| store::bootstrap_records(&[]));
-        shard.take_controller_image(Arc::new(image_at_start(startup.peeked.as_ref(), &bootstrap)?));
+        take_controller_image(shard, Arc::new(image_at_start(startup.peeked.as_ref(), &bootstrap)?));
         let endpoints = shared.endpoints.iter().map(|at| Endpoint {
             listener: at.listener.clone(),
             host: at.host.clone(),
@@ -67,11 +68,11 @@ impl Controller {
             shared.identity.metadata_directory_id,
             endpoints.collect(),
         )
-        .map_err(Failure)?;
+        .map_err(Failure::of)?;
         let open = async |store, peeked| Quorum::open(config.clone(), store, peeked).await;
         let Some(quorum) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
         let quorum = quorum.map_err(|error| Failure(error.to_string()))?;
-        let _control = shard.start_control(quorum.clone(), bootstrap);
+        let _control = shard.control.start(shard, quorum.clone(), bootstrap);
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.
         if self.broker.is_none() {
@@ -81,7 +82,7 @@ impl Controller {
             registration::register(shard).await;
             std::future::pending().await
         };
-        or(quorum.run(self.clone()), registering).await.map_err(Failure)
+        or(quorum.run(self.clone()), registering).await.map_err(Failure::of)
     }
 
     fn tell_broker(&self, event: QuorumEvent) {
@@ -105,11 +106,11 @@ fn image_at_start(peeked: Option<&Peeked>, bootstrap: &[MetadataRecord]) -> Resu
 
 impl QuorumHost for Controller {
     fn connection(&self, controller: Node) -> Connection {
-        self.shard.controller_connection(controller, "raft")
+        controller_connection(&self.shard.shared, controller, "raft")
     }
 
     fn leader_changed(&self, leader: Result<&Node, &str>) {
-        self.shard.set_active_controller(leader.ok().cloned());
+        self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
         self.tell_broker(QuorumEvent::Leader(leader.cloned().map_err(str::to_owned)));
     }
 
@@ -119,7 +120,7 @@ impl QuorumHost for Controller {
             return;
         }
         let image = Arc::new(image.clone());
-        self.shard.take_controller_image(image.clone());
+        take_controller_image(&self.shard, image.clone());
         self.tell_broker(QuorumEvent::Committed(image));
     }
 

@@ -17,6 +17,7 @@ mod shutdown;
 use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
+use crate::shard::placement::cordon_at_start;
 use crate::shard::{Ending, Shard, ShardIndex, repair};
 use corelog_base::Uuid;
 use corelog_base::local::Event;
@@ -68,7 +69,7 @@ struct Tasks {
 /// Starts, serves and stops. Also returns the broker epoch if the next process may continue this one's session.
 pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (Ending, Option<i64>) {
     let lifecycle = if startup.resumes_session {
-        shard.set_broker_epoch(startup.previous_epoch);
+        shard.cluster.set_broker_epoch(shard, startup.previous_epoch);
         Lifecycle::resume(config.heartbeat_interval, startup.previous_epoch)
     } else {
         Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)
@@ -129,14 +130,14 @@ impl Member {
         self.facts().state = BrokerState::Recovery;
         let (shared, known) = (shard.shared.clone(), image.clone());
         let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
-        if runtime::blocking(reconcile).await.map_err(Failure)? == Checkpoints::MustBeWritten {
+        if runtime::blocking(reconcile).await.map_err(Failure::of)? == Checkpoints::MustBeWritten {
             let Some(written) = write_checkpoints(shard).await else { return Ok(()) };
             written?;
         }
         if !startup::open_logs(shard, &image).await {
             return Ok(());
         }
-        shard.cordon_at_start();
+        cordon_at_start(shard);
         self.publish(image).await;
         tasks.publisher = Some(runtime::spawn(publisher::run(self.clone())));
         let mut repairs = repairs::Repairs::default();
@@ -148,7 +149,7 @@ impl Member {
         let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
         tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
         for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, Shard::start_replication);
+            shard.post(core, |shard| shard.replication.start(shard));
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         }
         startup.listen(shard).await?;
@@ -187,7 +188,7 @@ impl Member {
             match Driver::run(member.clone(), config, log).await {
                 Ok(()) => {}
                 Err(why) if member.closing.get() => tracing::error!(error = %why, "closing the metadata log failed"),
-                Err(why) => member.shard.end(Ending::Failed(why)),
+                Err(why) => member.shard.end(Ending::Failed(why.to_string())),
             }
         })
     }

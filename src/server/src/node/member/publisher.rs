@@ -3,6 +3,7 @@
 use super::{Member, registration, repairs};
 use crate::node::controller::QuorumEvent;
 use crate::shard::Ending;
+use crate::shard::cluster::controller_connection;
 use crate::shard::cluster::membership::BrokerState;
 use corelog_cluster::peer::{Connection, Node};
 use corelog_cluster::raft::QuorumHost;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 impl QuorumHost for Member {
     fn connection(&self, controller: Node) -> Connection {
-        self.shard.controller_connection(controller, "raft")
+        controller_connection(&self.shard.shared, controller, "raft")
     }
 
     fn leader_changed(&self, leader: Result<&Node, &str>) {
@@ -23,7 +24,7 @@ impl QuorumHost for Member {
             std::mem::replace(&mut self.facts().active_controller, leader.ok().map(|node| node.id)).is_some();
         self.no_leader.replace(leader.err().map(str::to_owned));
         if was_known || leader.is_ok() {
-            self.shard.set_active_controller(leader.ok().cloned());
+            self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
         }
     }
 
@@ -61,7 +62,7 @@ pub async fn run(member: Rc<Member>) {
         if member.shard.image().acls().is_empty()
             && let Err(why) = takeover::check_acls(&member.shard.shared.config, &image)
         {
-            member.shard.end(Ending::Failed(why));
+            member.shard.end(Ending::Failed(why.to_string()));
         }
         member.publish(image).await;
     }
@@ -95,7 +96,7 @@ impl Member {
         let before = self.shard.image();
         if !image.shares_content_with(&before) {
             let delta = Arc::new(MetadataDelta::between(&before, &image));
-            self.shard.publish(image.clone(), delta.clone()).await;
+            self.shard.metadata_writer.publish(&self.shard, image.clone(), delta.clone()).await;
             self.follow_changes(&before, &image, &delta);
         }
         let mut facts = self.facts();

@@ -67,14 +67,14 @@ impl Repairs {
 
     /// Performs the steps that are due.
     pub async fn perform_due(&mut self, shard: &Rc<Shard>) {
-        let _publishing = shard.publishing_lock().lock().await;
+        let _publishing = shard.metadata_writer.publishing_lock().lock().await;
         let (image, now, planned) = (shard.image(), clock::mono(), std::mem::take(&mut self.0));
         let mut due: BTreeMap<ShardIndex, Vec<_>> = BTreeMap::new();
         for (id, fault) in shard.shared.replica_faults.all() {
             let Some((repair, epoch)) = next_repair(shard, &image, id, fault) else { continue };
             let mut plan = Plan::next(planned.get(&id).copied(), repair, epoch, now);
             if plan.take_due(now) {
-                due.entry(shard.owner_of(&id)).or_default().push((id, repair));
+                due.entry(shard.placement.owner_of(&id)).or_default().push((id, repair));
             }
             self.0.insert(id, plan);
         }

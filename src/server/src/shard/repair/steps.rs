@@ -2,6 +2,7 @@
 
 use super::faults::{announce, clear_fault};
 use crate::partition::Partition;
+use crate::shard::opening::open_logs;
 use crate::shard::stop::{RELEASE_TRIES, into_log};
 use crate::shard::{Shard, removal};
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
@@ -25,9 +26,9 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
         return;
     }
     let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
-    shard.open(&image, to_open).await;
-    ids.into_iter().for_each(|id| shard.assign_fetcher(id));
-    shard.follow_leadership();
+    open_logs(&shard, &image, to_open).await;
+    ids.into_iter().for_each(|id| shard.replication.fetchers.assign(&shard, id));
+    shard.coordinators.follow_leadership(&shard);
 }
 
 /// True where the log has to be opened now.
@@ -81,11 +82,11 @@ pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
 pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc<Partition>> {
     let partition = shard.partitions.borrow_mut().remove(&id)?;
     shard.offline.borrow_mut().insert(id);
-    shard.assign_fetcher(id);
-    shard.cancel_move(&id);
+    shard.replication.fetchers.assign(shard, id);
+    shard.placement.mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);
     shard.maintenance.replicas_removed.notify();
-    shard.follow_leadership();
+    shard.coordinators.follow_leadership(shard);
     Some(partition)
 }
 

@@ -4,7 +4,7 @@
 //! cores that own them (`follower_reads`), and only cores on which something happened are asked.
 
 use super::admission::REFRESHES_PER_SESSION;
-use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey};
+use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey, read_for_session};
 use crate::partition::Fetched;
 use crate::shard::placement::locations::Owners;
 use crate::shard::waits::FetchWait;
@@ -46,9 +46,9 @@ pub struct FollowerSession {
 impl FollowerSession {
     /// A session without partitions.
     pub fn new(shard: &Rc<Shard>, id: i32) -> Self {
-        let (number, wait) = shard.begin_wait();
+        let (number, wait) = shard.waits.begin();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
-        let placed_by = shard.locations().owners();
+        let placed_by = shard.placement.locations.owners();
         Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
     }
 
@@ -67,7 +67,7 @@ impl FollowerSession {
 
     /// Gives the partitions that have changed their core to their new owners.
     async fn follow_moves(&mut self) {
-        self.placed_by = self.shard.locations().owners();
+        self.placed_by = self.shard.placement.locations.owners();
         let calls = self.owners.keys().map(|core| {
             let (key, placed_by) = (self.key, self.placed_by.clone());
             self.shard.call(*core, move |owner| {
@@ -112,8 +112,8 @@ impl FollowerSession {
         let mut expired = request.deadline <= request.received;
         let shard = self.shard.clone();
         loop {
-            let moved = shard.locations().next_change();
-            if !shard.locations().is_current(&self.placed_by) {
+            let moved = shard.placement.locations.next_change();
+            if !shard.placement.locations.is_current(&self.placed_by) {
                 Box::pin(self.follow_moves()).await;
             }
             self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));
@@ -148,7 +148,7 @@ impl FollowerSession {
         let key = self.key;
         let calls = self.owners.iter_mut().filter(|(_, owner)| owner.due).map(|(core, owner)| {
             let updates = std::mem::take(&mut owner.updates);
-            self.shard.call(*core, move |shard| shard.read_for_session(key, updates, round))
+            self.shard.call(*core, move |shard| read_for_session(shard, key, updates, round))
         });
         let reads = join_all(calls.collect()).await;
         let mut urgent = false;
@@ -164,7 +164,7 @@ impl FollowerSession {
 
 impl Drop for FollowerSession {
     fn drop(&mut self) {
-        self.shard.end_wait(self.key.1, &[]);
+        self.shard.waits.end(&self.shard, self.key.1, &[]);
         self.owners.keys().for_each(|owner| self.leave(*owner));
     }
 }

@@ -8,6 +8,8 @@ use crate::api::pace::Pace;
 use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
+use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
+use crate::shard::replication::current_leader;
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
 use corelog_base::local::join_all;
@@ -85,7 +87,7 @@ async fn read(
     let shard = &ctx.shard;
     loop {
         let items = plan.reads(due.as_deref(), watch.as_deref_mut());
-        shard.locations().until_settled(items.iter().map(|item| item.id)).await;
+        shard.placement.locations.until_settled(items.iter().map(|item| item.id)).await;
         if items.iter().any(|item| item.ask.is_first) {
             plan.note_traffic(ctx, &items);
         }
@@ -109,7 +111,7 @@ async fn round(
     max_bytes: u32,
 ) -> Vec<(usize, Option<Fetched>)> {
     let (home, local) = (shard.index, watch.as_ref().map(|watch| watch.local().clone()));
-    if items.iter().all(|item| shard.owner_of(&item.id) == home) {
+    if items.iter().all(|item| shard.placement.owner_of(&item.id) == home) {
         return read_here(shard, items, local, max_bytes).await;
     }
     let call = |Share { owner, items }: Share<PartitionRead>| {
@@ -146,9 +148,9 @@ async fn read_here(
         let Some(partition) = shard.partition(&id) else {
             let absent = || {
                 let error = shard.why_absent(&id);
-                Fetched { current_leader: shard.current_leader(&id, error), ..Fetched::failed(error) }
+                Fetched { current_leader: current_leader(shard, &id, error), ..Fetched::failed(error) }
             };
-            answers.push((index, (!shard.has_moved_away(&id)).then(absent)));
+            answers.push((index, (!shard.placement.has_moved_away(shard, &id)).then(absent)));
             continue;
         };
         if let Some((watch, slot)) = watch.as_ref().zip(read.watch_as) {
@@ -158,9 +160,9 @@ async fn read_here(
         ask.read.max_bytes = ask.read.max_bytes.min(left);
         let fetched = partition.read_for_consumer(ask, nothing_yet).await;
         shard.placement.meter.record(&partition, fetched.len() as usize);
-        shard.holds_files(&partition);
-        shard.repair_damaged_indexes(&partition);
-        if shard.files_are_scarce() {
+        shard.maintenance.open_files.track(&shard.shared, &partition);
+        repair_damaged_indexes(shard, &partition);
+        if files_are_scarce(&shard.shared) {
             // Ranges hold their files until they are sent: what comes behind waits for the client's next fetch.
             left = 0;
         }

@@ -2,7 +2,7 @@
 //! limits; while nobody has anything the fetch waits for new records, or for old ones that come free.
 
 use crate::router::{self, Item, Share};
-use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched};
+use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::Instant;
 use corelog_base::local::oneshot;
@@ -25,7 +25,7 @@ pub async fn run(
     if shard.now().mono >= deadline {
         return round(shard, ask, &shares, budget, None).await.answers;
     }
-    let (id, wait) = shard.begin_wait();
+    let (id, wait) = shard.waits.begin();
     let owners: Vec<ShardIndex> = shares.iter().map(|share| share.owner).collect();
     let _ended = EndWait { shard, id, owners: &owners };
     loop {
@@ -54,7 +54,7 @@ struct EndWait<'a> {
 
 impl Drop for EndWait<'_> {
     fn drop(&mut self) {
-        self.shard.end_wait(self.id, self.owners);
+        self.shard.waits.end(self.shard, self.id, self.owners);
     }
 }
 
@@ -79,16 +79,16 @@ async fn round(
             break;
         }
         // While the owners before were asked a partition may have moved.
-        shard.locations().until_settled(share.items.iter().map(|item| item.id)).await;
-        if share.items.iter().any(|item| shard.owner_of(&item.id) != share.owner) {
+        shard.placement.locations.until_settled(share.items.iter().map(|item| item.id)).await;
+        if share.items.iter().any(|item| shard.placement.owner_of(&item.id) != share.owner) {
             return Round { answers, is_whole: false };
         }
         let items = share.items.iter().map(|item| (item.slot, item.id)).collect();
         let ask = ask.clone();
         let call = shard.call(share.owner, move |owner| {
             // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
-            let watch = wait.map(|id| owner.watch_for(home, id));
-            owner.share_fetch(ask, items, budget, watch)
+            let watch = wait.map(|id| owner.waits.watch_for(&owner, home, id));
+            share_fetch(owner, ask, items, budget, watch)
         });
         // A task of its own here too: it has the turn to read of each queue, which others wait for, and a handler behind
         // another that waits is not looked after.
