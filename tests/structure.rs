@@ -88,6 +88,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
             "security",
             "cluster",
             "maintenance",
+            "log_dirs",
             "placement",
             "replication",
             "coordination",

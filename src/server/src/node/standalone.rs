@@ -2,8 +2,8 @@
 
 use super::startup::{self, Startup};
 use super::{Failure, stop};
+use crate::shard::log_dirs::cordon_at_start;
 use crate::shard::maintenance::sweep_delegation_tokens;
-use crate::shard::placement::cordon_at_start;
 use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
