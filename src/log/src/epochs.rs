@@ -61,6 +61,7 @@ impl Epochs {
         true
     }
 
+    #[inline]
     pub(super) fn prefetch(&self) {
         self.entries.last().into_iter().for_each(corelog_ring::prefetch::value);
     }

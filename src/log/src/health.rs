@@ -44,6 +44,7 @@ impl DirHealth {
     }
 
     /// True once it has failed.
+    #[inline]
     pub fn has_failed(&self) -> bool {
         self.0.failed.load(Ordering::Acquire)
     }

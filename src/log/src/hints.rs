@@ -57,6 +57,7 @@ impl Hints {
         push_bounded(&mut self.batches, (segment, batch));
     }
 
+    #[inline]
     pub(super) fn prefetch(&self) {
         self.places.front().into_iter().chain(self.places.iter().rev().take(2)).for_each(prefetch::value);
     }

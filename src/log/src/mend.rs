@@ -44,6 +44,7 @@ impl Suspects {
         self.0.any.store(!bases.is_empty(), Ordering::Relaxed);
     }
 
+    #[inline]
     pub(super) fn prefetch(&self) {
         corelog_ring::prefetch::value(&self.0.any);
     }

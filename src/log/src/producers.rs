@@ -150,6 +150,7 @@ pub struct Producers {
 
 impl Producers {
     /// The entry of one producer.
+    #[inline]
     pub fn get(&self, producer: ProducerId) -> Option<&ProducerEntry> {
         self.entries.get(&producer.0).map(Box::as_ref)
     }
@@ -415,6 +416,7 @@ impl Producers {
 
     /// The first offset that read_committed may not pass while the high watermark is `high_watermark`: of the
     /// oldest transaction that is open, or whose marker the high watermark has not passed.
+    #[inline]
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         let open = self.open.keys().next();
         let ended = self.ended.iter().find(|(_, last)| **last >= high_watermark.0).map(|(first, _)| first);
@@ -427,6 +429,7 @@ impl Producers {
     }
 
     /// Forgets ended transactions that the high watermark has passed.
+    #[inline]
     pub fn high_watermark_passed(&mut self, high_watermark: Offset) {
         self.ended.retain(|_, last| *last >= high_watermark.0);
     }

@@ -29,6 +29,7 @@ pub fn mono() -> Instant {
 }
 
 /// Zero if the clock cannot be read or is negative. `std::time` costs as much again in conversions.
+#[inline]
 fn nanoseconds(clock: libc::clockid_t) -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: writes only to `time`.

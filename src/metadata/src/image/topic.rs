@@ -71,6 +71,7 @@ impl TopicsImage {
         self.by_id(self.ids.get(name)?)
     }
 
+    #[inline]
     pub(super) fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
         self.topics.get(&key(id))
     }
