@@ -28,7 +28,7 @@ struct Outcome {
 async fn create_produce_fetch(node: &LocalNode, service: &Service, user: &str) -> Outcome {
     let client = service.client(([127, 0, 0, 1], 1).into(), Principal::user(user));
     let topic = CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let created = client.send(&request).await.unwrap();
     let topic_id = node.image().topic_by_name("t").unwrap().id;
 

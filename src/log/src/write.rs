@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 /// Something accepted that waits for a write job.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all entries are batches, and a box would allocate for each")]
 pub enum Queued {
     /// A new segment begins.
     Roll {
