@@ -6,8 +6,8 @@
 
 mod acknowledge;
 mod acquire;
+mod acquisition_locks;
 mod partition;
-mod release;
 mod runs;
 mod state;
 #[cfg(test)]
