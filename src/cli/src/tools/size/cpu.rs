@@ -12,8 +12,8 @@ struct Measured {
     large: f64,
 }
 
-const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.74, large: 0.57 };
-const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.45, large: 0.17 };
+const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.53, large: 0.41 };
+const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.41, large: 0.15 };
 const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.35, large: 1.05 };
 const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.03, large: 0.50 };
 
