@@ -1,4 +1,4 @@
-//! The `corelog` program: joins the command line to the broker.
+//! The entry point: runs a command, or starts the broker.
 
 #![forbid(unsafe_code)]
 

@@ -151,7 +151,7 @@ impl Log {
             _ => None,
         };
         let next_roll = self.queue.iter().position(|queued| matches!(queued, Queued::Roll { .. }));
-        // An emptied queue would keep its memory, which is out of the CPU's caches by the next append anyway.
+        // The job takes the queue with its allocation, so an idle log holds none.
         let mut batches = match next_roll {
             Some(count) => self.queue.drain(..count).collect(),
             None => std::mem::take(&mut self.queue),

@@ -53,7 +53,7 @@ enum Style {
     Check,
 }
 
-/// Why a tool does not end with 0.
+/// Why a tool exits with a non-zero code.
 #[derive(Debug)]
 pub enum ToolError {
     /// The command line does not fit together.

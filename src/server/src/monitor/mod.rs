@@ -1,4 +1,4 @@
-//! What metrics, health checks and the console can learn about a node. Every answer is a copy, taken by mail from the
+//! What metrics, health checks and the console can learn about a node. Each value is a copy, requested from the
 //! core that owns the state.
 
 mod coordinators;

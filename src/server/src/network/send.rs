@@ -51,7 +51,7 @@ impl Batch {
         }
         for part in parts {
             match part {
-                // After a file range there is nothing to join it with.
+                // No small bytes wait before this part, so copying it would save nothing.
                 part @ Part::Bytes(_) if self.copied.is_empty() => self.parts.push(part),
                 Part::Bytes(bytes) => self.push_bytes(bytes),
                 Part::File { len: 0, .. } => {}

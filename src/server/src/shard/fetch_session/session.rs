@@ -208,7 +208,7 @@ impl Session {
         self.listed.iter().filter_map(|slot| Some(self.entries.get(slot)?.pending(*slot)))
     }
 
-    /// At least as many as these are.
+    /// An upper bound on the number of pending partitions.
     pub fn pending_max(&self) -> usize {
         self.listed.len()
     }
