@@ -6,7 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The only value of `authorizer.class.name` that corelog implements.
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-const CLASS: &str = "authorizer.class.name";
+/// The authorizers that kept their ACLs in ZooKeeper. Apache Kafka 4 has neither.
+const ZOOKEEPER_AUTHORIZERS: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+
+pub(super) const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
@@ -50,19 +54,21 @@ pub(super) fn refusal(given: &BTreeMap<String, String>, warnings: &mut Vec<Strin
         warnings.extend(set.map(|key| format!("{key} is ignored because {UNGUARDED} is true")));
         return None;
     }
-    if text(CLASS).is_empty() && !text(ALLOW_EVERYONE).is_empty() {
-        warnings.push(format!("{ALLOW_EVERYONE} has no effect without {CLASS}: every client may do everything"));
-    } else if !["", "true", "false"].contains(&&*text(ALLOW_EVERYONE).to_ascii_lowercase()) {
+    if text(CLASS).is_empty() {
+        let set = [SUPER_USERS, ALLOW_EVERYONE].into_iter().filter(|key| !text(key).is_empty());
+        warnings.extend(set.map(|key| format!("{key} has no effect without {CLASS}: every client may do everything")));
+        return None;
+    }
+    if !["", "true", "false"].contains(&&*text(ALLOW_EVERYONE).to_ascii_lowercase()) {
         warnings.push(format!("{ALLOW_EVERYONE} is neither true nor false, and counts as false"));
     }
     if text(SUPER_USERS).split(',').skip(1).any(|part| part.trim().starts_with("User:")) {
         warnings.push(format!("{SUPER_USERS} are separated by semicolons: a comma is part of a name"));
     }
     match text(CLASS) {
-        "" if text(SUPER_USERS).is_empty() => None,
-        "" => Some(format!(
-            "{SUPER_USERS} is set without an authorizer, so the node would have no access control. Set \
-             {CLASS}={STANDARD_AUTHORIZER}, or remove {SUPER_USERS} if every client may do everything"
+        old if ZOOKEEPER_AUTHORIZERS.contains(&old) => Some(format!(
+            "{CLASS} is set to {old}, which keeps its ACLs in ZooKeeper and was removed from Apache Kafka. Set \
+             {CLASS}={STANDARD_AUTHORIZER}, and create the ACLs again with kafka-acls.sh"
         )),
         STANDARD_AUTHORIZER => super_users(text(SUPER_USERS)).find(|user| !user.contains(':')).map(|user| {
             format!("Invalid value {user:?} for configuration {SUPER_USERS}: a principal is written User:name")
@@ -98,6 +104,24 @@ mod tests {
         for (value, open, warnings) in [("TRUE ", true, 0), ("false", false, 0), ("yes", false, 1)] {
             let config = with(ALLOW_EVERYONE, value).unwrap();
             assert_eq!((config.authorizer.unwrap().allow_if_no_acl, config.warnings.len()), (open, warnings));
+        }
+    }
+
+    #[test]
+    fn super_users_without_an_authorizer_are_a_warning() {
+        let config = Config::from_overrides(&[(SUPER_USERS, "User:a")]).unwrap();
+        assert_eq!(config.authorizer, None);
+        assert_eq!(
+            config.warnings,
+            ["super.users has no effect without authorizer.class.name: every client may do everything"]
+        );
+    }
+
+    #[test]
+    fn zookeepers_authorizers_are_refused_with_their_successor() {
+        for class in ZOOKEEPER_AUTHORIZERS {
+            let error = with(CLASS, class).unwrap_err().to_string();
+            assert!(error.contains(&format!("Set {CLASS}={STANDARD_AUTHORIZER}")) && !error.contains(UNGUARDED));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::consistency::Contradictions;
 use super::settings::Settings;
-use super::{Config, Role, properties, providers, rules, typing, variables};
+use super::{Config, Role, properties, protection, providers, rules, typing, variables};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -151,6 +151,9 @@ fn checked(
     let config = Config::from_settings(settings, properties_file);
     if let Ok(config) = &config {
         errors.extend(rules::loopback(&config.settings, &config.listeners));
+        let findings = protection::check(config);
+        errors.extend(findings.refusals);
+        warnings.extend(findings.warnings);
     }
     match config {
         Ok(mut config) if errors.is_empty() => {

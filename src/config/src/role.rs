@@ -10,6 +10,10 @@ use std::collections::BTreeSet;
 
 const STANDALONE: &str = "corelog.standalone";
 
+/// Advice for a broker or tool whose only controller address refuses connections.
+pub const CLOSED_CONTROLLER_LISTENER: &str = "if that node is running and is the only voter, it is standalone and keeps \
+    its controller listener closed: set corelog.standalone=false on it, and start it again";
+
 /// `process.roles`, with the two cases of `broker,controller` told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

@@ -62,7 +62,7 @@ fn map_to(given: &mut Keys, key: &str, old: &str, value: String, warnings: &mut 
 }
 
 /// Lets a node be looked into that guards what corelog cannot guard yet.
-const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
+pub(super) const UNGUARDED: &str = "corelog.takeover.unguarded.loopback";
 
 const OLD_TOKEN_KEY: &str = "delegation.token.master.key";
 
@@ -98,7 +98,7 @@ pub(super) fn loopback(settings: &Settings, listeners: &Listeners) -> Vec<String
 }
 
 /// The key behind `listener.name.<listener>.` or `listener.name.<listener>.<mechanism>.`, where it is one of security.
-fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
+pub(super) fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
     const FAMILIES: [&str; 4] = ["ssl.", "sasl.", "principal.builder.class", "connections.max.reauth.ms"];
     let rest = name.strip_prefix("listener.name.")?;
     let tails = rest.match_indices('.').map(|(at, _)| &rest[at + 1..]);

@@ -16,13 +16,13 @@ pub(super) fn nearest_key(unknown: &str) -> Option<&'static str> {
 }
 
 /// In small letters, with a point between the words.
-fn plain(name: &str) -> String {
+pub(super) fn plain(name: &str) -> String {
     let name = name.trim().to_lowercase().replace(['_', '-', ' '], ".");
     name.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '.').collect()
 }
 
 /// How many letters must be added, dropped or changed to make `b` of `a`.
-fn distance(a: &str, b: &str) -> usize {
+pub(super) fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], i + 1);

@@ -263,7 +263,7 @@ pub(super) fn parse(kind: ConfigType, valid: &Valid, text: &str) -> Result<Value
 }
 
 /// `String.trim`: without control characters and plain spaces at both ends, and with any other blank.
-pub(super) fn java_trim(text: &str) -> &str {
+pub fn java_trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 

@@ -22,6 +22,21 @@ pub enum OutboundError {
     MechanismNotEnabled { listener: String, mechanism: String },
 }
 
+/// Continues a sentence about a controller that answered CLUSTER_AUTHORIZATION_FAILED on a listener with this protocol.
+/// After a login, only the controller knows the principal, because its mapping rules apply.
+pub fn denial_advice(protocol: SecurityProtocol) -> &'static str {
+    match protocol {
+        SecurityProtocol::Plaintext => {
+            "denies ClusterAction to User:ANONYMOUS, which is every node's principal on a PLAINTEXT controller \
+             listener: give that listener SSL or SASL, and put the nodes' principals in super.users on all controllers"
+        }
+        _ => {
+            "denies ClusterAction to this node's principal: add the principal, which that controller's log names, to \
+             super.users on all controllers"
+        }
+    }
+}
+
 /// The credentials for one listener of the other nodes; by default PLAINTEXT.
 #[derive(Default)]
 pub struct Credentials {

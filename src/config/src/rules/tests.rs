@@ -15,7 +15,6 @@ fn refusal(pairs: &[(&str, &str)]) -> String {
 fn what_guards_refuses_the_start() {
     for (key, value) in [
         ("authorizer.class.name", "com.example.Authorizer"),
-        ("super.users", "User:admin"),
         ("create.topic.policy.class.name", "com.example.Policy"),
         ("alter.config.policy.class.name", "com.example.Policy"),
         ("principal.builder.class", "com.example.Builder"),
@@ -24,10 +23,7 @@ fn what_guards_refuses_the_start() {
         ("listener.name.sasl_ssl.ssl.engine.factory.class", "com.example.Factory"),
     ] {
         let told = refusal(&[(key, value)]);
-        assert!(
-            told.starts_with(key) && (told.contains("does not start") || told.contains("no access control")),
-            "{told}"
-        );
+        assert!(told.starts_with(key) && told.contains("does not start"), "{told}");
     }
 }
 

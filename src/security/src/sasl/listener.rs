@@ -103,9 +103,6 @@ impl SaslConfig {
                 config.listeners.insert(name.clone(), Arc::new(loaded));
             }
         }
-        if config.listeners.is_empty() && live.settings.is_given(MECHANISMS) {
-            config.warnings.push(format!("{MECHANISMS} has no effect: no listener is SASL_PLAINTEXT or SASL_SSL"));
-        }
         Ok(config)
     }
 

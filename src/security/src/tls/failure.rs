@@ -38,6 +38,15 @@ impl Rejection {
         Self { kind, ..self }
     }
 
+    /// For a verifier that has only the system's authorities.
+    pub fn without_trust_store(mut self) -> Self {
+        if self.kind == RejectionKind::Untrusted {
+            self.message
+                .push_str(" (ssl.truststore.location is not set, so only the system's authorities are trusted)");
+        }
+        self
+    }
+
     /// Text from a certificate, shortened and with control characters escaped.
     pub fn quote(text: &str) -> String {
         format!("{:?}", text.chars().take(QUOTED_CHARS_MAX).collect::<String>())

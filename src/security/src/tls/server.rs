@@ -7,6 +7,7 @@ use super::stores::{self, INLINE_KEY, KEY_STORE};
 use super::suites::Suites;
 use super::trust::Trust;
 use crate::Principal;
+use crate::jaas::JavaOptions;
 use corelog_config::SecuritySettings;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::pki_types::CertificateDer;
@@ -54,6 +55,7 @@ impl ServerTls {
             None => (builder.with_no_client_auth(), Vec::new()),
             Some(is_required) => {
                 let store = stores::trust_store(settings)?;
+                check_java_options(&JavaOptions::from_environment(), store.is_some())?;
                 if store.is_none() {
                     warnings.push(
                         "no trust store is set: client certificates from any public certificate authority are accepted"
@@ -116,6 +118,25 @@ impl ServerTls {
         }
         Ok(())
     }
+}
+
+/// Refuses the JVM options with which Kafka would admit fewer client certificates than corelog.
+pub(super) fn check_java_options(java: &JavaOptions, has_trust_store: bool) -> Result<(), String> {
+    const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+    const TRUST_STORE: &str = "javax.net.ssl.trustStore";
+    if java.get(REVOCATION).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return Err(format!(
+            "-D{REVOCATION}=true is among the JVM options, but corelog does not check whether client certificates are \
+             revoked. Remove the option, and deny the principals of revoked certificates with ACLs"
+        ));
+    }
+    if !has_trust_store && java.get(TRUST_STORE).is_some() {
+        return Err(format!(
+            "-D{TRUST_STORE} is among the JVM options, but corelog would trust the system's authorities instead: \
+             name that file in ssl.truststore.location"
+        ));
+    }
+    Ok(())
 }
 
 fn infos(certificates: &[CertificateDer<'_>]) -> Result<Vec<CertificateInfo>, String> {

@@ -18,6 +18,8 @@ const AUTHORITY_NAMES_BYTES_MAX: usize = 30_000;
 #[derive(Debug)]
 pub struct Trust {
     store: TrustStore,
+    /// No trust store is configured, and `store` holds the system's authorities.
+    is_system_store: bool,
     /// Sent to clients, which choose their certificate by it.
     subjects: Vec<DistinguishedName>,
     /// A client without a certificate is refused.
@@ -37,6 +39,7 @@ impl Trust {
         trusted: Option<Vec<CertificateDer<'static>>>,
         provider: &CryptoProvider,
     ) -> Result<Self, NoTrustedCertificate> {
+        let is_system_store = trusted.is_none();
         let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
         let store = TrustStore::new(trusted, Algorithms(provider.signature_verification_algorithms));
         let mut subjects: Vec<DistinguishedName> =
@@ -47,7 +50,7 @@ impl Trust {
         if subjects.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > AUTHORITY_NAMES_BYTES_MAX {
             subjects.clear();
         }
-        Ok(Self { store, subjects, requires_client_certificate: true, checks_host_name: true })
+        Ok(Self { store, is_system_store, subjects, requires_client_certificate: true, checks_host_name: true })
     }
 
     /// One warning for each trusted certificate that may issue others without being marked as an authority.
@@ -71,7 +74,8 @@ impl Trust {
     ) -> Result<Certificate<'a>, Error> {
         let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         check_validity(&own, now)?;
-        self.store.verify(&own, presented, purpose, now.as_secs().cast_signed())?;
+        let verdict = self.store.verify(&own, presented, purpose, now.as_secs().cast_signed());
+        verdict.map_err(|rejection| if self.is_system_store { rejection.without_trust_store() } else { rejection })?;
         Ok(own)
     }
 
