@@ -270,7 +270,7 @@ impl Cluster {
             if let Some(id) = self.connections.keys().next() {
                 return Ok(Some(*id));
             }
-            self.first = Some(self.open_any(until)?);
+            self.first = Some(self.open_any(until).map_err(|error| self.with_controller_advice(error))?);
         }
         Ok(None)
     }

@@ -2,6 +2,7 @@
 
 use super::Node;
 use corelog_base::BrokerId;
+use corelog_config::CLOSED_CONTROLLER_LISTENER;
 use corelog_protocol::{ApiKey, DecodeError, EncodeError};
 use corelog_security::tls;
 use std::time::Duration;
@@ -45,6 +46,16 @@ impl PeerError {
     /// An error in talking to `node`.
     pub fn new(node: &Node, cause: Cause) -> Self {
         Self { node: Some(node.clone()), cause }
+    }
+
+    /// The message, with advice if the controller `may_be_standalone` and refused the connection.
+    pub fn explain_for_controller(&self, may_be_standalone: bool) -> String {
+        match &self.cause {
+            Cause::Connect(why) if may_be_standalone && why.contains("refused") => {
+                format!("{self}; {CLOSED_CONTROLLER_LISTENER}")
+            }
+            _ => self.to_string(),
+        }
     }
 
     /// False where sending the same request again soon would fail in the same way.

@@ -101,7 +101,7 @@ impl<H: QuorumHost> Driver<H> {
         };
         // Only the exchange is cancelled, never a write.
         while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
-            let action = action.unwrap_or_else(|error| Action::Retry(error.to_string()));
+            let action = action.unwrap_or_else(|error| Action::Retry(driver.explain(&error)));
             log = driver.perform_watched(action, log).await?;
         }
         driver.finish_snapshot(&mut log).await;
@@ -110,6 +110,12 @@ impl<H: QuorumHost> Driver<H> {
         }
         let epoch = driver.observer.epoch();
         runtime::blocking(move || log.close(epoch)).await.map_err(ObserverError::Store)
+    }
+
+    fn explain(&self, error: &PeerError) -> String {
+        let controllers = &self.observer.config().member.controllers;
+        let has_one_address = controllers.windows(2).all(|it| (&it[0].host, it[0].port) == (&it[1].host, it[1].port));
+        error.explain_for_controller(has_one_address && !self.caught_up)
     }
 
     async fn exchange(&mut self, log: &ObservedLog) -> Result<Action, PeerError> {

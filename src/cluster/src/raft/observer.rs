@@ -11,6 +11,7 @@ use corelog_protocol::Records;
 use corelog_protocol::messages::{
     FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_request, fetch_snapshot_request,
 };
+use corelog_security::outbound::denial_advice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -257,9 +258,7 @@ impl Observer {
                 "is behind quorum epoch {}, which this broker has seen: it is cut off or was formatted again",
                 self.epoch
             )),
-            ErrorCode::ClusterAuthorizationFailed => {
-                self.retry("denies this broker's principal ClusterAction on the cluster: see its super.users and ACLs")
-            }
+            ErrorCode::ClusterAuthorizationFailed => self.retry(denial_advice(self.config.member.controller_protocol)),
             ErrorCode::UnknownTopicId => self.retry("has no metadata log: this is a broker's listener"),
             other => self.retry(&format!("answered {}", other.name())),
         }

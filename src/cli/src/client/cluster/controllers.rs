@@ -2,6 +2,7 @@
 
 use super::{At, Cluster};
 use crate::client::{Ask, ClientError, Options};
+use corelog_config::CLOSED_CONTROLLER_LISTENER;
 use corelog_protocol::Message;
 use corelog_protocol::messages::metadata_response::MetadataResponseBroker;
 use corelog_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataResponse};
@@ -34,6 +35,17 @@ impl Cluster {
         let request = DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
         let response = self.ask(At::Any, &request)?;
         ClientError::check(response.error_code, response.error_message.as_deref()).map(|()| response)
+    }
+
+    /// A single controller address that refuses connections may be that of a standalone node.
+    pub(super) fn with_controller_advice(&self, error: ClientError) -> ClientError {
+        let is_only_address = self.of_controllers && self.options.bootstrap.len() == 1 && self.brokers.is_empty();
+        match error {
+            ClientError::Network(why) if is_only_address && why.contains("refused") => {
+                ClientError::Network(format!("{why}; {CLOSED_CONTROLLER_LISTENER}, or use --bootstrap-server"))
+            }
+            other => other,
+        }
     }
 
     pub(super) fn controller_metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {

@@ -2,7 +2,7 @@
 
 use crate::raft::replica::{Endpoint, KRAFT_VERSIONS, Peer, ReplicaConfig, ReplicaKey, Voter};
 use corelog_base::{BrokerId, Uuid};
-use corelog_config::{Config, ConfigError};
+use corelog_config::{Config, ConfigError, SecurityProtocol};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ pub struct QuorumConfig {
     pub(super) cluster_id: Arc<str>,
     pub(super) fetch_bytes_max: i32,
     pub(super) snapshot_bytes_max: i32,
+    /// Of the listener on which the other controllers are reached.
+    pub(super) protocol: SecurityProtocol,
 }
 
 impl QuorumConfig {
@@ -66,6 +68,7 @@ impl QuorumConfig {
         };
         Ok(Self {
             replica,
+            protocol: config.controller_listener().map_or(SecurityProtocol::Plaintext, |(_, protocol)| protocol),
             cluster_id: cluster_id.into(),
             fetch_bytes_max: settings.number("controller.quorum.fetch.max.bytes"),
             snapshot_bytes_max: settings.number("controller.quorum.fetch.snapshot.max.bytes"),

@@ -5,8 +5,10 @@ use crate::peer::{Cause, Connection, Node, PeerError, before};
 use crate::raft::QuorumHost;
 use crate::raft::replica::{Body, Event, NOBODY, Request, RequestId, Response, VoterSet};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset};
+use corelog_config::SecurityProtocol;
 use corelog_metadata::StoreError;
 use corelog_ring::{clock, runtime};
+use corelog_security::outbound::denial_advice;
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
@@ -81,13 +83,18 @@ impl Quorum {
         idle.remove(idle.iter().rposition(|connection| connection.node() == node)?)
     }
 
+    /// This node has not caught up with a leader, and its properties name one other controller.
+    fn may_wait_for_standalone_node(&self) -> bool {
+        self.config.replica.bootstrap_servers.len() == 1 && !self.state.borrow().replica.is_caught_up()
+    }
+
     async fn send(self: Rc<Self>, id: RequestId, mut connection: Connection, request: Request) {
         let is_probe = matches!(request, Request::Vote(vote) if vote.candidate == NOBODY);
         let outcome = outbound::exchange(&self.config, &mut connection, request).await;
         let problem = match &outcome {
             Ok(response) if is_probe && response.error == ErrorCode::InvalidVoterKey => None,
-            Ok(response) => explain(response).map(|why| format!("{} {why}", connection.node())),
-            Err(error) => Some(error.to_string()),
+            Ok(response) => explain(response, self.config.protocol).map(|why| format!("{} {why}", connection.node())),
+            Err(error) => Some(error.explain_for_controller(self.may_wait_for_standalone_node())),
         };
         let mut state = self.state.borrow_mut();
         if state.outcome.is_some() {
@@ -204,13 +211,13 @@ fn error_code(error: &PeerError) -> ErrorCode {
 }
 
 /// `None` for responses that are part of normal operation.
-fn explain(response: &Response) -> Option<String> {
+fn explain(response: &Response, protocol: SecurityProtocol) -> Option<String> {
     use ErrorCode as E;
     let why = match (response.error, &response.body) {
         (E::None | E::FencedLeaderEpoch | E::UnknownLeaderEpoch | E::NotLeaderOrFollower, _) => return None,
         (error, Body::ErrorMessage(message)) => return Some(format!("answered {}: {message}", error.name())),
         (E::InconsistentClusterId, _) => "belongs to another cluster: compare cluster.id in meta.properties",
-        (E::ClusterAuthorizationFailed, _) => "denies this controller's principal: see its super.users and ACLs",
+        (E::ClusterAuthorizationFailed, _) => denial_advice(protocol),
         (E::UnknownServerError, _) => {
             "answered UNKNOWN_SERVER_ERROR: see its log. Until a controller has caught up, it serves only its super.users"
         }

@@ -21,6 +21,16 @@ pub fn guard<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict
 pub fn cluster_action<Q: ErrorResponse>(ctx: &RequestContext, request: &mut Q) -> Verdict<Q::Response> {
     let allowed = ctx.authorize(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     ctx.check_voter_is_super_user(allowed);
+    if !allowed && !ctx.awaits_acls() && !ctx.connection.reported_as_no_super_user.replace(true) {
+        // The other node cannot tell its own principal, which depends on this node's mapping rules.
+        tracing::warn!(
+            peer = %ctx.connection.peer,
+            "{:?} is denied ClusterAction, which {} needs. If this is the principal of a broker or controller, add it \
+             to super.users on all nodes",
+            ctx.connection.principal.borrow().as_str(),
+            ctx.api_key
+        );
+    }
     verdict(ctx, request, allowed)
 }
 

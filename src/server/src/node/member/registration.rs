@@ -3,10 +3,12 @@
 use crate::node::standalone::broker_start;
 use crate::shard::SharedServices;
 use corelog_base::ErrorCode;
+use corelog_config::SecurityProtocol;
 use corelog_metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED};
 use corelog_metadata::{BrokerEndpoint, MetadataImage};
 use corelog_protocol::messages::BrokerRegistrationRequest;
 use corelog_protocol::messages::broker_registration_request::{Feature, Listener};
+use corelog_security::outbound::denial_advice;
 
 pub fn request(shared: &SharedServices, previous_broker_epoch: i64) -> BrokerRegistrationRequest {
     let start = broker_start(shared);
@@ -79,6 +81,10 @@ pub fn explain(error: ErrorCode, shared: &SharedServices, image: Option<&Metadat
         }
         ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
             format!("the controller no longer has this registration of node.id={node}; registering again")
+        }
+        ErrorCode::ClusterAuthorizationFailed => {
+            let protocol = shared.config.controller_listener().map_or(SecurityProtocol::Plaintext, |(_, it)| it);
+            format!("the controller returned CLUSTER_AUTHORIZATION_FAILED. It {}", denial_advice(protocol))
         }
         other => format!("the controller returned {}", other.name()),
     }
