@@ -131,6 +131,32 @@ def test_racks_are_mended_and_the_replication_factor_is_raised(cluster, kafka):
         assert why in reassign(cluster, "--generate", goal, code=1).out
 
 
+def test_balance_spreads_leaders_without_copies_and_then_the_bytes(cluster):
+    filled(cluster, "grown", [[1]] * 8)
+    assert "broker 1 remains the preferred leader of 8 of 8" in Plan(cluster, "--replication-factor", 4).said.err
+    plan = Plan(cluster, "--replication-factor", 4, "--balance")
+    assert "copies 24 replica(s)" in plan.said.err and "--election-type preferred" in plan.said.err
+    assert sorted(replicas[0] for replicas in plan.replicas.values()) == [1, 1, 2, 2, 3, 3, 4, 4]
+    plan.run("--execute")
+    plan.complete()
+    said = Plan(cluster, "--balance").said.err
+    assert "Nothing has to move" in said and "not led by their first replica" in said
+    tool(cluster, "leader-election", "--election-type", "preferred", "--all-topic-partitions")
+    wait_for(lambda: "leader-election" not in Plan(cluster, "--balance").said.err, "the first replicas lead")
+
+    # Every broker has two more replicas, but all the bytes are on brokers 1 and 2.
+    cluster.create_topic("heavy", [[1], [1], [2], [2]])
+    cluster.create_topic("light", [[3], [3], [4], [4]])
+    for partition in range(4):
+        assert cluster.produce("heavy", [b"x" * 500_000], partition) == 0
+    plan = Plan(cluster, "--balance")
+    assert "copies 4 replica(s)" in plan.said.err
+    assert sorted(replicas for (topic, _), replicas in plan.replicas.items() if topic == "heavy") == [[3], [4]]
+    plan.run("--execute")
+    plan.complete()
+    assert Plan(cluster, "--balance").replicas == {}
+
+
 def test_a_broker_is_filled_emptied_and_unregistered(cluster):
     filled(cluster, "spread", [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]])
     for goal, brokers in (("--add-broker", [2, 3, 4]), ("--remove-broker", [1, 2, 3])):
@@ -171,6 +197,7 @@ def test_the_tools_outlive_a_broker_and_replace_it(cluster, kafka):
         mine, theirs = (sorted(tool(cluster, *argv, by=by).out.splitlines()) for by in (ours, kafka.run))
         assert mine == theirs, argv
 
+    assert "Broker 4 holds replicas but is not running" in reassign(cluster, "--generate", "--balance", code=1).out
     plan = Plan(cluster, "--remove-broker", 4)
     plan.run("--execute")
     plan.complete()

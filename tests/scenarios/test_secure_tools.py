@@ -229,12 +229,17 @@ def test_oauthbearer_with_client_credentials(connect, ca, token_endpoint):
         assert_refused(flags, reason)
 
 
-def test_configs_manages_users_and_quotas(kafka, connect):
+def test_configs_manages_users_and_quotas(kafka, connect, tmp_path):
     configs = ("configs", *connect("SECURE", ADMIN))
     logins = [connect("SECURE", sasl(f"SCRAM-SHA-{bits}", SCRAM, username="admin", password="p,=")) for bits in (256, 512)]
     for login, credential in zip(logins, ("SCRAM-SHA-256=[password=p,=]", "SCRAM-SHA-512=[iterations=4100,password=p,=]")):
         succeeds(*configs, "--alter", "--user", "admin", "--add-config", credential)
         eventually(lambda: is_admin(login))
+    refused = ours(*configs, "--alter", "--user", "admin", "--add-config", "SCRAM-SHA-512=[password=k7[x]p]")
+    assert refused.code == 1 and "--add-config-file" in refused.err and "k7" not in refused.err
+    (tmp_path / "scram.properties").write_text("SCRAM-SHA-512=iterations=4100,password=k7[x]p\n")
+    succeeds(*configs, "--alter", "--user", "admin", "--add-config-file", tmp_path / "scram.properties")
+    eventually(lambda: is_admin(connect("SECURE", sasl("SCRAM-SHA-512", SCRAM, username="admin", password="k7[x]p"))))
     assert "4100" in assert_same(kafka, *configs, "--describe", "--user", "admin")[0].out
     succeeds(*configs, "--alter", "--user", "admin", "--delete-config", "SCRAM-SHA-256")
     eventually(lambda: not is_admin(logins[0]))

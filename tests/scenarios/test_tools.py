@@ -3,6 +3,7 @@ BROKER=apache-kafka, Apache Kafka."""
 
 import json
 import signal
+import socket
 import subprocess
 import time
 
@@ -79,6 +80,8 @@ READING = [
     ("get-offsets", []),
     ("get-offsets", ["--topic", "plain", "--time", "-2"]),
     ("get-offsets", ["--topic-partitions", "plain:0-2,set.own:2", "--time", "latest"]),
+    ("get-offsets", ["--topic-partitions", "plain:1,"]),
+    ("get-offsets", ["--topic", "plain", "--partitions", "0,2,"]),
     ("get-offsets", ["--topic", "none"]),
     ("get-offsets", ["--time", "soon"]),
     ("configs", ["--describe", "--topic", "set.own"]),
@@ -95,6 +98,7 @@ READING = [
     ("consumer-groups", ["--list"]),
     ("consumer-groups", ["--list", "--state"]),
     ("consumer-groups", ["--list", "--state", "stable"]),
+    ("consumer-groups", ["--list", "--state", "empty,stable,"]),
     ("consumer-groups", ["--list", "--type"]),
     ("consumer-groups", ["--describe", "--group", "readers"]),
     ("consumer-groups", ["--describe", "--group", "readers", "--verbose"]),
@@ -316,15 +320,45 @@ def test_what_they_change_kafkas_tools_see(kafka, server):
     both("topics", "--create", "--topic", "t-NAME", "--partitions", "2", "--config", "segment.ms=7")
     both("topics", "--alter", "--topic", "t-NAME", "--partitions", "4")
     both("configs", "--alter", "--topic", "t-NAME", "--add-config", "retention.ms=5,cleanup.policy=[compact,delete]")
-    both("configs", "--alter", "--topic", "t-NAME", "--delete-config", "segment.ms")
+    both("configs", "--alter", "--topic", "t-NAME", "--add-config", "flush.ms=8,flush.ms=9,")
+    both("configs", "--alter", "--topic", "t-NAME", "--delete-config", "segment.ms,")
     same_state("topics", "--describe", "--topic", "t-NAME")
     same_state("configs", "--describe", "--topic", "t-NAME")
-    both("consumer-groups", "--reset-offsets", "--group", "g-NAME", "--topic", "plain:1", "--to-latest", "--execute")
+    both("consumer-groups", "--reset-offsets", "--group", "g-NAME", "--topic", "plain:1,", "--to-latest", "--execute")
     same_state("consumer-groups", "--describe", "--group", "g-NAME")
     both("consumer-groups", "--delete-offsets", "--group", "g-NAME", "--topic", "plain:1")
     both("consumer-groups", "--delete", "--group", "g-NAME")
     both("topics", "--delete", "--topic", "t-NAME")
     assert not {"t-java", "t-rust"} & set(ours("topics", *server, "--list").out.splitlines())
+
+
+def test_each_reads_the_offsets_that_the_other_exported(kafka, server, tmp_path):
+    groups = ["north,billing", 'a "quoted" one', " padded ", "longer-than-twenty-four-characters"]
+    reset = ["consumer-groups", *server, "--reset-offsets", "--dry-run", *[word for group in groups for word in ("--group", group)]]
+    file = tmp_path / "offsets.csv"
+    for writer, reader in ((ours, kafka.run), (kafka.run, ours), (ours, ours)):
+        to_offset = ("--topic", "plain:0", "--to-offset", "1", "--export")
+        file.write_text(writer(*reset, *to_offset).out)
+        read = reader(*reset, "--from-file", str(file), "--export")
+        assert sorted(read.out.splitlines()) == sorted(reader(*reset, *to_offset).out.splitlines()), read
+        assert read.out.count(",plain,0,1") == len(groups)
+
+
+def test_an_unreachable_broker_is_asked_once_for_versions_and_for_one_timeout_to_delete_records(make_broker, tmp_path):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        broker = make_broker(advertised_listeners=f"PLAINTEXT://127.0.0.1:{closed.getsockname()[1]}").start()
+        server = ("--bootstrap-server", broker.address)
+        versions = ours("broker-api-versions", *server)
+        assert (versions.code, versions.err) == (0, "") and "-> ERROR: " in versions.out, versions
+
+        Connection(broker.address).ask(19, 7, Topics=[{"Name": "t", "NumPartitions": 200, "ReplicationFactor": 1}], TimeoutMs=30000)
+        (tmp_path / "hurry.properties").write_text("default.api.timeout.ms=1000\n")
+        partitions = [{"topic": "t", "partition": index, "offset": 0} for index in range(200)]
+        (tmp_path / "offsets.json").write_text(json.dumps({"partitions": partitions}) + "\n}")
+        # One timeout for each partition would pass the deadline of `ours`.
+        said = ours("delete-records", *server, "--command-config", tmp_path / "hurry.properties", "--offset-json-file", tmp_path / "offsets.json")
+        assert said.out.count("TimeoutException") == 200 and "from line 2 on" in said.err, said
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])

@@ -3,6 +3,8 @@
 
 mod connect;
 mod groups;
+mod json_file;
+mod lists;
 mod local;
 mod member_doctor;
 mod node_doctor;

@@ -4,7 +4,7 @@ use super::kind::{Failure, Kind};
 use super::planner::Target;
 use crate::client::Cluster;
 use crate::commands::connect::{count_given, refuse_if, set};
-use crate::commands::{Connect, ToolError};
+use crate::commands::{Connect, ToolError, lists};
 use clap::Args;
 use corelog_base::TopicPartition;
 use std::collections::BTreeSet;
@@ -163,21 +163,21 @@ pub fn chosen(given: Option<&str>, known: &[&'static str], what: &str) -> Result
     }
     let plain = |text: &str| text.trim().replace('_', "").to_ascii_lowercase();
     let one = |text: &str| known.iter().copied().find(|name| plain(name) == plain(text));
-    given.split(',').map(one).collect::<Option<_>>().ok_or_else(|| {
+    lists::split(given, ',').map(one).collect::<Option<_>>().ok_or_else(|| {
         Failure::Usage(format!("Invalid {what} list '{given}'. Valid {what}s are: {}", known.join(", ")))
     })
 }
 
 /// `topic:0,1`.
 pub fn partitions_of(argument: &str) -> Result<Vec<TopicPartition>, Failure> {
-    let [topic, list] = argument.split(':').collect::<Vec<_>>()[..] else {
+    let [topic, list] = lists::split(argument, ':').collect::<Vec<_>>()[..] else {
         return Err(Failure::Usage(format!("Invalid topic arg '{argument}', expected topic name and partitions")));
     };
     let partition = |text: &str| match text.parse() {
         Ok(index) => Ok(TopicPartition::new(topic, index)),
         Err(_) => Err(Failure::Usage(format!("Invalid partition '{text}' specified in topic arg '{argument}''"))),
     };
-    list.split(',').map(partition).collect()
+    lists::split(list, ',').map(partition).collect()
 }
 
 #[cfg(test)]

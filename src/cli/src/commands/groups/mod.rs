@@ -6,6 +6,7 @@ pub mod consumer_groups;
 mod delete;
 mod kind;
 pub mod list;
+mod offsets_csv;
 mod planner;
 mod reset;
 pub mod share_groups;

@@ -1,6 +1,7 @@
 //! Turns `--to-earliest`, `--shift-by` and the like into new offsets (`OffsetsUtils`).
 
 use super::kind::Failure;
+use super::offsets_csv;
 use super::time::datetime;
 use crate::client::Cluster;
 use crate::client::offsets::{EARLIEST, LATEST};
@@ -200,40 +201,7 @@ impl Planner<'_, '_> {
         let Some(file) = &self.target.from_file else { return Ok(BTreeMap::new()) };
         let bytes = fs::read(file).map_err(|e| Failure::Said(format!("{}: {e}", file.display())))?;
         let text = file_text::decode(&bytes).map_err(|e| Failure::Said(format!("{}: {e}", file.display())))?;
-        plans(&text, self.only_group)
-            .map_err(|line| Failure::Said(format!("{}: no reset plan: {line}", file.display())))
-    }
-}
-
-/// The error is the first line that cannot be read.
-fn plans(text: &str, alone: Option<&str>) -> Result<BTreeMap<String, Plan>, String> {
-    let mut plans: BTreeMap<String, Plan> = BTreeMap::new();
-    for line in text.lines().filter(|line| !line.trim().is_empty()) {
-        let fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
-        let (group, topic, partition, offset) = match (&fields[..], alone) {
-            ([topic, partition, offset], Some(group)) => (group, topic, partition, offset),
-            ([group, topic, partition, offset], _) => (*group, topic, partition, offset),
-            _ => return Err(line.to_owned()),
-        };
-        let (Ok(partition), Ok(offset)) = (partition.parse::<i32>(), offset.parse::<i64>()) else {
-            return Err(line.to_owned());
-        };
-        plans.entry(group.to_owned()).or_default().insert(TopicPartition::new(*topic, partition), offset);
-    }
-    Ok(plans)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plans_are_read_with_and_without_groups() {
-        let read = plans("t,0,5\n\"u\",1,6\n", Some("g")).unwrap();
-        assert_eq!(read["g"].len(), 2);
-        assert_eq!(read["g"][&TopicPartition::new("u", 1)], 6);
-        assert_eq!(plans("a,t,0,5\nb,t,0,6\n", None).unwrap().len(), 2);
-        assert_eq!(plans("t,0,5", None), Err("t,0,5".into()));
-        assert_eq!(plans("t,x,5", Some("g")), Err("t,x,5".into()));
+        offsets_csv::parse(&text, self.only_group)
+            .map_err(|why| Failure::Said(format!("{}: no reset plan: {why}", file.display())))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::arguments::{GroupArguments, partitions_of};
 use super::kind::{Failure, Kind};
+use super::offsets_csv;
 use super::planner::{Plan, Planner};
 use super::topology;
 use crate::client::Cluster;
@@ -116,10 +117,7 @@ fn print(
         let alone = arguments.group.len() == 1;
         for (group, plan) in plans {
             for (at, offset) in plan {
-                if !alone {
-                    write!(streams.out, "{group},")?;
-                }
-                writeln!(streams.out, "{},{},{offset}", at.topic, at.partition)?;
+                writeln!(streams.out, "{}", offsets_csv::line((!alone).then_some(group), at, *offset))?;
             }
         }
         return Ok(writeln!(streams.out)?);

@@ -8,7 +8,7 @@ use crate::client::topics::Topic;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::{refuse_if, required};
 use crate::commands::print::{array, bracketed, int, json, of_partition, string};
-use crate::commands::{Connect, Streams, Style, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError, lists};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::json::Json;
@@ -21,7 +21,7 @@ pub const TOOL: Tool = Tool {
     about: "Rewinds a stopped Kafka Streams application and deletes its internal topics",
     style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command).after_help(ADVICE),
-    run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
+    run: |matches, streams| run(&Arguments::from_arg_matches(matches)?.without_empty_items(), streams),
 };
 
 const ADVICE: &str = "This cannot be undone: run it with --dry-run first. Afterwards delete the local state of every \
@@ -54,6 +54,15 @@ struct Arguments {
     /// Deprecated: use --command-config
     #[arg(long, hide = true, conflicts_with = "command_config")]
     config_file: Option<PathBuf>,
+}
+
+impl Arguments {
+    fn without_empty_items(mut self) -> Self {
+        for topics in [&mut self.input_topics, &mut self.intermediate_topics, &mut self.internal_topics] {
+            lists::drop_empty(topics);
+        }
+        self
+    }
 }
 
 struct Reset<'a, 'b> {

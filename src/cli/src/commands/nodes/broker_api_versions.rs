@@ -19,6 +19,9 @@ pub const TOOL: Tool = Tool {
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };
 
+/// The default `request.timeout.ms` of Kafka's tool. The bootstrap servers are retried for as long.
+const TIMEOUT_MS: &str = "5000";
+
 /// APIs of brokers and controllers among themselves, which no client misses.
 const NOT_FOR_CLIENTS: [i16; 16] = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
 
@@ -29,8 +32,14 @@ struct Arguments {
 }
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    let mut cluster = arguments.connect.cluster("admin-1")?;
-    let metadata = cluster.call(|cluster| cluster.metadata(Some(&[])))?;
+    let mut properties = arguments.connect.properties()?;
+    let timeout_ms = properties.entry("request.timeout.ms".into()).or_insert_with(|| TIMEOUT_MS.into()).clone();
+    properties.entry("default.api.timeout.ms".into()).or_insert(timeout_ms);
+    let mut cluster = arguments.connect.cluster_with("admin-1", &properties)?;
+    let metadata = cluster.call(|cluster| match cluster.metadata(Some(&[]))? {
+        metadata if metadata.brokers.is_empty() => Err(ClientError::Network("no broker is ready yet".into())),
+        metadata => Ok(metadata),
+    })?;
     let mut items = Vec::new();
     let mut brokers: Vec<_> = metadata.brokers.iter().collect();
     brokers.sort_by_key(|broker| broker.node_id);
@@ -42,10 +51,9 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             client_software_name: "corelog-tools".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
         };
-        let asked = cluster.call(|cluster| {
-            let answer = cluster.ask(At::Broker(id), &request)?;
-            ClientError::check(answer.error_code, None).map(|()| answer)
-        });
+        // One attempt, as in Kafka: a health check in a container often cannot reach the advertised addresses.
+        let asked = cluster.ask(At::Broker(id), &request);
+        let asked = asked.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
         match asked {
             Ok(answer) if arguments.connect.json() => items.push(item(id, &answer.api_keys)),
             Ok(answer) => {

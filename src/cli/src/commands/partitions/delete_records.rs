@@ -3,15 +3,14 @@
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
 use crate::commands::print::json;
-use crate::commands::{Connect, Streams, Style, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError, json_file};
 use clap::{Args, FromArgMatches};
-use corelog_base::{ErrorCode, TopicPartition, file_text};
+use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::DeleteRecordsRequest;
 use corelog_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use corelog_ring::fs;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// How long the broker may take before it answers, in ms.
@@ -38,8 +37,7 @@ struct Arguments {
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let missing = || ToolError::Usage("Missing required argument \"[offset-json-file]\"".into());
     let file = arguments.offset_json_file.as_ref().ok_or_else(missing)?;
-    let bytes = fs::read(file).map_err(|e| ToolError::Failed(format!("{}: {e}", file.display())))?;
-    let wanted = offsets(&bytes).map_err(ToolError::Failed)?;
+    let wanted = json_file::read(file).and_then(|json| offsets(&json)).map_err(ToolError::Failed)?;
     let mut cluster = arguments.connect.cluster("adminclient-1")?;
     if !arguments.connect.json() {
         writeln!(streams.out, "Executing records delete operation")?;
@@ -47,8 +45,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     }
     let mut items = Vec::new();
     let mut lines = Vec::new();
-    for (at, offset) in &wanted {
-        let done = cluster.call(|cluster| delete(cluster, at, *offset));
+    for (at, done) in delete(&mut cluster, &wanted) {
         let (mark, error) = match &done {
             Ok(mark) => (Json::Int(*mark), Json::Null),
             Err(error) => (Json::Null, Json::Text(error.to_string())),
@@ -72,31 +69,81 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     Ok(())
 }
 
-/// The partition's new beginning.
-fn delete(cluster: &mut Cluster, at: &TopicPartition, offset: i64) -> Result<i64, ClientError> {
-    let metadata = cluster.metadata(Some(&[&*at.topic]))?;
-    let topic = metadata.topics.first();
-    topic.map_or(Ok(()), |topic| ClientError::check(topic.error_code, None))?;
-    let mut partitions = topic.iter().flat_map(|topic| &topic.partitions);
-    let unknown = || ClientError::Broker(ErrorCode::UnknownTopicOrPartition, None);
-    let partition = partitions.find(|partition| partition.partition_index == at.partition).ok_or_else(unknown)?;
-    if partition.leader_id < 0 {
-        return Err(ClientError::Broker(ErrorCode::LeaderNotAvailable, None));
+/// The new log start offset of each partition.
+type Outcomes = BTreeMap<TopicPartition, Result<i64, ClientError>>;
+
+/// All partitions share one `default.api.timeout.ms`, however many of their leaders are unreachable.
+fn delete(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Outcomes {
+    let mut outcomes = Outcomes::new();
+    let ended = cluster.call(|cluster| delete_once(cluster, wanted, &mut outcomes));
+    let error = ended.err().unwrap_or_else(|| ClientError::Malformed("the response lacks this partition".into()));
+    for at in wanted.keys() {
+        outcomes.entry(at.clone()).or_insert_with(|| Err(error.clone()));
     }
-    let partitions = vec![DeleteRecordsPartition { partition_index: at.partition, offset }];
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic { name: (&*at.topic).into(), partitions }],
-        timeout_ms: TIMEOUT_MS,
-    };
-    let answer = cluster.ask(At::Broker(partition.leader_id), &request)?;
-    let result = answer.topics.iter().flat_map(|topic| &topic.partitions).next().ok_or_else(unknown)?;
-    ClientError::check(result.error_code, None).map(|()| result.low_watermark)
+    outcomes
 }
 
-/// Reads the file; the error is a sentence.
-fn offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let text = file_text::decode(bytes).map_err(|error| error.to_string())?;
-    let json: Value = serde_json::from_str(&text).map_err(|_| "The input string is not a valid JSON".to_owned())?;
+/// Sends one request to each leader. A partition with a retriable error gets no outcome, and its error is returned.
+fn delete_once(
+    cluster: &mut Cluster,
+    wanted: &BTreeMap<TopicPartition, i64>,
+    outcomes: &mut Outcomes,
+) -> Result<(), ClientError> {
+    let open: Vec<_> = wanted.iter().filter(|(at, _)| !outcomes.contains_key(at)).collect();
+    let names: BTreeSet<&str> = open.iter().map(|(at, _)| &*at.topic).collect();
+    let metadata = cluster.metadata(Some(&Vec::from_iter(names)))?;
+    let (mut errors, mut leaders) = (BTreeMap::new(), BTreeMap::new());
+    for topic in &metadata.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        errors.extend(ClientError::of(topic.error_code, None).map(|error| (name, error)));
+        leaders.extend(topic.partitions.iter().map(|it| ((name, it.partition_index), it.leader_id)));
+    }
+    let mut retry = Ok(());
+    let mut record = |at: TopicPartition, outcome: Result<i64, ClientError>| match outcome {
+        Err(error) if error.is_retriable() => retry = Err(error),
+        outcome if wanted.contains_key(&at) => drop(outcomes.insert(at, outcome)),
+        _ => {}
+    };
+    let mut by_leader: BTreeMap<i32, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
+    for (at, offset) in open {
+        let failed = |code| Err(ClientError::Broker(code, None));
+        match (errors.get(&*at.topic), leaders.get(&(&*at.topic, at.partition))) {
+            (Some(error), _) => record(at.clone(), Err(error.clone())),
+            (None, None) => record(at.clone(), failed(ErrorCode::UnknownTopicOrPartition)),
+            (None, Some(..0)) => record(at.clone(), failed(ErrorCode::LeaderNotAvailable)),
+            (None, Some(leader)) => by_leader.entry(*leader).or_default().push((at, *offset)),
+        }
+    }
+    for (leader, partitions) in by_leader {
+        match cluster.ask(At::Broker(leader), &request(&partitions)) {
+            Ok(response) => {
+                for topic in &response.topics {
+                    for result in &topic.partitions {
+                        let outcome = ClientError::check(result.error_code, None).map(|()| result.low_watermark);
+                        record(TopicPartition::new(&*topic.name, result.partition_index), outcome);
+                    }
+                }
+            }
+            Err(error) => partitions.iter().for_each(|(at, _)| record((*at).clone(), Err(error.clone()))),
+        }
+    }
+    retry
+}
+
+/// `partitions` are sorted by topic.
+fn request(partitions: &[(&TopicPartition, i64)]) -> DeleteRecordsRequest {
+    let topics = partitions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| DeleteRecordsTopic {
+        name: (&*same[0].0.topic).into(),
+        partitions: same
+            .iter()
+            .map(|(at, offset)| DeleteRecordsPartition { partition_index: at.partition, offset: *offset })
+            .collect(),
+    });
+    DeleteRecordsRequest { topics: topics.collect(), timeout_ms: TIMEOUT_MS }
+}
+
+/// The offsets that the file asks for; the error is a sentence.
+fn offsets(json: &Value) -> Result<BTreeMap<TopicPartition, i64>, String> {
     match json.get("version").map_or(Some(1), Value::as_i64) {
         Some(1) => {}
         other => return Err(format!("Not supported version field value {}", other.unwrap_or_default())),
@@ -128,12 +175,10 @@ mod tests {
 
     #[test]
     fn the_file_is_read_and_wrong_ones_are_told() {
+        let offsets = |bytes: &[u8]| offsets(&serde_json::from_slice(bytes).unwrap());
         let one = br#"{"partitions":[{"topic":"t","partition":1,"offset":-1}],"version":1}"#;
         assert_eq!(offsets(one).unwrap()[&TopicPartition::new("t", 1)], -1);
-        let marked = [b"\xef\xbb\xbf", &one[..]].concat();
-        assert_eq!(offsets(&marked), offsets(one), "a byte order mark");
-        let table: [(&[u8], &str); 5] = [
-            (b"{", "not a valid JSON"),
+        let table: [(&[u8], &str); 4] = [
             (b"{}", "Missing partitions field"),
             (br#"{"version":2,"partitions":[]}"#, "Not supported version field value 2"),
             (br#"{"partitions":[{"topic":"t"}]}"#, "are needed"),

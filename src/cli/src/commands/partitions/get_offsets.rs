@@ -3,7 +3,7 @@
 use crate::client::offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP};
 use crate::commands::pattern::Pattern;
 use crate::commands::print::{json, number};
-use crate::commands::{Connect, Streams, Style, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError, lists};
 use clap::{Args, FromArgMatches};
 use corelog_base::TopicPartition;
 use corelog_protocol::json::Json;
@@ -119,8 +119,7 @@ fn rules(arguments: &Arguments) -> Result<Vec<Rule>, String> {
         Some(_) if arguments.topic.is_some() || arguments.partitions.is_some() => {
             Err("--topic-partitions cannot be used with --topic or --partitions".into())
         }
-        Some(list) => list
-            .split(',')
+        Some(list) => lists::split(list, ',')
             .map(|rule| {
                 let (topics, partitions) = rule.split_once(':').unwrap_or((rule, ""));
                 let partitions = within(partitions).ok_or_else(|| format!("Invalid rule specification: {rule}"))?;
@@ -130,7 +129,8 @@ fn rules(arguments: &Arguments) -> Result<Vec<Rule>, String> {
             .collect(),
         None => {
             let given = arguments.partitions.as_deref().filter(|list| !list.is_empty());
-            let ids: Result<Vec<i32>, _> = given.into_iter().flat_map(|list| list.split(',')).map(str::parse).collect();
+            let ids: Result<Vec<i32>, _> =
+                given.into_iter().flat_map(|list| lists::split(list, ',')).map(str::parse).collect();
             let ids = ids.map_err(|_| {
                 let given = given.unwrap_or_default();
                 format!("--partitions expects a comma separated list of numeric partition ids, but received: {given}")
@@ -143,12 +143,13 @@ fn rules(arguments: &Arguments) -> Result<Vec<Rule>, String> {
 
 /// `3`, `0-3`, `5-`, `-3` or nothing.
 fn within(text: &str) -> Option<Range<i64>> {
-    let number = |text: &str, absent: i64| if text.is_empty() { Some(absent) } else { text.parse::<i64>().ok() };
+    let index = |text: &str| text.parse::<u32>().ok().map(i64::from);
+    let number = |text: &str, absent: i64| if text.is_empty() { Some(absent) } else { index(text) };
     let open = i64::from(i32::MAX);
     match text.split_once('-') {
         Some((from, to)) => Some(number(from, 0)?..number(to, open)?),
         None if text.is_empty() => Some(0..open),
-        None => text.parse::<i64>().ok().map(|one| one..one + 1),
+        None => index(text).map(|one| one..one + 1),
     }
 }
 
@@ -184,6 +185,8 @@ mod tests {
         assert_eq!(within(""), Some(0..i64::from(i32::MAX)));
         assert_eq!(within("x"), None);
         assert_eq!(within("1-x"), None);
+        assert_eq!(within("1--2"), None);
+        assert_eq!(within("9223372036854775807"), None);
     }
 
     #[test]

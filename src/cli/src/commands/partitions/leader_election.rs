@@ -3,13 +3,12 @@
 use crate::client::ClientError;
 use crate::client::cluster::At;
 use crate::commands::print::{json, separated};
-use crate::commands::{Connect, Streams, Style, Tool, ToolError};
+use crate::commands::{Connect, Streams, Style, Tool, ToolError, json_file};
 use clap::{Args, FromArgMatches};
-use corelog_base::{ErrorCode, TopicPartition, file_text};
+use corelog_base::{ErrorCode, TopicPartition};
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::ElectLeadersRequest;
 use corelog_protocol::messages::elect_leaders_request::TopicPartitions;
-use corelog_ring::fs;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -67,7 +66,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let wanted = wanted(arguments)?;
     let mut connect = arguments.connect.clone();
     connect.command_config = connect.command_config.or(arguments.admin_config.clone());
-    let mut cluster = connect.cluster("adminclient-1")?;
+    let mut properties = connect.properties()?;
+    // Kafka's tool gives up sooner than its others.
+    properties.entry("default.api.timeout.ms".into()).or_insert_with(|| "30000".into());
+    let mut cluster = connect.cluster_with("adminclient-1", &properties)?;
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for at in wanted.iter().flatten() {
         topics.entry(&at.topic).or_default().push(at.partition);
@@ -131,9 +133,7 @@ fn wanted(arguments: &Arguments) -> Result<Option<BTreeSet<TopicPartition>>, Too
     }
     let Some(file) = &arguments.path_to_json_file else { return Ok(None) };
     let told = |why: &str| ToolError::Failed(format!("{}: {why}", file.display()));
-    let bytes = fs::read(file).map_err(|e| told(&e.to_string()))?;
-    let text = file_text::decode(&bytes).map_err(|e| told(&e.to_string()))?;
-    let json: Value = serde_json::from_str(&text).map_err(|_| told("Replica election data is empty or no JSON"))?;
+    let json = json_file::read(file).map_err(ToolError::Failed)?;
     let list = json.get("partitions").and_then(Value::as_array).ok_or_else(|| told("Missing partitions field"))?;
     let one = |entry: &Value| {
         let partition = entry.get("partition")?.as_i64().and_then(|index| i32::try_from(index).ok())?;

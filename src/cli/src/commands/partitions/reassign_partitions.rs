@@ -1,10 +1,12 @@
 //! `corelog reassign-partitions` (`org.apache.kafka.tools.reassign.ReassignPartitionsCommand`).
 
+mod balance;
 mod brokers;
 mod execute;
 mod generate;
 mod placement;
 mod plan;
+mod summary;
 mod throttles;
 mod verify;
 
@@ -36,7 +38,7 @@ struct Arguments {
     #[arg(long)]
     verify: bool,
     /// Propose a reassignment of --topics-to-move-json-file to the brokers of --broker-list; or the fewest moves for
-    /// --remove-broker, --add-broker, --replication-factor and --fix-racks, by default of all topics
+    /// --remove-broker, --add-broker, --replication-factor, --fix-racks and --balance, by default of all topics
     #[arg(long)]
     generate: bool,
     /// Start the reassignment of --reassignment-json-file
@@ -70,6 +72,9 @@ struct Arguments {
     /// With --generate: list the partitions whose replicas share a rack, and spread them
     #[arg(long)]
     fix_racks: bool,
+    /// With --generate: even out the brokers' bytes, replicas and preferred leaders
+    #[arg(long)]
+    balance: bool,
     /// With --generate: ignore racks
     #[arg(long)]
     disable_rack_aware: bool,
@@ -100,6 +105,7 @@ impl Arguments {
             || !self.add_broker.is_empty()
             || self.replication_factor.is_some()
             || self.fix_racks
+            || self.balance
     }
 }
 
@@ -164,12 +170,13 @@ fn check(arguments: &Arguments) -> Result<(), ToolError> {
     let need_lists: &[&str] = if a.has_goal() { &[] } else { &["generate"] };
     let throttled: &[&str] = if a.has_goal() { &["generate", "execute"] } else { &["execute"] };
     // Flag, whether it is there, the actions that need it, those that may have it.
-    let flags: [(&str, bool, &[&str], &[&str]); 14] = [
+    let flags: [(&str, bool, &[&str], &[&str]); 15] = [
         ("bootstrap-controller", a.connect.bootstrap_controller.is_some(), &[], &["list", "cancel"]),
         ("remove-broker", !a.remove_broker.is_empty(), &[], &["generate", "verify"]),
         ("add-broker", !a.add_broker.is_empty(), &[], &["generate"]),
         ("replication-factor", a.replication_factor.is_some(), &[], &["generate"]),
         ("fix-racks", a.fix_racks, &[], &["generate"]),
+        ("balance", a.balance, &[], &["generate"]),
         ("reassignment-json-file", a.reassignment_json_file.is_some(), need_file, of_file),
         ("topics-to-move-json-file", a.topics_to_move_json_file.is_some(), need_lists, &["generate"]),
         ("broker-list", a.broker_list.is_some(), need_lists, &["generate"]),

@@ -82,7 +82,11 @@ impl Arguments {
     fn changes(&self) -> Vec<Change> {
         let values = [self.interval.as_slice(), &self.selectors, &self.metrics];
         let given = KEYS.into_iter().zip(values).filter(|(_, values)| !values.is_empty());
-        given.map(|(key, values)| (key.to_owned(), Some(values.join(",")).filter(|it| !it.is_empty()))).collect()
+        let value = |values: &[String]| {
+            let items = values.iter().flat_map(|list| list.split(',')).filter(|item| !item.is_empty());
+            Some(items.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty())
+        };
+        given.map(|(key, values)| (key.to_owned(), value(values))).collect()
     }
 }
 

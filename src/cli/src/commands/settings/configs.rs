@@ -1,5 +1,6 @@
 //! `corelog configs` (`kafka.admin.ConfigCommand`).
 
+mod add_config;
 mod entities;
 mod quotas;
 mod resources;
@@ -8,7 +9,7 @@ pub use resources::item as resource_json;
 
 use crate::client::configs::Change;
 use crate::client::{ClientError, Cluster};
-use crate::commands::connect::load;
+use crate::commands::connect::{Properties, load};
 use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{ArgAction, ArgMatches, Args, FromArgMatches};
 use entities::Entities;
@@ -183,9 +184,9 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// What to take away, then what to set.
+    /// What to take away, then what to set. The last value of a key wins.
     fn changes(&self) -> Result<Vec<Change>, Failure> {
-        let mut set = Vec::new();
+        let mut set = Properties::new();
         if let Some(file) = &self.arguments.add_config_file {
             let told = |error| match error {
                 ToolError::Failed(why) => Failure::Argument(why),
@@ -194,60 +195,14 @@ impl Call<'_> {
             set.extend(load(file).map_err(told)?);
         }
         if let Some(text) = &self.arguments.add_config {
-            set.extend(pairs(text).ok_or_else(|| {
-                Failure::Argument(
-                    "requirement failed: Invalid entity config: all configs to be added must be in the format \
-                     \"key=val\" or  \"key=[val1,val2]\" to group values which contain commas."
-                        .into(),
-                )
-            })?);
+            set.extend(add_config::parse(text).map_err(Failure::Argument)?);
         }
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '$' | '.' | '_' | '-');
-        if let Some((key, _)) = set.iter().find(|(key, _)| !key.chars().all(allowed)) {
+        if let Some(key) = set.keys().find(|key| !key.chars().all(allowed)) {
             return Err(Failure::Argument(format!("Invalid character found for config key: {key}")));
         }
-        let gone = self.arguments.delete_config.iter().map(|key| (key.trim().to_owned(), None));
+        let gone = self.arguments.delete_config.iter().filter(|key| !key.is_empty());
+        let gone = gone.map(|key| (key.trim().to_owned(), None));
         Ok(gone.chain(set.into_iter().map(|(key, value)| (key, Some(value)))).collect())
-    }
-}
-
-/// `k1=v1,k2=[v1,v2]`: neither commas nor signs inside brackets count.
-fn pairs(text: &str) -> Option<Vec<(String, String)>> {
-    outside_brackets(text, ',')
-        .into_iter()
-        .map(|pair| match outside_brackets(pair, '=')[..] {
-            [key, value] => Some((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned())),
-            _ => None,
-        })
-        .collect()
-}
-
-/// Splits at each `sign` that is not in brackets.
-fn outside_brackets(text: &str, sign: char) -> Vec<&str> {
-    let mut depth = 0_usize;
-    text.split(|c| {
-        match c {
-            '[' => depth += 1,
-            ']' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        c == sign && depth == 0
-    })
-    .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn brackets_hold_values_together() {
-        let read =
-            |text| pairs(text).map(|pairs| pairs.into_iter().map(|(k, v)| format!("{k}:{v}")).collect::<Vec<_>>());
-        assert_eq!(read("a=1, b = 2").unwrap(), ["a:1", "b:2"]);
-        assert_eq!(read("a=[1,2],b=").unwrap(), ["a:1,2", "b:"]);
-        assert_eq!(read("S=[iterations=8192,password=x]").unwrap(), ["S:iterations=8192,password=x"]);
-        assert_eq!(read("a"), None);
-        assert_eq!(read("a=1=2"), None);
     }
 }

@@ -1,6 +1,7 @@
 //! The command line of `corelog dump-log`.
 
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use std::path::PathBuf;
 
 /// The only class of Kafka's that can be named as a decoder.
@@ -11,6 +12,7 @@ pub const STRING_DECODER: &str = "org.apache.kafka.tools.api.StringDecoder";
 pub struct DumpArguments {
     /// The files to print, separated by commas
     #[arg(long = "files", value_name = "file1, file2, ...", value_delimiter = ',', required_unless_present = "more")]
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub files: Vec<PathBuf>,
     /// The files to print, as separate arguments
     #[arg(value_name = "FILE")]

@@ -68,8 +68,10 @@ impl DumpRequest {
         let named = decoders.into_iter().find(|(asked, _)| *asked).map(|(_, decoder)| decoder);
         let strings = arguments.value_decoder_class.is_some() || arguments.key_decoder_class.is_some();
         let print_records = arguments.print_data_log || strings || named.is_some();
+        // A list that a shell loop builds ends with a comma.
+        let files = arguments.files.iter().filter(|file| !file.as_os_str().is_empty());
         Ok(Self {
-            files: arguments.files.iter().chain(&arguments.more).cloned().collect(),
+            files: files.chain(&arguments.more).cloned().collect(),
             print_records,
             deep: arguments.deep_iteration || print_records,
             skip_record_metadata: arguments.skip_record_metadata,

@@ -1,5 +1,6 @@
 //! Which brokers there are, what they hold, and the last step of removing one.
 
+use super::balance::Sizes;
 use super::placement::Assignment;
 use crate::client::cluster::At;
 use crate::client::{ClientError, Cluster};
@@ -56,6 +57,28 @@ pub fn with_usable_log_dir(cluster: &mut Cluster, brokers: BTreeSet<i32>) -> Res
         }
     }
     Ok(usable)
+}
+
+/// The size of each partition on these brokers. A follower may lag or be compacted further, so the largest replica counts.
+pub fn sizes(cluster: &mut Cluster, brokers: impl Iterator<Item = i32>) -> Result<Sizes, ClientError> {
+    let mut sizes = Sizes::new();
+    for id in brokers {
+        let answer = cluster.ask_until_answered(At::Broker(id), &DescribeLogDirsRequest { topics: None })?;
+        ClientError::check(answer.error_code, None)?;
+        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+            for partition in &topic.partitions {
+                let size = sizes.entry(TopicPartition::new(&*topic.name, partition.partition_index)).or_default();
+                *size = partition.partition_size.max(*size);
+            }
+        }
+    }
+    Ok(sizes)
+}
+
+/// Whether a partition is led by another than its first replica.
+pub fn awaits_preferred_election(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    let mut partitions = cluster.topics()?.into_values().flat_map(|topic| topic.partitions);
+    Ok(partitions.any(|it| it.leader.is_some() && it.leader != it.replicas.first().copied()))
 }
 
 /// `--verify --remove-broker`: unregisters the brokers that are empty and stopped. Fails until all are gone.

@@ -1,10 +1,11 @@
 //! `--generate`: Kafka's form, which places topics anew, and the goals that move only what they must.
 
+use super::balance::{Inventory, Sizes};
 use super::placement::{Assignment, Placement};
-use super::{Arguments, brokers, current_dirs, of_topics, plan};
+use super::{Arguments, brokers, current_dirs, of_topics, plan, summary};
 use crate::client::Cluster;
 use crate::commands::print::{joined, json};
-use crate::commands::{Streams, ToolError};
+use crate::commands::{Streams, ToolError, lists};
 use corelog_protocol::json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +31,18 @@ pub fn run(cluster: &mut Cluster, arguments: &Arguments, streams: &mut Streams<'
         }
         let targets = brokers::with_usable_log_dir(cluster, targets)?;
         check_goals(cluster, arguments, &targets, !racks.is_empty())?;
-        let placement = Placement::new(racks, targets, &all);
-        for_goals(placement, chosen.unwrap_or(all), arguments, streams)?
+        let now = chosen.unwrap_or_else(|| all.clone());
+        let sizes = if arguments.balance { sizes(cluster, &registered, &now, arguments)? } else { Sizes::new() };
+        let inventory = Inventory { racks: &racks, targets: &targets, current: &all, sizes: &sizes };
+        let (now, proposed) = for_goals(&inventory, now, arguments, streams)?;
+        if arguments.balance {
+            let needs_election = now.values().zip(proposed.values()).any(|(old, new)| old.first() != new.first())
+                || brokers::awaits_preferred_election(cluster)?;
+            summary::balance(&inventory, &proposed, needs_election, streams)?;
+        } else if arguments.replication_factor.is_some() {
+            summary::uneven_leaders(&inventory, &proposed, streams)?;
+        }
+        (now, proposed)
     } else {
         let now = chosen.unwrap_or_default();
         let proposed = anew(&now, racks, targets)?;
@@ -51,7 +62,7 @@ pub fn run(cluster: &mut Cluster, arguments: &Arguments, streams: &mut Streams<'
 }
 
 fn broker_list(text: &str) -> Result<Vec<i32>, ToolError> {
-    let ids: Result<Vec<i32>, _> = text.split(',').map(|id| id.trim().parse::<i32>()).collect();
+    let ids: Result<Vec<i32>, _> = lists::split(text, ',').map(|id| id.trim().parse::<i32>()).collect();
     let ids = ids.map_err(|_| ToolError::Failed("--broker-list takes ids of brokers: 1,2".into()))?;
     let twice = plan::duplicates(ids.iter());
     if !twice.is_empty() {
@@ -117,13 +128,30 @@ fn check_goals(
     Err(ToolError::Failed(why))
 }
 
+/// For `--balance`. A broker that is down has no sizes to tell, and a plan that names it cannot be executed.
+fn sizes(
+    cluster: &mut Cluster,
+    registered: &BTreeMap<i32, brokers::Broker>,
+    partitions: &Assignment,
+    arguments: &Arguments,
+) -> Result<Sizes, ToolError> {
+    let is_up = |id: &i32| registered.get(id).is_some_and(|broker| !broker.fenced);
+    if let Some(id) = partitions.values().flatten().find(|id| !is_up(id) && !arguments.remove_broker.contains(id)) {
+        return Err(ToolError::Failed(format!(
+            "Broker {id} holds replicas but is not running. Start it, or add --remove-broker {id}."
+        )));
+    }
+    Ok(brokers::sizes(cluster, registered.keys().copied().filter(is_up))?)
+}
+
 /// The partitions that change, before and after. Explains the plan on standard error.
 fn for_goals(
-    mut placement: Placement,
+    inventory: &Inventory<'_>,
     mut now: Assignment,
     arguments: &Arguments,
     streams: &mut Streams<'_>,
 ) -> Result<(Assignment, Assignment), ToolError> {
+    let mut placement = Placement::new(inventory.racks.clone(), inventory.targets.clone(), inventory.current);
     let mut proposed = now.clone();
     placement.remove_brokers(&mut proposed, &arguments.remove_broker).map_err(ToolError::Failed)?;
     if let Some(factor) = arguments.replication_factor {
@@ -132,7 +160,12 @@ fn for_goals(
     if arguments.fix_racks {
         placement.fix_racks(&mut proposed);
     }
-    placement.add_brokers(&mut proposed, &arguments.add_broker);
+    if arguments.balance {
+        // This fills added brokers too, and knows the sizes.
+        inventory.balance(&mut proposed);
+    } else {
+        placement.add_brokers(&mut proposed, &arguments.add_broker);
+    }
     let mut copies = 0;
     for ((at, old), new) in now.iter().zip(proposed.values()) {
         copies += new.iter().filter(|id| !old.contains(id)).count();

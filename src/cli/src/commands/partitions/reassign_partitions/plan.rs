@@ -1,10 +1,9 @@
 //! The JSON of reassignments: which replicas a partition is to have, and in which log directories.
 
-use crate::commands::ToolError;
 use crate::commands::print::numbers;
-use corelog_base::{TopicPartition, file_text};
+use crate::commands::{ToolError, json_file};
+use corelog_base::TopicPartition;
 use corelog_protocol::json::Json;
-use corelog_ring::fs;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -41,9 +40,7 @@ pub struct Plan {
 }
 
 fn parsed(file: &Path) -> Result<Value, String> {
-    let bytes = fs::read(file).map_err(|e| format!("{}: {e}", file.display()))?;
-    let text = file_text::decode(&bytes).map_err(|e| format!("{}: {e}", file.display()))?;
-    let json: Value = serde_json::from_str(&text).map_err(|e| format!("{}: {e}", file.display()))?;
+    let json = json_file::read(file)?;
     match json.get("version").map_or(Some(1), Value::as_i64) {
         Some(1) => Ok(json),
         _ => Err(format!("Not supported version field value {}", json.get("version").unwrap_or(&Value::Null))),

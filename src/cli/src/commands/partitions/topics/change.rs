@@ -4,7 +4,7 @@ use super::{Arguments, Failure, chosen_that_exist};
 use crate::client::cluster::At;
 use crate::client::topics::TIMEOUT_MS;
 use crate::client::{ClientError, Cluster};
-use crate::commands::Streams;
+use crate::commands::{Streams, lists};
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::CreatePartitionsRequest;
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -95,8 +95,8 @@ fn configs(given: &[String]) -> Result<Vec<(String, String)>, Failure> {
 /// `0:1,1:2`: the brokers of each partition.
 fn assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
-    for list in text.split(',').filter(|list| !list.is_empty()) {
-        let brokers: Result<Vec<i32>, _> = list.split(':').map(|id| id.trim().parse::<i32>()).collect();
+    for list in lists::split(text, ',').filter(|_| !text.is_empty()) {
+        let brokers: Result<Vec<i32>, _> = lists::split(list, ':').map(|id| id.trim().parse::<i32>()).collect();
         let brokers = brokers.map_err(|_| Failure::Said(format!("For input string: \"{list}\"")))?;
         let mut seen = BTreeSet::new();
         let twice: Vec<String> = brokers.iter().filter(|id| !seen.insert(**id)).map(ToString::to_string).collect();
@@ -129,6 +129,8 @@ mod tests {
         assert_eq!(assignment("0:1,1:2").ok(), Some(vec![vec![0, 1], vec![1, 2]]));
         assert!(said(assignment("0:0")).contains("duplicate entries: 0"));
         assert!(said(assignment("0:1,2")).contains("Partition 1 has different replication factor"));
+        assert_eq!(assignment("0:1:,1:2:,").ok(), assignment("0:1,1:2").ok());
+        assert!(assignment("0,,1").is_err(), "the partitions after the gap would get other numbers");
         assert!(said(assignment("a")).contains("a"));
     }
 

@@ -243,6 +243,13 @@ fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCreden
         None => (None, text),
     };
     let password = rest.strip_prefix("password=").ok_or_else(invalid)?;
+    if password.rsplit_once(",iterations=").is_some_and(|(_, count)| count.parse::<i32>().is_ok()) {
+        // Kafka's tool makes that part of the password, with which the user then cannot log in.
+        return Err(Failure::Argument(format!(
+            "Invalid credential property {}: iterations must come before the password",
+            mechanism.name()
+        )));
+    }
     let iterations = match iterations {
         None | Some("-1") => ITERATIONS,
         Some(count) => count.parse().map_err(|_| invalid())?,
@@ -314,7 +321,7 @@ mod tests {
     fn credentials_are_salted_here_and_weak_ones_refused() {
         let made = upsertion("a", Mechanism::Sha256, "iterations=8192,password=a,b").ok().unwrap();
         assert_eq!((made.iterations, made.salted_password.len()), (8192, 32));
-        for wrong in ["iterations=10,password=a", "secret", "iterations=x,password=a"] {
+        for wrong in ["iterations=10,password=a", "secret", "password=a,iterations=8192", "iterations=x,password=a"] {
             assert!(upsertion("a", Mechanism::Sha512, wrong).is_err(), "{wrong}");
         }
     }
