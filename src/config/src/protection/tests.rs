@@ -8,7 +8,7 @@ fn config(properties: &str) -> Result<Config, String> {
 }
 
 const OPEN: &str = "listeners=PLAINTEXT://a:1";
-const SECURED: &str = "listeners=EXTERNAL://a:1,SASL_SSL://a:2,INTERNAL://a:3 \
+const SECURED: &str = "listeners=EXTERNAL://a:1,SASL_SSL://a:2,INTERNAL://a:3 inter.broker.listener.name=INTERNAL \
     listener.security.protocol.map=EXTERNAL:SSL,SASL_SSL:SASL_SSL,INTERNAL:PLAINTEXT";
 
 #[test]
@@ -71,7 +71,7 @@ fn a_key_that_takes_no_protection_away_is_accepted() {
         (SECURED, "ssl.enabled=true enable.sasl=true ssl.client.authentication=none ssl.enabled.protocol=TLSv1.2"),
         (SECURED, "ssl.client.auth=required listener.name.EXTERNAL.ssl.client.auth=required"),
         (SECURED, "ssl.truststore.filename=a ssl.truststore.credentials=b ssl.keystore.credentials=c"),
-        (SECURED, "listener.name.sasl.ssl.plain.sasl.jaas.config=x security.inter.broker.protocol=SSL"),
+        (SECURED, "listener.name.sasl.ssl.plain.sasl.jaas.config=x"),
     ] {
         assert_eq!(config(&format!("{node} {properties}")).err(), None, "{properties}");
     }
