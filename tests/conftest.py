@@ -9,6 +9,7 @@ import pytest
 from harness import container, loopfs
 from harness.broker import IS_CORELOG, Broker
 from harness.cluster import Cluster
+from harness.machines import Network
 from harness.paths import BROKER, LONG, SCRATCH
 
 FAILED = pytest.StashKey[bool]()
@@ -145,3 +146,11 @@ def seed():
     chosen = int(os.environ.get("SEED", random.SystemRandom().randrange(1 << 32)))
     print(f"SEED={chosen}")
     return random.Random(chosen)
+
+
+@pytest.fixture
+def network(tmp_path):
+    """A workstation, and the machines that the scenario adds (`harness/machines.py`)."""
+    made = Network(tmp_path)
+    yield made
+    made.close()

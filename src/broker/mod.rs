@@ -18,6 +18,11 @@ const HOOKS: Hooks =
 
 /// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
 pub fn run(config: Config) -> Result<(), Failure> {
+    let dirs = corelog_log_dirs::all_dirs(&config);
+    serve(config).map_err(|Failure(message)| Failure(corelog_log_dirs::explain_permission_denied(message, &dirs)))
+}
+
+fn serve(config: Config) -> Result<(), Failure> {
     let session = restart::inherited_session();
     let mut topics = Vec::new();
     if container::is_entry_point(&config) {

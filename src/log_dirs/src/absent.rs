@@ -2,6 +2,7 @@
 //! their partitions are recreated only after an operator has formatted a replacement.
 
 use super::known_dirs::{KnownDirs, Standing};
+use super::other_controllers::is_cluster_node;
 use super::pasted::{program, quoted};
 use corelog_base::{BrokerId, TopicIdPartition, TopicPartition, Uuid};
 use corelog_config::{Config, Role};
@@ -233,8 +234,8 @@ pub(super) fn format_command(config: &Config, cluster_id: &str) -> String {
     let quorum = match config.role {
         _ if !config.settings.list("controller.quorum.voters").is_empty() => "",
         Role::Broker => "",
-        Role::Standalone => " --standalone",
-        Role::Controller | Role::Combined => " --no-initial-controllers",
+        _ if is_cluster_node(config) => " --no-initial-controllers",
+        _ => " --standalone",
     };
     let file = match &config.properties_file {
         Some(file) => quoted(&file.to_string_lossy()),

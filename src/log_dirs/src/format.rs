@@ -1,13 +1,13 @@
 //! Formatting log directories (`org.apache.kafka.metadata.storage.Formatter`).
 
 use super::known_dirs::KnownDirs;
-use super::{all_dirs, random_uuid};
+use super::{all_dirs, permissions, random_uuid};
 use corelog_base::{TimestampMs, Uuid};
 use corelog_config::Config;
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_log::dir::{self, DirState};
 use corelog_metadata::MetadataRecord;
-use corelog_metadata::store::{self, Voter};
+use corelog_metadata::store::{self, BOOTSTRAP_CHECKPOINT, METADATA_PARTITION_DIR, Voter};
 use corelog_ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -111,6 +111,10 @@ pub fn format(request: &FormatRequest, now: TimestampMs) -> Result<Vec<String>, 
     let mut lines = Vec::new();
     for path in blank {
         lines.push(format_one(request, &path, now)?);
+        lines.extend(permissions::give_to_owner(
+            &path,
+            &[BOOTSTRAP_CHECKPOINT, METADATA_PARTITION_DIR, META_PROPERTIES],
+        ));
         lines.extend(known.at(&path).map(|id| {
             format!(
                 "The previous log directory at this path (directory.id {id}) is abandoned: the next start \
@@ -131,7 +135,7 @@ fn format_one(request: &FormatRequest, path: &Path, now: TimestampMs) -> Result<
         _ => None,
     };
     let directory_id = own_id.unwrap_or_else(random_uuid);
-    fs::create_dir_all(path).map_err(|e| FormatError::io(path, e))?;
+    permissions::create_dir_all(path).map_err(|e| FormatError::io(path, e))?;
     // meta.properties is the last to be written: it says that the rest is there.
     let disk = |e: store::StoreError| FormatError::Disk(path.to_owned(), e.into());
     store::write_bootstrap_checkpoint(path, request.bootstrap.clone(), now).map_err(disk)?;

@@ -8,9 +8,10 @@ use super::absent::{AbsentDirs, FoundDirs, format_command, is_in_use};
 use super::features::Release;
 use super::format::{FormatError, FormatRequest, Quorum, check_owner, format, read_meta};
 use super::known_dirs::{KNOWN_DIRS, KnownDirs, Standing};
+use super::other_controllers::is_cluster_node;
 use super::pasted::{program, quoted};
 use super::role::has_other_voters;
-use super::{all_dirs, random_uuid, takeover};
+use super::{all_dirs, explain_permission_denied, random_uuid, takeover};
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{BrokerId, TimestampMs, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
@@ -161,7 +162,8 @@ fn readable_state(path: &Path) -> io::Result<DirState> {
 }
 
 fn goes_offline(path: &Path, why: &str) -> PathBuf {
-    tracing::error!(dir = %path.display(), "Log directory {} is offline: {why}", path.display());
+    let message = format!("Log directory {} is offline: {why}", path.display());
+    tracing::error!(dir = %path.display(), "{}", explain_permission_denied(message, &[path.to_owned()]));
     path.to_owned()
 }
 
@@ -366,9 +368,14 @@ fn holds_topics(path: &Path) -> String {
 fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
     let what = if fs::exists(path) { what } else { "does not exist and" };
     let told = format!("Log directory {} {what} is not formatted (no readable {META_PROPERTIES})", path.display());
-    if config.role != Role::Standalone {
-        let new_cluster =
-            if config.role.has_controller() { "\nFor a new cluster see docs/cluster/CONTROLLERS.md" } else { "" };
+    if is_cluster_node(config) {
+        let new_cluster = match config.role {
+            Role::Broker => "",
+            _ => {
+                "\nThat joins a running cluster. All nodes of a new cluster need one cluster id and one set of initial \
+                 voters: see docs/cluster/SECURED_CLUSTER.md, or \"Start a cluster\" in docs/cluster/CONTROLLERS.md"
+            }
+        };
         let command = format_command(config, "ID");
         return format!(
             "{told}. If a disk is not mounted there, mount it. Otherwise format it, with the cluster.id in a controller's \

@@ -7,7 +7,7 @@ pub(super) fn program() -> String {
 }
 
 /// In quotes where a shell would split or expand it.
-pub(super) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+:@%,=".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()

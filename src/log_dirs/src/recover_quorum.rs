@@ -6,11 +6,12 @@
 
 use super::format::this_voter;
 use super::metadata_info::{MetadataInfo, MetadataInfoError};
+use super::permissions;
 use corelog_base::{BrokerId, LeaderEpoch, Now, PartitionEpoch};
 use corelog_cluster::raft::RECOVERY_EPOCH_STEP;
 use corelog_config::Config;
 use corelog_metadata::features::ELR_VERSION;
-use corelog_metadata::store::{self, StoreConfig, StoreError, Voter};
+use corelog_metadata::store::{self, METADATA_PARTITION_DIR, StoreConfig, StoreError, Voter};
 use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog_protocol::messages::{BrokerRegistrationChangeRecord, ProducerIdsRecord};
 use corelog_ring::fs;
@@ -78,7 +79,9 @@ pub fn recover_quorum(config: &Config, execute: bool, now: Now) -> Result<String
         return Ok(format!("{plan}\nNothing was changed."));
     }
     let end = store::force_epoch(StoreConfig::of(config), epoch, voter, changes, now);
+    let warning = permissions::give_to_owner(root, &[".lock", METADATA_PARTITION_DIR]);
     let end = end.map_err(RecoveryError::Write)?;
+    let plan = plan + &warning.map(|warning| format!("\n{warning}")).unwrap_or_default();
     Ok(format!("{plan}\nDone: the log ends at offset {end}. Start this node, and run this command on no other."))
 }
 

@@ -29,31 +29,58 @@ pub enum CredentialError {
     NoSalt,
     #[error("You must supply one of 'password' or 'saltedpassword' to add-scram")]
     NotOnePassword,
+    #[error("The add-scram 'storedkey' and 'serverkey' need each other and 'salt', no password, and {0} bytes each")]
+    Keys(usize),
 }
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`, or with `iterations`, `salt` and `saltedpassword` (both
-/// base64). `salt` is used where none is given.
+/// base64). `salt` is used where none is given. `storedkey` and `serverkey` can replace the password: see [`argument`].
 pub fn credential(mechanism: &str, settings: &str, salt: Vec<u8>) -> Result<MetadataRecord, CredentialError> {
     let mechanism = Mechanism::named(mechanism).ok_or_else(|| CredentialError::UnknownMechanism(mechanism.into()))?;
     let given = Given::read(settings)?;
     let name = given.name.ok_or(CredentialError::NoName)?;
     let salt = given.salt.unwrap_or(salt);
     let iterations = given.iterations.unwrap_or(ITERATIONS_MIN);
-    let salted = match (given.password, given.salted_password) {
-        (Some(password), None) => mechanism.salted(password.as_bytes(), &salt, iterations),
-        (None, Some(salted)) if given.had_salt => salted,
-        (None, Some(_)) => return Err(CredentialError::NoSalt),
-        _ => return Err(CredentialError::NotOnePassword),
+    let key_bytes = mechanism.hash(&[]).len();
+    let [stored_key, server_key] = match (given.password, given.salted_password, given.keys) {
+        (Some(password), None, [None, None]) => {
+            keys(mechanism, &mechanism.salted(password.as_bytes(), &salt, iterations))
+        }
+        (None, Some(salted), [None, None]) if given.had_salt => keys(mechanism, &salted),
+        (None, Some(_), [None, None]) => return Err(CredentialError::NoSalt),
+        (_, _, [None, None]) => return Err(CredentialError::NotOnePassword),
+        (None, None, [Some(stored), Some(server)])
+            if given.had_salt && stored.len() == key_bytes && server.len() == key_bytes =>
+        {
+            [stored, server]
+        }
+        _ => return Err(CredentialError::Keys(key_bytes)),
     };
     let record = UserScramCredentialRecord {
         name: name.into(),
         mechanism: mechanism.id(),
         salt: salt.into(),
-        stored_key: mechanism.hash(&mechanism.hmac(&salted, b"Client Key")).into(),
-        server_key: mechanism.hmac(&salted, b"Server Key").into(),
+        stored_key: stored_key.into(),
+        server_key: server_key.into(),
         iterations,
     };
     Ok(record.into())
+}
+
+/// An `--add-scram` argument with only what the metadata log stores. Unlike a salted password, that is not enough to log in.
+pub fn argument(mechanism: Mechanism, name: &str, password: &str, salt: &[u8]) -> String {
+    let salted = mechanism.salted(password.as_bytes(), salt, ITERATIONS_MIN);
+    let [stored_key, server_key] = keys(mechanism, &salted).map(|key| STANDARD.encode(key));
+    format!(
+        "{}=[name={name},iterations={ITERATIONS_MIN},salt={},storedkey={stored_key},serverkey={server_key}]",
+        mechanism.name(),
+        STANDARD.encode(salt)
+    )
+}
+
+/// StoredKey and ServerKey.
+fn keys(mechanism: Mechanism, salted_password: &[u8]) -> [Vec<u8>; 2] {
+    [mechanism.hash(&mechanism.hmac(salted_password, b"Client Key")), mechanism.hmac(salted_password, b"Server Key")]
 }
 
 #[derive(Default)]
@@ -63,6 +90,7 @@ struct Given {
     salt: Option<Vec<u8>>,
     had_salt: bool,
     salted_password: Option<Vec<u8>>,
+    keys: [Option<Vec<u8>>; 2],
     iterations: Option<i32>,
 }
 
@@ -84,6 +112,8 @@ impl Given {
                     given.had_salt = true;
                 }
                 "saltedpassword" => given.salted_password = Some(bytes()?),
+                "storedkey" => given.keys[0] = Some(bytes()?),
+                "serverkey" => given.keys[1] = Some(bytes()?),
                 "iterations" => {
                     let n = value.parse().ok().filter(|n| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(n));
                     given.iterations = Some(n.ok_or_else(|| CredentialError::Iterations(value.into()))?);
@@ -126,6 +156,14 @@ mod tests {
     }
 
     #[test]
+    fn stored_keys_give_the_same_record_as_their_password() {
+        let line = argument(Mechanism::Sha512, "u", "pencil", b"given salt");
+        let (mechanism, settings) = line.split_once('=').unwrap();
+        assert_eq!(record(mechanism, settings), record("SCRAM-SHA-512", "[name=u,password=pencil]"));
+        assert_eq!(credential("SCRAM-SHA-256", settings, vec![1]).unwrap_err(), CredentialError::Keys(32));
+    }
+
+    #[test]
     fn wrong_settings_are_told_without_the_secret() {
         for (mechanism, settings, why) in [
             ("SCRAM-MD5", "[name=a,password=secret]", "not supported"),
@@ -136,6 +174,7 @@ mod tests {
             ("SCRAM-SHA-256", "[name=a,saltedpassword=AAAA]", "'salt'"),
             ("SCRAM-SHA-256", "[name=a,password=secret,iterations=1]", "from 4096 to 16384"),
             ("SCRAM-SHA-256", "[name=a,password=secret,salt=%]", "base64"),
+            ("SCRAM-SHA-256", "[name=a,password=secret,storedkey=AAAA]", "need each other"),
             ("SCRAM-SHA-256", "[name=a,password=secret,colour=red]", "colour"),
         ] {
             let told = credential(mechanism, settings, vec![1]).unwrap_err().to_string();

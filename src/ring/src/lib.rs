@@ -31,6 +31,7 @@ pub mod fs;
 pub mod gssapi;
 pub mod mailbox;
 pub mod net;
+pub mod ownership;
 mod packing;
 pub mod parallel;
 mod passing;

@@ -82,6 +82,9 @@ pub struct FormatArguments {
     /// A SCRAM credential to put into the metadata log, e.g. 'SCRAM-SHA-256=[name=alice,password=alice-secret]'
     #[arg(long, short = 'S')]
     pub add_scram: Vec<String>,
+    /// A file with one such credential on each line, which keeps them off the command line
+    #[arg(long, value_name = "FILE")]
+    pub add_scram_file: Option<PathBuf>,
     /// Skip directories that are already formatted instead of failing
     #[arg(long, short = 'g')]
     pub ignore_formatted: bool,
@@ -91,7 +94,7 @@ pub struct FormatArguments {
     /// The initial level of a feature, e.g. metadata.version=30
     #[arg(long, short, value_name = "feature=level", value_parser = key_value)]
     pub feature: Vec<(String, String)>,
-    /// Make this node the only voter of a dynamic quorum
+    /// Start a new cluster with this node as its only voter; never for a second node
     #[arg(long, short, group = "voters")]
     pub standalone: bool,
     /// Format without initial voters, to join an existing dynamic quorum

@@ -8,15 +8,18 @@ pub use arguments::{
     FeatureDependenciesArguments, FormatArguments, StorageArguments, StorageCommand, VersionMappingArguments,
 };
 
-use corelog_base::{Now, TimestampMs, Uuid};
+use corelog_base::{Now, TimestampMs, Uuid, file_text};
+use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_config::{Config, ConfigError, Role};
 use corelog_log_dirs::features::Features;
 use corelog_log_dirs::recover_quorum::recover_quorum;
-use corelog_log_dirs::{FormatRequest, Quorum, format};
+use corelog_log_dirs::{FormatRequest, Quorum, all_dirs, explain_permission_denied, format, other_controllers};
 use corelog_log_dirs::{MetadataInfo, feature_levels, info, random_uuid, scram};
 use corelog_metadata::store::Voter;
-use corelog_ring::clock;
+use corelog_ring::{clock, fs};
 use std::path::Path;
+
+const SCRAM_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// What a command prints and ends with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +28,13 @@ pub struct Outcome {
     pub text: String,
     /// Exit code 0, else 1.
     pub success: bool,
+    /// For standard error, after a success.
+    pub warning: Option<String>,
 }
 
 /// Runs a storage command; `load` reads a properties file. Blocking.
 pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, ConfigError>, now: TimestampMs) -> Outcome {
+    let mut warning = None;
     let done = match command {
         StorageCommand::VersionMapping(asked) => feature_levels::mapping(asked.release_version.as_deref())
             .map_err(|error| error.to_string())
@@ -56,13 +62,57 @@ pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, Conf
             .map(|text| (text, true)),
         StorageCommand::Format(arguments) => load(&arguments.config)
             .map_err(|e| e.to_string())
-            .and_then(|config| run_format(arguments, &config, now))
+            .and_then(|config| {
+                warning = second_cluster_warning(arguments, &config);
+                run_format(arguments, &config, now)
+            })
             .map(|lines| (lines.join("\n"), true)),
     };
     match done {
-        Ok((text, success)) => Outcome { text: text.trim_end_matches('\n').to_owned(), success },
-        Err(text) => Outcome { text, success: false },
+        Ok((text, success)) => Outcome { text: text.trim_end_matches('\n').to_owned(), success, warning },
+        Err(text) => Outcome { text, success: false, warning: None },
     }
+}
+
+/// Only a warning: this is also how the first node of a cluster is formatted, in Kafka too.
+fn second_cluster_warning(arguments: &FormatArguments, config: &Config) -> Option<String> {
+    let others = other_controllers(config);
+    let starts_cluster = arguments.standalone && !fs::exists(&config.metadata_log_dir.join(META_PROPERTIES));
+    (starts_cluster && !others.is_empty()).then(|| {
+        format!(
+            "Warning: --standalone has made node {} the only voter of a new cluster, but \
+             controller.quorum.bootstrap.servers also names {}. That is right for the first node only. Format the other \
+             controllers with --no-initial-controllers --cluster-id {}. If this is not the first node, do not start it: \
+             empty its log directories, and format it in that way with the first node's cluster id. See \"Start a \
+             cluster\" in docs/cluster/CONTROLLERS.md",
+            config.node.node_id,
+            others.join(", "),
+            arguments.cluster_id.trim()
+        )
+    })
+}
+
+/// The credentials of `--add-scram` and `--add-scram-file`.
+fn scram_arguments(arguments: &FormatArguments) -> Result<Vec<String>, String> {
+    let mut all = arguments.add_scram.clone();
+    if let Some(file) = &arguments.add_scram_file {
+        let unusable = |why: &dyn std::fmt::Display| format!("--add-scram-file {}: {why}", file.display());
+        let bytes = fs::read_regular(file, SCRAM_FILE_BYTES_MAX).map_err(|error| unusable(&error))?;
+        let text = file_text::decode(&bytes).map_err(|error| unusable(&error))?;
+        let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        for (number, line) in (1..).zip(lines) {
+            // The usual errors quote a part of the credential, and this may be a file of passwords.
+            let parsed = line.split_once('=').map(|(name, settings)| scram::credential(name.trim(), settings, vec![0]));
+            if !matches!(parsed, Some(Ok(_))) {
+                return Err(unusable(&format!("credential {number} is not a valid value of --add-scram")));
+            }
+            all.push(line.to_owned());
+        }
+        if all.len() == arguments.add_scram.len() {
+            return Err(unusable(&"it holds no credential"));
+        }
+    }
+    Ok(all)
 }
 
 fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) -> Result<Vec<String>, String> {
@@ -79,7 +129,7 @@ fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) ->
         features.add_cluster_defaults();
     }
     let mut bootstrap = features.release.bootstrap_records(&features.others);
-    for argument in &arguments.add_scram {
+    for argument in scram_arguments(arguments)? {
         if features.release.level < scram::METADATA_VERSION_MIN {
             return Err(format!(
                 "SCRAM is only supported from metadata.version 3.5-IV2 on, not in {}",
@@ -100,7 +150,7 @@ fn run_format(arguments: &FormatArguments, config: &Config, now: TimestampMs) ->
         bootstrap,
         ignore_formatted: arguments.ignore_formatted,
     };
-    format(&request, now).map_err(|e| e.to_string())
+    format(&request, now).map_err(|error| explain_permission_denied(error.to_string(), &all_dirs(config)))
 }
 
 /// Where the voters are written, by the flags and the properties file, in Kafka's words where they contradict.

@@ -175,3 +175,39 @@ fn scram_credentials_need_a_metadata_version_that_has_them() {
     assert!(told.contains("3.5-IV2"), "{told}");
     assert!(scene.run(&format!("format -t {CLUSTER} -s -S SCRAM-SHA-256=[name=a,password=b]")).is_ok());
 }
+
+#[test]
+fn scram_credentials_come_from_a_file_as_editors_save_it() {
+    let scene = Scene::new("");
+    let format_with = |text: &str| {
+        std::fs::write(scene.path("users"), text).unwrap();
+        scene.run(&format!("format -t {CLUSTER} -s --add-scram-file {}", scene.path("users").display()))
+    };
+    assert!(format_with("# nobody\n").unwrap_err().contains("holds no credential"));
+    assert!(format_with(&" ".repeat(SCRAM_FILE_BYTES_MAX as usize + 1)).unwrap_err().contains("larger than"));
+    for line in ["secret", "secret==", "SCRAM-SHA-256=[name=a,password=x,secret=y]"] {
+        assert!(!format_with(line).unwrap_err().contains("secret"), "{line}");
+    }
+    format_with("\u{feff}# two\r\nSCRAM-SHA-256=[name=a,password=b]\r\n\r\nSCRAM-SHA-512=[name=c,password=d]").unwrap();
+    let records = corelog_metadata::store::read_bootstrap_checkpoint(&scene.path("a")).unwrap().unwrap();
+    let is_credential = |record: &&_| matches!(record, corelog_metadata::MetadataRecord::UserScramCredential(_));
+    assert_eq!(records.iter().filter(is_credential).count(), 2);
+}
+
+#[test]
+fn standalone_warns_once_if_the_properties_name_other_controllers() {
+    let warning = |scene: &Scene, flags: &str| {
+        let line = format!("format -t {CLUSTER} -c server.properties {flags}");
+        let StorageArguments { command } = parse(line.split_whitespace());
+        let done = run(&command, &|_| scene.load(), TimestampMs(0));
+        assert!(done.success && !done.text.contains("Warning"), "{done:?}");
+        done.warning
+    };
+    let servers = "controller.quorum.bootstrap.servers=localhost:9093,b:9093,c:9093\n";
+    let scene = Scene::new(servers);
+    assert!(warning(&scene, "-s").unwrap().contains("also names b:9093, c:9093."));
+    assert_eq!(warning(&scene, "-s -g"), None);
+    assert_eq!(warning(&Scene::new(servers), "-N"), None);
+    assert!(warning(&Scene::new("controller.quorum.bootstrap.servers=b:9093\n"), "-s").is_some());
+    assert_eq!(warning(&Scene::new("controller.quorum.bootstrap.servers=localhost:9093\n"), "-s"), None);
+}

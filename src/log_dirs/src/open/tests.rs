@@ -49,6 +49,24 @@ fn with_a_file_unformatted_directories_are_refused_and_the_command_is_named() {
 }
 
 #[test]
+fn a_node_that_names_another_controller_is_not_told_to_start_a_cluster() {
+    for servers in ["first:9093", "first:9093,second:9093,third:9093"] {
+        let dir = scratch();
+        let text = format!(
+            "listeners=PLAINTEXT://second:9092,CONTROLLER://second:9093\ncontroller.quorum.bootstrap.servers={servers}\nlog.dirs={}",
+            dir.path().display()
+        );
+        let given = Given { file: Some(("server.properties".into(), text.into_bytes())), overrides: Vec::new() };
+        let told = open(&given.config(&Outside::NOTHING).unwrap(), NOW).unwrap_err().to_string();
+        assert!(
+            told.contains("--no-initial-controllers --cluster-id ID") && told.contains("SECURED_CLUSTER"),
+            "{told}"
+        );
+        assert!(!told.contains("--standalone") && !told.contains("random-uuid"), "{told}");
+    }
+}
+
+#[test]
 fn empty_directories_join_those_that_are_formatted() {
     for with_file in [false, true] {
         let dir = scratch();

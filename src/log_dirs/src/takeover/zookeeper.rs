@@ -5,14 +5,14 @@ use super::look::{DirLook, Look, PartitionLook};
 use super::report::Report;
 use super::topic_configs::TopicConfigs;
 use crate::features::{FeatureError, Release};
-use crate::random_uuid;
+use crate::{permissions, random_uuid};
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{LeaderEpoch, Offset, TimestampMs, Uuid};
 use corelog_config::Config;
 use corelog_config::meta_properties::{AnyMeta, META_PROPERTIES, MetaProperties};
 use corelog_log::checkpoint::{CLEANED, OffsetCheckpoint};
 use corelog_log::epochs::Epochs;
-use corelog_log::files::{FileKind, LEADER_EPOCH_CHECKPOINT, write_partition_metadata};
+use corelog_log::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, write_partition_metadata};
 use corelog_log::names::DirKind;
 use corelog_log::snapshot;
 use corelog_metadata::MetadataRecord;
@@ -152,6 +152,8 @@ pub fn convert(
             records.push(partition(config.node.node_id, id, *index, directory, &found.path).into());
             if found.topic_id.is_none() {
                 write_partition_metadata(&found.path, id).map_err(|e| ConvertError::Io(found.path.clone(), e))?;
+                // A failure is reported below, once for the log directory.
+                permissions::give_to_owner(&found.path, &[PARTITION_METADATA]);
                 fs::sync_dir(&found.path).map_err(|e| ConvertError::Io(found.path.clone(), e))?;
             }
         }
@@ -172,6 +174,11 @@ pub fn convert(
         metas.iter().partition(|(path, _)| path.as_path() == config.metadata_log_dir);
     for (path, meta) in others.into_iter().chain(last) {
         write_meta(path, meta)?;
+        if let Some(warning) =
+            permissions::give_to_owner(path, &[".lock", store::BOOTSTRAP_CHECKPOINT, OLD_META, META_PROPERTIES])
+        {
+            report.fact(warning);
+        }
         report.done(format!(
             "{} was converted to KRaft; the old file is saved as {OLD_META}",
             path.join(META_PROPERTIES).display()

@@ -24,5 +24,10 @@ fn run(matches: &ArgMatches, streams: &mut Streams<'_>) -> Result<(), ToolError>
         return print_report(&format!("{json}\n"), u8::from(!success), streams);
     }
     let done = storage::run(&command, &config_file::read, clock::now().wall);
-    print_outcome(if done.success { Ok(done.text) } else { Err(done.text) }, streams)
+    print_outcome(if done.success { Ok(done.text) } else { Err(done.text) }, streams)?;
+    if let Some(warning) = done.warning {
+        // The command has succeeded, even if standard error is closed.
+        let _ = writeln!(streams.err, "{warning}");
+    }
+    Ok(())
 }
