@@ -47,6 +47,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "doctor",
             "client",
             "storage",
+            "cluster_setup",
             "takeover",
             "tools",
             "backup",

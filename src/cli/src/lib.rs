@@ -5,6 +5,7 @@
 pub mod arguments;
 pub mod backup;
 pub mod client;
+pub mod cluster_setup;
 pub mod commands;
 mod config_file;
 pub mod container;

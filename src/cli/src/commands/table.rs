@@ -5,6 +5,7 @@ use super::{Tool, groups, local, nodes, partitions, records, scripts, settings, 
 /// All commands, in the order of `corelog --help`.
 pub const TOOLS: &[Tool] = &[
     local::storage::TOOL,
+    local::cluster_setup::TOOL,
     local::dump_log::TOOL,
     local::verify::TOOL,
     local::takeover::TOOL,

@@ -1,6 +1,7 @@
 //! The commands that work on this machine, its files or its node, without a connection to a cluster.
 
 pub mod backup;
+pub mod cluster_setup;
 pub mod doctor;
 pub mod dump_log;
 pub mod restart;
