@@ -60,7 +60,7 @@ impl ConfigError {
 /// The defaults of a node started without a properties file, where they differ from Kafka's.
 const WITHOUT_FILE: &[(&str, &str)] = &[("listeners", "PLAINTEXT://127.0.0.1:9092"), ("log.dirs", "./data")];
 
-/// Further defaults without a properties file, for a standalone node only.
+/// Further defaults of a standalone node.
 const SINGLE_REPLICA: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
@@ -135,7 +135,7 @@ fn checked(
         }
     };
     let absent: &[_] = if properties_file.is_none() { WITHOUT_FILE } else { &[] };
-    let single: &[_] = if absent.is_empty() || Role::of(&settings) != Role::Standalone { &[] } else { SINGLE_REPLICA };
+    let single: &[_] = if Role::of(&settings) == Role::Standalone { SINGLE_REPLICA } else { &[] };
     for (name, text) in STANDALONE.iter().chain(absent).chain(single) {
         let log_dir_given = *name == "log.dirs" && settings.is_given("log.dir");
         if !settings.is_given(name) && !log_dir_given {

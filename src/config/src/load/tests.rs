@@ -62,7 +62,7 @@ fn internal_replication_above_the_live_brokers_is_lowered_with_a_warning() {
     assert_eq!(config.transactions.state_log_replication_factor, 1);
     let told = config.warnings.join("\n");
     assert!(told.contains("offsets.topic.replication.factor=2 is lowered to 1"), "{told}");
-    assert!(told.contains("transaction.state.log.replication.factor=3 is lowered to 1"), "{told}");
+    assert!(!told.contains("transaction.state.log.replication.factor"), "{told}");
 }
 
 #[test]
