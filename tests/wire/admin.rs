@@ -334,7 +334,7 @@ fn who_reads_slowly_holds_up_nobody() {
 }
 
 #[test]
-fn a_busy_port_is_told_and_the_broker_goes_on() {
+fn a_busy_port_is_logged_once_and_opened_when_it_is_free() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("its address");
     let broker = Broker::start_with(&[&format!("corelog.admin.listener={address}")]);
@@ -346,6 +346,10 @@ fn a_busy_port_is_told_and_the_broker_goes_on() {
         assert!(began.elapsed() < DEADLINE, "{}", broker.log());
     }
     broker.connect().create_topic("served");
+    drop(taken);
+    assert_eq!(admin_of(&broker), address);
+    TcpStream::connect(address).expect("the admin listener accepts");
+    assert_eq!(broker.log().matches("cannot open corelog.admin.listener").count(), 1);
 }
 
 #[test]

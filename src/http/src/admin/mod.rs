@@ -43,7 +43,7 @@ pub struct Admin {
 
 impl Admin {
     /// Serves the listener of `corelog.admin.listener`, if there is one, until the process ends. Returns at once; an
-    /// address that cannot be had is told in the log, and the broker goes on.
+    /// address that cannot be bound is logged and retried, and the broker goes on.
     pub fn start(node: &LocalNode) {
         let config = AdminAccess::of(&node.shared().config.settings);
         let admin = Rc::new(Self {

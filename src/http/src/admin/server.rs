@@ -6,7 +6,7 @@ use super::hosts::HostCheck;
 use super::{Admin, health, render};
 use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
 use corelog_config::AdminListener;
-use corelog_ring::net::{self, Listener, ListenerOptions, Stream};
+use corelog_ring::net::{self, Listener, ListenerOptions, Reservation, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
 use http::header::{ALLOW, WWW_AUTHENTICATE};
@@ -28,6 +28,9 @@ const LIMITS: Limits = Limits {
     send_timeout: Duration::from_secs(30),
 };
 const BACKLOG: i32 = 128;
+const PORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// For a name that does not resolve yet, or an address that no interface has yet.
+const HOST_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Connections to the console count separately: a browser keeps six open, and must not evict those of scrapers.
 const CONSOLE_CONNECTIONS_MAX: usize = 128;
 /// Console requests in progress on further connections. They can queue for long, so they must leave room for probes.
@@ -51,19 +54,46 @@ struct Routes {
 
 /// Serves the listener for as long as the process runs.
 pub(super) async fn run(admin: Rc<Admin>, wanted: AdminListener) {
-    if let Err(e) = serve(admin, &wanted).await {
+    let (held, listener) = bind_when_free(&wanted).await;
+    if let Err(e) = serve(admin, &wanted, &held, listener).await {
         tracing::warn!(
             error = %e,
-            "cannot open corelog.admin.listener={wanted}; the broker runs without /metrics and /health"
+            "corelog.admin.listener={wanted} has failed; the broker runs without /metrics and /health"
         );
     }
 }
 
-async fn serve(admin: Rc<Admin>, wanted: &AdminListener) -> io::Result<()> {
+/// Warns once, and tries until the address can be bound.
+async fn bind_when_free(wanted: &AdminListener) -> (Reservation, Listener) {
+    let mut attempt = bind(wanted, net::reserve).await;
+    if let Err(e) = &attempt {
+        tracing::warn!(
+            error = %e,
+            "cannot open corelog.admin.listener={wanted}; the broker runs without /metrics and /health, and keeps trying"
+        );
+    }
+    loop {
+        match attempt {
+            Ok(bound) => return bound,
+            Err(e) if e.kind() == io::ErrorKind::AddrInUse => runtime::sleep(PORT_RETRY_INTERVAL).await,
+            Err(_) => runtime::sleep(HOST_RETRY_INTERVAL).await,
+        }
+        attempt = bind(wanted, net::try_reserve).await;
+    }
+}
+
+/// The reservation must be held as long as we listen: another broker must not share the port with us.
+async fn bind(
+    wanted: &AdminListener,
+    reserve: fn(SocketAddr) -> io::Result<Reservation>,
+) -> io::Result<(Reservation, Listener)> {
     let (host, port) = (wanted.host.clone(), wanted.port);
-    // Held as long as we listen: another broker must not share the port with us.
-    let held = runtime::blocking(move || net::reserve(net::resolve(&host, port)?)).await?;
+    let held = runtime::blocking(move || reserve(net::resolve(&host, port)?)).await?;
     let listener = Listener::bind(held.address(), ListenerOptions { backlog: BACKLOG, ..ListenerOptions::default() })?;
+    Ok((held, listener))
+}
+
+async fn serve(admin: Rc<Admin>, wanted: &AdminListener, held: &Reservation, listener: Listener) -> io::Result<()> {
     if let Some(exposure) = admin.access.exposure().filter(|_| !held.address().ip().to_canonical().is_loopback()) {
         tracing::warn!("corelog.admin.listener={wanted} can be reached from other machines {exposure}");
     }

@@ -78,6 +78,14 @@ impl Reservation {
 /// # Errors
 /// A sentence with the address, the cause and what to do.
 pub fn reserve(address: SocketAddr) -> io::Result<Reservation> {
+    while_in_use(io::ErrorKind::AddrInUse, || try_reserve(address))
+}
+
+/// Like [`reserve`], but does not wait for a killed process to release the port.
+///
+/// # Errors
+/// As for [`reserve`].
+pub fn try_reserve(address: SocketAddr) -> io::Result<Reservation> {
     if sim::is_active() {
         return Ok(Reservation { address, _socket: None });
     }
@@ -91,7 +99,7 @@ pub fn reserve(address: SocketAddr) -> io::Result<Reservation> {
         let listener = TcpListener::from(socket);
         Ok(Reservation { address: listener.local_addr()?, _socket: Some(listener.into()) })
     };
-    while_in_use(io::ErrorKind::AddrInUse, bind).map_err(explain)
+    bind().map_err(explain)
 }
 
 fn new_socket(address: SocketAddr) -> nix::Result<OwnedFd> {

@@ -19,6 +19,6 @@ pub(crate) use receive::Receive;
 
 pub use connect::connect;
 pub use large::LargeFrame;
-pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve};
+pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve, try_reserve};
 pub use stream::{Detached, Stream};
 pub use transmit::{FetchPath, FileChunks};
