@@ -15,14 +15,16 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Printed on success, so that no other program passes by its exit code alone.
 const PASSED: &str = "corelog would start";
+const IS_MEMBER: &str = "process.roles";
+const HAS_CONTROLLER: &str = "the controller in process.roles";
 
 /// What a restart in place cannot change, by key.
 fn fixed_settings(config: &Config) -> Value {
     let dirs: Vec<_> = config.log_dirs.iter().map(|dir| fs::absolute(dir).display().to_string()).collect();
     json!({
         "node.id": config.node.node_id,
-        "process.roles": config.is_member(),
-        "the controller in process.roles": config.role.has_controller(),
+        IS_MEMBER: config.is_member(),
+        HAS_CONTROLLER: config.role.has_controller(),
         "log.dirs": dirs,
         "metadata.log.dir": fs::absolute(&config.metadata_log_dir).display().to_string(),
         "the controllers' protocol in listener.security.protocol.map":
@@ -48,12 +50,23 @@ pub fn run(config: &Config, ports: &[u16]) -> Result<(), String> {
     }
 }
 
+/// A node enters or leaves standalone mode with the same `process.roles`, so that key would be the wrong cause to name.
+fn check_standalone(role: Role, running: &Value) -> Result<(), String> {
+    let change = match (running[IS_MEMBER].as_bool(), running[HAS_CONTROLLER].as_bool(), role) {
+        (Some(false), Some(false) | None, Role::Combined) => "runs standalone and would become part of a cluster",
+        (Some(true), Some(true), Role::Standalone) => "is part of a cluster and would become standalone",
+        _ => return Ok(()),
+    };
+    Err(format!("the node {change}, which needs a stop and a start"))
+}
+
 /// In the child: whether `config` would start in the place of the broker that `running` describes.
 pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     let running: Value = serde_json::from_str(running).map_err(|error| format!("--trial: {error}"))?;
     let metadata = store::peek(&config.metadata_log_dir).map_err(|error| error.to_string())?;
     let config = &storage::resolve_role(config.clone(), metadata.as_ref()).map_err(|error| error.to_string())?;
     let had = |list: &str, value: Value| running[list].as_array().is_some_and(|list| list.contains(&value));
+    check_standalone(config.role, &running["fixed"])?;
     for (key, value) in fixed_settings(config).as_object().into_iter().flatten() {
         if running["fixed"].get(key).is_some_and(|old| old != value) {
             return Err(format!("{key} has changed, which needs a stop and a start"));
