@@ -4,7 +4,7 @@
 #   tune.sh apply  [--dry-run]    sets the kernel's values, installs sysctl.d and limits.d files; saves the old values
 #   tune.sh revert [--dry-run]    restores the values from before apply
 #   --strict                      check and apply exit with 1 if a setting still deviates
-#   --lower                       apply also lowers maxima that are higher than recommended
+#   --lower                       apply also lowers limits and buffer sizes that are higher than recommended
 #   --profile large-memory        bytes instead of ratios for dirty pages (tuning/profiles); apply remembers the profile
 #   --interface NAME              also: spread the network card's interrupts and RPS over --irq-cpus
 #   --irq-cpus LIST               CPUs for that, for example 0-1: those that corelog.cores leaves free
@@ -110,10 +110,20 @@ fits() {
     net.ipv4.tcp_rmem | net.ipv4.tcp_wmem)
       if [ -n "$lower" ]; then [ "$2" = "$3" ]; else [ "$(last_of "$2")" -ge "$(last_of "$3")" ]; fi ;;
     */rps_cpus) same_mask "$2" "$3" ;;
-    *_max | *backlog | net.core.somaxconn | vm.max_map_count)
+    *_max | *_default | *backlog | net.core.somaxconn | vm.max_map_count)
       if [ -n "$lower" ]; then [ "$2" = "$3" ]; else [ "$2" -ge "$3" ]; fi ;;
     *) [ "$2" = "$3" ] ;;
   esac
+}
+
+# to_set KEY NOW WANTED: the value to write. None of TCP's three buffer sizes is lowered.
+to_set() {
+  local now wanted i
+  if [ -n "$lower" ] || [[ $1 != net.ipv4.tcp_[rw]mem ]]; then echo "$3"; return; fi
+  read -ra now <<<"$2"
+  read -ra wanted <<<"$3"
+  for i in 0 1 2; do ((now[i] <= wanted[i])) || wanted[i]=${now[i]}; done
+  echo "${wanted[*]}"
 }
 
 # to_keep KEY: what revert must write back. A ratio is 0 while its *_bytes twin is in force, which is then the one.
@@ -213,7 +223,7 @@ apply() {
     if fits "$key" "$now" "$value"; then
       line "$key" "$now" "$value" "stays"; case $key in /*) ;; *) lines+=("$key = $now") ;; esac; continue
     fi
-    kept=$(to_keep "$key")
+    kept=$(to_keep "$key") value=$(to_set "$key" "$now" "$value")
     if ! set_value "$key" "$value"; then unset=$((unset + 1)); continue; fi
     line "$key" "$now" "$value" "${dry:+would be }set"; case $key in /*) ;; *) lines+=("$key = $value") ;; esac
     [ -n "$dry" ] || grep -qs "^$key " "$before" || echo "$key $kept" >>"$before"

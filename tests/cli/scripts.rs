@@ -161,7 +161,7 @@ const SETTINGS: [(&str, &str); 16] = [
     ("net/core/netdev_max_backlog", "1000"),
     ("net/core/somaxconn", "4096"),
     ("net/ipv4/tcp_wmem", "4096\t16384\t4194304"),
-    ("net/ipv4/tcp_rmem", "4096\t16384\t1000000"),
+    ("net/ipv4/tcp_rmem", "4096\t131072\t1000000"),
     ("net/ipv4/tcp_window_scaling", "1"),
     ("net/ipv4/tcp_max_syn_backlog", "256"),
 ];
@@ -238,7 +238,9 @@ fn tune_apply_sets_installs_keeps_higher_maxima_and_is_idempotent() {
         ("vm/dirty_ratio", "60"),
         ("net/core/rmem_max", "2097152"),
         ("net/core/wmem_max", "4194304"),
-        ("net/ipv4/tcp_rmem", "4096 65536 2048000"),
+        ("net/core/wmem_default", "212992"),
+        ("net/core/rmem_default", "2097152"),
+        ("net/ipv4/tcp_rmem", "4096 131072 2048000"),
         ("net/ipv4/tcp_wmem", "4096 16384 4194304"),
     ] {
         assert_eq!(machine.get(name), value, "{name}");
@@ -266,7 +268,7 @@ fn tune_revert_puts_back_what_was_there_before_the_first_apply() {
     assert!(done.code == Some(0) && done.out.contains("nothing was applied"), "{done:?}");
     machine.tune(&["apply"]);
     machine.tune(&["apply", "--lower"]);
-    assert_eq!(machine.get("net/core/wmem_max"), "131072");
+    assert_eq!(machine.get("net/core/wmem_max"), "2097152");
     assert_eq!(machine.tune(&["revert"]).code, Some(0));
     assert!(machine.is_as_before());
     assert_eq!(fs::read_to_string(&sysctl).unwrap(), "# an administrator's own\n");
@@ -370,7 +372,7 @@ fn each_kernel_setting_has_its_reason_and_the_values_asked_for() {
         "vm.dirty_background_ratio = 5",
         "vm.dirty_ratio = 60",
         "net.core.wmem_default = 131072",
-        "net.core.wmem_max = 131072",
+        "net.core.wmem_max = 2097152",
         "net.core.rmem_default = 2097152",
         "net.core.rmem_max = 2097152",
         "net.ipv4.tcp_wmem = 4096 65536 2048000",
@@ -380,6 +382,18 @@ fn each_kernel_setting_has_its_reason_and_the_values_asked_for() {
         "net.core.netdev_max_backlog = 5000",
     ] {
         assert!(text.lines().any(|l| l == line), "{line}");
+    }
+}
+
+#[test]
+fn the_manual_lists_each_kernel_setting_and_the_send_buffer_fits() {
+    let (text, manual) = (checkout("tuning/sysctl.d/90-corelog.conf"), checkout("docs/operate/TUNING.md"));
+    for (key, value) in text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(" = ")) {
+        let row = manual.lines().find(|line| line.starts_with('|') && line.contains(&format!("`{key}`")));
+        assert!(row.is_some_and(|row| row.contains(value)), "{key} = {value}");
+        if key == "net.core.wmem_max" {
+            assert!(value.parse::<i32>().unwrap() >= corelog_config::OWN_SEND_BUFFER_BYTES);
+        }
     }
 }
 

@@ -49,7 +49,7 @@ fn fits(key: &str, now: &str, wanted: &str) -> bool {
         "vm.dirty_ratio" => number(now).is_some_and(|ratio| (60..=80).contains(&ratio)),
         // Of three numbers the last counts.
         "net.ipv4.tcp_rmem" | "net.ipv4.tcp_wmem" | "net.core.somaxconn" | "vm.max_map_count" => at_least(),
-        _ if key.ends_with("_max") || key.ends_with("backlog") => at_least(),
+        _ if ["_max", "_default", "backlog"].iter().any(|end| key.ends_with(end)) => at_least(),
         _ => now == wanted,
     }
 }

@@ -88,7 +88,8 @@ fn each_setting_is_judged_as_tune_sh_judges_it() {
         ("/proc/sys/vm/dirty_ratio", "80", true),
         ("/proc/sys/vm/dirty_ratio", "81", false),
         ("/proc/sys/net/core/somaxconn", "128", false),
-        ("/proc/sys/net/core/wmem_default", "212992", false),
+        ("/proc/sys/net/core/wmem_default", "212992", true),
+        ("/proc/sys/net/core/wmem_max", "212992", false),
         ("/proc/sys/net/ipv4/tcp_wmem", "4096 16384 4194304", true),
         ("/proc/sys/net/ipv4/tcp_wmem", "4096 65536 2047999", false),
     ] {
