@@ -6,6 +6,7 @@ use corelog::broker;
 use corelog_cli::commands::program::{self, Node};
 use corelog_config::Config;
 use corelog_ring::allocator::Allocator;
+use corelog_ring::process::installation::with_installed_paths;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -21,7 +22,7 @@ fn serve(config: Config) -> ExitCode {
         Ok(log) => log,
         Err(error) => return program::fail(&error),
     };
-    let failure = broker::run(config).err().map(|failure| failure.to_string());
+    let failure = broker::run(config).err().map(|failure| with_installed_paths(&failure.0));
     log.finish(failure.as_deref());
     if failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -54,6 +54,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "container",
             "config_file",
             "control",
+            "service",
             "commands",
         ],
     ),

@@ -4,17 +4,22 @@
 mod backup;
 pub mod logging;
 pub mod restart;
+mod sandbox;
 
 use corelog_cli::container::{self, Formatted};
 use corelog_cli::doctor;
 use corelog_config::Config;
 use corelog_http::admin::Admin;
 use corelog_ring::fs;
+use corelog_ring::process::installation::with_installed_paths;
 use corelog_server::node::{self, Failure, Hooks, Running, Session, Stopped};
 
 /// A service that runs in the node's process is started here.
-const HOOKS: Hooks =
-    Hooks { start_services: Admin::start, describe_machine: || doctor::deviations(&|path| fs::read(path)) };
+const HOOKS: Hooks = Hooks { start_services: Admin::start, describe_machine };
+
+fn describe_machine() -> Option<String> {
+    doctor::deviations(&|path| fs::read(path)).map(|line| with_installed_paths(&line))
+}
 
 /// Runs a node until it is asked to stop. The error is the sentence to print; the exit code is 1.
 pub fn run(config: Config) -> Result<(), Failure> {
@@ -31,7 +36,7 @@ fn serve(config: Config) -> Result<(), Failure> {
             return Ok(());
         }
     }
-    let running = start(config, session)?;
+    let running = start(config, session).map_err(sandbox::explain)?;
     if !topics.is_empty() {
         running.handle.create_topics_when_ready(topics);
     }

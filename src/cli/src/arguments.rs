@@ -6,12 +6,19 @@ use std::path::PathBuf;
 /// Which node is meant.
 #[derive(Debug, Args)]
 pub struct NodeArguments {
-    /// The node's properties file, or env: in a container; without it, the node in ./data
+    /// The node's properties file, or env: in a container; without it, the node in ./data, or else the installed service (not for restore)
     #[arg(long, short, value_name = "server.properties")]
     pub config: Option<PathBuf>,
     /// An override that the node is started with, such as log.dirs
     #[arg(long = "override", value_name = "key=value", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,
+}
+
+impl NodeArguments {
+    /// Whether the command line names no node.
+    pub fn is_empty(&self) -> bool {
+        self.config.is_none() && self.overrides.is_empty()
+    }
 }
 
 /// Splits `key=value` at the first `=`.

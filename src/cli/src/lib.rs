@@ -11,6 +11,7 @@ mod config_file;
 pub mod container;
 pub mod control;
 pub mod doctor;
+mod service;
 pub mod storage;
 pub mod takeover;
 pub mod tools;

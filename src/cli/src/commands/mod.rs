@@ -25,6 +25,7 @@ use crate::client::ClientError;
 use clap::{ArgMatches, Command};
 use corelog_ring::plain::stop_signal;
 use corelog_ring::process::Signal;
+use corelog_ring::process::installation::with_installed_paths;
 use std::io;
 
 pub use connect::{Connect, ConnectAnyNode};
@@ -127,7 +128,7 @@ impl Tool {
             Err(ToolError::Usage(why)) => {
                 writeln!(streams.err, "{}\nFor more information, try 'corelog {} --help'.", why.trim_end(), self.name)
             }
-            Err(ToolError::Failed(why)) => writeln!(streams.err, "{why}"),
+            Err(ToolError::Failed(why)) => writeln!(streams.err, "{}", with_installed_paths(why)),
             Err(ToolError::Output(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
                 writeln!(streams.err, "Unable to write to standard out: {error}")
             }

@@ -7,6 +7,7 @@ use crate::arguments::key_value;
 use crate::config_file;
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
 use corelog_config::Config;
+use corelog_ring::process::installation::with_installed_paths;
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
@@ -115,7 +116,7 @@ fn exit_code_after(written: io::Result<()>) -> ExitCode {
 
 /// Prints the reason to standard error, if that is still open.
 pub fn fail(why: &dyn Display) -> ExitCode {
-    let _ = writeln!(io::stderr(), "{why}");
+    let _ = writeln!(io::stderr(), "{}", with_installed_paths(&why.to_string()));
     ExitCode::FAILURE
 }
 
@@ -187,7 +188,7 @@ mod tests {
             "storage format -c c -t t -s -I 1@h:1:x",
             "storage info",
             "dump-log",
-            "verify",
+            "verify a -c c",
             "dump-log --files",
             "dump-log --files a --max-bytes x",
         ] {

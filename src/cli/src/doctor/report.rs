@@ -1,5 +1,6 @@
 //! What was found, as a table or as JSON.
 
+use corelog_ring::process::installation::with_installed_paths;
 use serde_json::json;
 
 /// How a finding is.
@@ -58,7 +59,7 @@ impl Report {
             now: now.into(),
             wanted: wanted.into(),
             verdict,
-            mend: mend.into(),
+            mend: with_installed_paths(mend),
         });
     }
 

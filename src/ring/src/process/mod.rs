@@ -3,6 +3,7 @@
 pub mod control;
 pub mod cores;
 pub mod exec;
+pub mod installation;
 pub mod kernel;
 pub mod limits;
 pub mod notify;

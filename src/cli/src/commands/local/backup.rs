@@ -1,6 +1,6 @@
 //! `corelog backup` and `corelog restore`.
 
-use super::{config_of, print_outcome};
+use super::{config_of, config_of_existing, print_outcome, service_hint};
 use crate::arguments::NodeArguments;
 use crate::backup::{self, RestoreArguments};
 use crate::commands::{Streams, Style, Tool, ToolError};
@@ -39,9 +39,15 @@ pub struct BackupArguments {
 }
 
 fn create(given: &BackupArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    print_outcome(backup::create(&config_of(&given.node)?, &given.dir, !given.no_hard_links), streams)
+    let config = config_of_existing(&given.node, streams)?;
+    print_outcome(backup::create(&config, &given.dir, !given.no_hard_links), streams)
 }
 
 fn restore(given: &RestoreArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    print_outcome(backup::restore(&config_of(&given.node)?, given, &mut streams.out), streams)
+    // An absent ./data is what a restore needs, so it is no sign that the service is meant.
+    let config = config_of(&given.node)?;
+    if let Some(hint) = service_hint(&given.node, &config) {
+        let _ = writeln!(streams.err, "Using ./data. {hint}");
+    }
+    print_outcome(backup::restore(&config, given, &mut streams.out), streams)
 }

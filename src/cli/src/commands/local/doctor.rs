@@ -1,6 +1,6 @@
 //! `corelog doctor`.
 
-use super::{failed, print_report};
+use super::{failed, print_report, service_file};
 use crate::commands::member_doctor::examine_member;
 use crate::commands::node_doctor::examine_node;
 use crate::commands::{Streams, Style, Tool, ToolError};
@@ -22,7 +22,7 @@ pub const TOOL: Tool = Tool {
 /// What `doctor` takes.
 #[derive(Debug, Args)]
 pub struct DoctorArguments {
-    /// The node's properties file, to check its log directories and socket settings
+    /// The node's properties file, to check its log directories and socket settings; without it, the node in ./data, or else the installed service
     #[arg(long, short, value_name = "server.properties")]
     pub config: Option<PathBuf>,
     /// Print one JSON object instead of text
@@ -37,7 +37,14 @@ pub struct DoctorArguments {
 }
 
 fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    let config = config_file::load(arguments.config, Vec::new()).map_err(failed)?;
+    // Any user may check the machine, so an unreadable file is no failure.
+    let file = arguments.config.or_else(|| {
+        service_file(streams).unwrap_or_else(|why| {
+            let _ = writeln!(streams.err, "{why}. The service is not checked, only this machine and ./data.");
+            None
+        })
+    });
+    let config = config_file::load(file, Vec::new()).map_err(failed)?;
     let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
     doctor::examine_metadata_disk(&mut report, &config);
     examine_node(&mut report, &config);

@@ -13,9 +13,10 @@ pub mod verify;
 
 use super::{Streams, ToolError};
 use crate::arguments::NodeArguments;
-use crate::config_file;
+use crate::{config_file, service};
 use corelog_config::Config;
 use std::io::ErrorKind;
+use std::path::PathBuf;
 
 fn failed(why: impl ToString) -> ToolError {
     ToolError::Failed(why.to_string())
@@ -23,6 +24,25 @@ fn failed(why: impl ToString) -> ToolError {
 
 fn config_of(node: &NodeArguments) -> Result<Config, ToolError> {
     config_file::load(node.config.clone(), node.overrides.clone()).map_err(failed)
+}
+
+/// Like [`config_of`], but arguments that name no node mean the installed service, unless `./data` has a node.
+fn config_of_existing(node: &NodeArguments, streams: &mut Streams<'_>) -> Result<Config, ToolError> {
+    if !node.is_empty() {
+        return config_of(node);
+    }
+    config_file::load(service_file(streams).map_err(failed)?, Vec::new()).map_err(failed)
+}
+
+/// [`service::default_file`], announced on standard error.
+fn service_file(streams: &mut Streams<'_>) -> Result<Option<PathBuf>, String> {
+    Ok(service::default_file()?.inspect(|file| _ = writeln!(streams.err, "Using {}", file.display())))
+}
+
+/// What to add to a message about `./data` on a machine that also has the service.
+fn service_hint(node: &NodeArguments, config: &Config) -> Option<String> {
+    let file = (node.is_empty() && config.properties_file.is_none()).then(service::installed_file)??;
+    Some(format!("For the installed service, add --config {}", file.display()))
 }
 
 /// Prints a success to standard output, or fails with the error's text.

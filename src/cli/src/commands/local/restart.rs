@@ -1,6 +1,6 @@
 //! `corelog restart` and `corelog status`.
 
-use super::{config_of, failed, print_outcome};
+use super::{config_of_existing, print_outcome, service_hint};
 use crate::arguments::{NodeArguments, key_value};
 use crate::commands::{Streams, Style, Tool, ToolError};
 use crate::{config_file, control};
@@ -30,7 +30,7 @@ pub const STATUS: Tool = Tool {
 /// What `restart` takes.
 #[derive(Debug, Args)]
 pub struct RestartArguments {
-    /// The running broker's properties file; the broker is found by its metadata log directory
+    /// The running broker's properties file; the broker is found by its metadata log directory. Without it, the node in ./data, or else the installed service
     #[arg(value_name = "server.properties")]
     pub file: Option<PathBuf>,
     /// The same file, given as for status, doctor and backup
@@ -45,15 +45,30 @@ pub struct RestartArguments {
 }
 
 impl RestartArguments {
+    /// For a trial, whose arguments are the running node's own: no file means no file.
     pub fn load_config(&self) -> Result<Config, ConfigError> {
         config_file::load(self.file.clone().or(self.config.clone()), self.overrides.clone())
     }
 }
 
 fn restart(arguments: &RestartArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    print_outcome(control::request(&arguments.load_config().map_err(failed)?), streams)
+    let config = arguments.file.clone().or(arguments.config.clone());
+    ask(&NodeArguments { config, overrides: arguments.overrides.clone() }, control::request, streams)
 }
 
 fn status(node: &NodeArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    print_outcome(control::ask_status(&config_of(node)?), streams)
+    ask(node, control::ask_status, streams)
+}
+
+fn ask(
+    node: &NodeArguments,
+    request: fn(&Config) -> Result<String, String>,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    let config = config_of_existing(node, streams)?;
+    let with_hint = |why: String| match service_hint(node, &config) {
+        Some(hint) => format!("{why}\n{hint}"),
+        None => why,
+    };
+    print_outcome(request(&config).map_err(with_hint), streams)
 }

@@ -4,6 +4,7 @@ use super::print_outcome;
 use crate::commands::{Style, Tool};
 use crate::tools::size::{self, SizeArguments};
 use clap::{Args, FromArgMatches};
+use corelog_ring::process::installation::with_installed_paths;
 
 pub const TOOL: Tool = Tool {
     name: "size",
@@ -11,5 +12,8 @@ pub const TOOL: Tool = Tool {
     about: "Calculates the brokers, partitions, disks, memory and network that a workload needs",
     style: Style::Plain,
     arguments: SizeArguments::augment_args,
-    run: |matches, streams| print_outcome(size::run(&SizeArguments::from_arg_matches(matches)?), streams),
+    run: |matches, streams| {
+        let report = size::run(&SizeArguments::from_arg_matches(matches)?);
+        print_outcome(report.map(|text| with_installed_paths(&text)), streams)
+    },
 };

@@ -1,10 +1,12 @@
 //! `corelog verify`.
 
-use super::failed;
+use super::{config_of_existing, failed};
+use crate::arguments::NodeArguments;
 use crate::backup;
 use crate::commands::{Streams, Style, Tool, ToolError};
 use crate::tools::verify::{self, VerifyRequest};
 use clap::{Args, FromArgMatches};
+use corelog_log_dirs::all_dirs;
 use std::path::PathBuf;
 
 pub const TOOL: Tool = Tool {
@@ -20,17 +22,24 @@ pub const TOOL: Tool = Tool {
 /// What `verify` takes.
 #[derive(Debug, Args)]
 pub struct VerifyArguments {
-    /// A log directory or a partition directory
-    #[arg(value_name = "DIR", required = true)]
+    /// A log directory or a partition directory; without one, all directories of the node
+    #[arg(value_name = "DIR", conflicts_with_all = ["config", "overrides"])]
     pub dirs: Vec<PathBuf>,
+    /// The node to check.
+    #[command(flatten)]
+    pub node: NodeArguments,
     /// Check even if a broker is using the directory; files being written may be reported as corrupt
     #[arg(long)]
     pub running: bool,
 }
 
 fn run(arguments: VerifyArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    let dirs = match arguments.dirs.is_empty() {
+        true => all_dirs(&config_of_existing(&arguments.node, streams)?),
+        false => arguments.dirs,
+    };
     let mut is_intact = true;
-    for dir in arguments.dirs {
+    for dir in dirs {
         let request = VerifyRequest { dir, running: arguments.running };
         let summary = match backup::is_backup(&request.dir) {
             true => backup::verify(&request.dir, &mut streams.out).map_err(failed)?,

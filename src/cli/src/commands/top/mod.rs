@@ -6,6 +6,7 @@ mod screen;
 mod source;
 
 use super::{Output, Streams, Style, Tool, ToolError, connect, print};
+use crate::{config_file, service};
 use clap::{Args, FromArgMatches};
 use corelog_ring::process::Signals;
 use corelog_ring::terminal::Terminal;
@@ -28,11 +29,12 @@ pub const TOOL: Tool = Tool {
 /// How often the screen is checked for a new size.
 const RESIZE_CHECK_MS: i64 = 250;
 const CTRL_C: u8 = 3;
+const DEFAULT_SERVER: &str = "127.0.0.1:9644";
 
 #[derive(Args)]
 struct Arguments {
-    /// Admin listeners (corelog.admin.listener), as host:port or a URL; several nodes are added up
-    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',', default_value = "127.0.0.1:9644")]
+    /// Admin listeners (corelog.admin.listener), as host:port or a URL; several nodes are added up [default: the installed service's, or 127.0.0.1:9644]
+    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
     admin_server: Vec<String>,
     /// A properties file with corelog.admin.token, or corelog.admin.user and corelog.admin.password, and ssl.* keys
     #[arg(long, value_name = "FILE")]
@@ -66,12 +68,16 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             "top reads the admin listener, not a Kafka listener: use --admin-server host:9644".into(),
         ));
     }
-    let properties = arguments.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
-    let sources = arguments.admin_server.iter().map(|address| Source::new(address, &properties));
-    let mut sources = sources.collect::<Result<Vec<_>, _>>().map_err(ToolError::Usage)?;
+    let is_told = !arguments.admin_server.is_empty() || arguments.command_config.is_some();
+    let (mut sources, service_error) = match if is_told { Ok(None) } else { service_source(streams) } {
+        Ok(Some(source)) => (vec![source], None),
+        other => (given_sources(arguments)?, other.err()),
+    };
+    let source_count = sources.len();
     let mut measure = || Report::new(sources.iter_mut().map(Source::poll), arguments.slow_ms, clock::now().wall);
     let mut report = measure();
-    if report.errors.len() == arguments.admin_server.len() {
+    if report.errors.len() == source_count {
+        report.errors.extend(service_error.filter(|error| !report.errors.contains(error)));
         return Err(ToolError::Failed(report.errors.join("\n")));
     }
     let _signals = Signals::install()?;
@@ -94,6 +100,22 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         }
     }
     if report.errors.is_empty() { Ok(()) } else { Err(ToolError::Told) }
+}
+
+/// The installed service, if it answers.
+fn service_source(streams: &mut Streams<'_>) -> Result<Option<Source>, String> {
+    let Some(file) = service::default_file()? else { return Ok(None) };
+    let source = Source::of_node(&config_file::read(&file).map_err(|error| error.to_string())?)?;
+    source.probe()?;
+    let _ = writeln!(streams.err, "Using {}", file.display());
+    Ok(Some(source))
+}
+
+fn given_sources(arguments: &Arguments) -> Result<Vec<Source>, ToolError> {
+    let properties = arguments.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
+    let default = arguments.admin_server.is_empty().then_some(DEFAULT_SERVER);
+    let addresses = arguments.admin_server.iter().map(String::as_str).chain(default);
+    addresses.map(|address| Source::new(address, &properties).map_err(ToolError::Usage)).collect()
 }
 
 fn live(

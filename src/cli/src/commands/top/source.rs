@@ -3,10 +3,11 @@
 use super::metrics::{Change, Metrics};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corelog_base::Instant;
-use corelog_config::SecuritySettings;
+use corelog_config::{AdminAccess, Config, SecuritySettings};
 use corelog_ring::clock;
 use corelog_security::http;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -32,12 +33,33 @@ impl Source {
         };
         let url = format!("{scheme}{}/metrics", address.trim_end_matches('/').trim_end_matches("/metrics"));
         let user = properties.get("corelog.admin.user").map_or("admin", |user| user.trim());
-        let basic = |password: &String| format!("Basic {}", BASE64_STANDARD.encode([user, password.trim()].join(":")));
-        let bearer = properties.get("corelog.admin.token").map(|token| format!("Bearer {}", token.trim()));
-        let authorization = bearer.or_else(|| properties.get("corelog.admin.password").map(basic)).map(Zeroizing::new);
-        let agent = http::agent(&url, &SecuritySettings::of_properties(properties), TIMEOUT)
-            .map_err(|error| error.to_string())?;
+        let basic = properties.get("corelog.admin.password").map(|password| (user, password.trim()));
+        let token = properties.get("corelog.admin.token").map(|token| token.trim());
+        Self::at(url, authorization(token, basic), &SecuritySettings::of_properties(properties))
+    }
+
+    /// The admin listener of a node on this machine, with that node's own credentials and trust store.
+    pub fn of_node(config: &Config) -> Result<Self, String> {
+        let mut listener = config.admin_listener.clone().ok_or("corelog.admin.listener is disabled")?;
+        let AdminAccess { token, basic, tls, .. } = AdminAccess::of(&config.settings);
+        if listener.host.is_empty() || listener.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+            // A certificate is issued for the advertised name.
+            let advertised = config.listeners.advertised.first().filter(|_| tls.is_some());
+            listener.host = advertised.map_or("127.0.0.1", |it| &it.host).to_owned();
+        }
+        let url = format!("{}://{listener}/metrics", if tls.is_some() { "https" } else { "http" });
+        let tls = tls.unwrap_or_else(|| SecuritySettings::of_properties(&BTreeMap::<String, String>::new()));
+        Self::at(url, authorization(token, basic), &tls)
+    }
+
+    fn at(url: String, authorization: Option<Zeroizing<String>>, tls: &SecuritySettings) -> Result<Self, String> {
+        let agent = http::agent(&url, tls, TIMEOUT).map_err(|error| error.to_string())?;
         Ok(Self { url, agent, authorization, previous: None })
+    }
+
+    /// Whether the node answers.
+    pub fn probe(&self) -> Result<(), String> {
+        self.scrape().map(drop).map_err(|error| self.explain(&error))
     }
 
     /// What changed since the previous call.
@@ -67,4 +89,9 @@ impl Source {
         };
         format!("Cannot read {}: {error}. {advice}", self.url)
     }
+}
+
+fn authorization(token: Option<&str>, basic: Option<(&str, &str)>) -> Option<Zeroizing<String>> {
+    let encode = |(user, password)| format!("Basic {}", BASE64_STANDARD.encode([user, password].join(":")));
+    token.map(|token| format!("Bearer {token}")).or_else(|| basic.map(encode)).map(Zeroizing::new)
 }

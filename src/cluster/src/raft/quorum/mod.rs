@@ -23,6 +23,7 @@ use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset, local};
 use corelog_metadata::store::{METADATA_PARTITION_DIR, Peeked, StoreConfig, StoreError, VoterLog};
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::messages::AbortTransactionRecord;
+use corelog_ring::process::installation::with_installed_paths;
 use corelog_ring::{clock, process};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -149,7 +150,8 @@ impl Quorum {
                 Action::LeaderRefused(why) | Action::Superseded(why) => {
                     tracing::error!(
                         dir = %self.dir.display(),
-                        "{why}. Nothing was changed; see docs/cluster/RESTORING_A_VOTER.md"
+                        "{why}. Nothing was changed; see {}",
+                        with_installed_paths("docs/cluster/RESTORING_A_VOTER.md")
                     );
                     state.last_error = Some(why);
                 }

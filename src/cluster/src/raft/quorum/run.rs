@@ -7,6 +7,7 @@ use crate::raft::replica::{Body, Event, NOBODY, Request, RequestId, Response, Vo
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_config::SecurityProtocol;
 use corelog_metadata::StoreError;
+use corelog_ring::process::installation::with_installed_paths;
 use corelog_ring::{clock, runtime};
 use corelog_security::outbound::denial_advice;
 use futures_lite::future::or;
@@ -155,14 +156,14 @@ impl Quorum {
         }
         if replica.is_superseded() {
             reported.recovery_warned_at = Some(now);
-            tracing::error!(dir = %self.dir.display(), "{SUPERSEDED}");
+            tracing::error!(dir = %self.dir.display(), "{}", with_installed_paths(SUPERSEDED));
         } else if replica.is_recovering() {
             reported.recovery_warned_at = Some(now);
-            tracing::warn!(
-                dir = %self.dir.display(),
+            let message = with_installed_paths(
                 "this controller's metadata log is new or restored, and it is waiting for the other voters. Start them; \
-                 if they are lost, see \"Restored and emptied disks\" in docs/cluster/RESTORING_A_VOTER.md"
+                 if they are lost, see \"Restored and emptied disks\" in docs/cluster/RESTORING_A_VOTER.md",
             );
+            tracing::warn!(dir = %self.dir.display(), "{message}");
         }
     }
 

@@ -1,0 +1,43 @@
+//! Finds the installed service's properties, for commands that are not told which node is meant.
+
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_ring::fs;
+use corelog_ring::process::exec;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// Written by the package and by `install.sh --prefix`.
+const SYSTEM_DIR: &str = "/etc/corelog";
+const FILE_NAME: &str = "server.properties";
+/// The log directory of a node that runs without a properties file.
+const LOCAL_DIR: &str = "data";
+
+/// The properties file of the service, if one is installed. This user may be unable to read it.
+pub fn installed_file() -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let home = variable("HOME");
+    let user_dir = variable("XDG_CONFIG_HOME").or_else(|| Some(home.as_ref()?.join(".config")));
+    let of_user = user_dir.map(|dir| dir.join("corelog").join(FILE_NAME)).filter(|file| fs::exists(file));
+    // Only root and the service's group can look into the directory.
+    let of_system = Some(Path::new(SYSTEM_DIR).join(FILE_NAME)).filter(|file| {
+        fs::exists(Path::new(SYSTEM_DIR)) && !fs::canonical(file).is_err_and(|e| e.kind() == ErrorKind::NotFound)
+    });
+    let is_users_program = home.is_some_and(|home| exec::program().starts_with(home));
+    if is_users_program { of_user.or(of_system) } else { of_system.or(of_user) }
+}
+
+/// The service's properties file, unless `./data` belongs to a node: that one comes first.
+///
+/// # Errors
+/// A sentence: the file cannot be read.
+pub fn default_file() -> Result<Option<PathBuf>, String> {
+    let Some(file) = installed_file().filter(|_| !has_local_node()) else { return Ok(None) };
+    let Err(error) = fs::read(&file) else { return Ok(Some(file)) };
+    let advice = if error.kind() == ErrorKind::PermissionDenied { ". Use sudo" } else { "" };
+    Err(format!("Cannot read the service's properties, {}: {error}{advice}", file.display()))
+}
+
+/// A node that has just been started holds its lock before it has formatted the directory.
+fn has_local_node() -> bool {
+    [META_PROPERTIES, ".lock"].iter().any(|name| fs::exists(&Path::new(LOCAL_DIR).join(name)))
+}
