@@ -2,7 +2,7 @@
 # Runs three corelog brokers and a controller on this machine, until Ctrl-C.
 #   scripts/cluster.sh [--dir DIR] [--port PORT] [--override KEY=VALUE]...
 #     --dir DIR             keeps properties, logs and data there for the next run (default: a temporary directory, removed)
-#     --port PORT           the first of seven ports: three brokers, the controller, three for /metrics (default: 9092)
+#     --port PORT           the first of seven ports: three brokers, the controller, three for /metrics and the console (default: 9092)
 #     --override KEY=VALUE  a property of all nodes
 
 # shellcheck disable=SC2317,SC2015 # functions are called by await and by the trap
@@ -115,6 +115,7 @@ cat <<EOF
 The cluster is ready: bootstrap.servers=$servers
   $corelog topics --bootstrap-server $servers --create --topic demo --partitions 3
   $corelog topics --bootstrap-server $servers --describe
+The console: http://$host:$((port + 4))/console/
 Ctrl-C stops it.
 EOF
 wait "${pids[0]}" || true

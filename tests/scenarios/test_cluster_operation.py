@@ -284,6 +284,7 @@ def test_the_script_starts_a_cluster_and_stops_it_cleanly(tmp_path):
     script = Running(command, "cluster.sh", env=env)
     try:
         servers = ("--bootstrap-server", script.wait_for_line("The cluster is ready", 300).split("=")[1])
+        assert "<html" in run(["curl", "-fsS", script.wait_for_line("The console: ").split()[-1]]).out
         assert ours("console-producer", *servers, "--topic", "demo", input="hello\n").code == 0
         wait_for(lambda: re.search(r"Isr: \d,\d,\d", ours("topics", *servers, "--describe").out), "three replicas in sync")
         assert "is in use" in run(command, env=env, check=False).err

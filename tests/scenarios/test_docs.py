@@ -140,7 +140,7 @@ def test_the_cluster_of_the_readme(shell):
 
 def test_the_first_steps_and_the_commands_that_build_on_them(shell):
     pages = "start/FIRST_STEPS operate/CONFIGURATION clients/RETENTION clients/GROUPS clients/SHARE clients/TRANSACTIONS operate/MONITORING".split()
-    lines = shell(START_NODE + "".join(commands(f"docs/{page}.md", "running-node") for page in pages))
+    lines = shell(START_NODE + commands("README.md", "first-records") + "".join(commands(f"docs/{page}.md", "running-node") for page in pages))
     assert {"alice\tbook", "bob\tlamp", "hello"} <= set(lines)
 
 
