@@ -8,7 +8,8 @@
 #     --data DIR       log.dirs of a new properties file (default /var/lib/corelog, or ~/.local/state/corelog/data)
 #     --user NAME      who runs the service (default corelog); created if missing
 #     --no-tune        does not run scripts/tune.sh apply, which changes kernel settings
-# An existing server.properties is kept. INSTALL_ROOT is a directory that stands for / (for tests and images).
+# An existing server.properties is kept. With CORELOG_SETUP=no, as for a node of a cluster, no command to format is printed.
+# INSTALL_ROOT is a directory that stands for / (for tests and images).
 set -euo pipefail
 here=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
 checkout=$(dirname "$here")
@@ -17,7 +18,7 @@ source "$here/corelog-env.sh"
 root=${INSTALL_ROOT:-}
 umask 022
 
-usage() { sed -n 's/^# \{0,1\}//; 2,11p' "$0" >&2; exit 2; }
+usage() { sed -n 's/^# \{0,1\}//; 2,12p' "$0" >&2; exit 2; }
 prefix='' dry='' binary='' home='' data='' user=corelog tune=yes uninstall=''
 while [ $# -gt 0 ]; do
   case $1 in
@@ -63,8 +64,51 @@ make_user() {
   fi
 }
 
-own() { # own DIR: gives it to the user, where that can be
-  if getent passwd "$user" >/dev/null && [ "$(id -u)" -eq 0 ]; then does chown "$user:" "$root$1"; fi
+own() { # own OWNER:GROUP PATH
+  if [ -n "$home" ]; then return; fi
+  if getent passwd "$user" >/dev/null && [ "$(id -u)" -eq 0 ]; then does chown "$1" "$root$2"
+  else echo "  before the first start, run as root: chown $1 ${2@Q}"; fi
+}
+
+is_empty() { [ -z "$(ls -A -I lost+found "$root$1" 2>/dev/null)" ]; }
+
+# Records, and the passwords that properties may come to hold, are not for other users. What is in use keeps its mode.
+make_directories() {
+  local dir_mode=750 file_mode=640
+  [ -z "$home" ] || dir_mode=700 file_mode=600
+  does mkdir -p "$root$data" "$root$etc"
+  if is_empty "$data"; then does chmod $dir_mode "$root$data"; fi
+  own "$user:" "$data"
+  if [ -e "$root$etc/server.properties" ]; then
+    echo "  $root$etc/server.properties is kept"
+    is_new=''
+  else
+    changed "$checkout/tuning/server.properties" "$etc/server.properties" -e "s|^log.dirs=.*|log.dirs=$data|"
+    does chmod $file_mode "$root$etc/server.properties"
+    own "root:$group" "$etc/server.properties"
+  fi
+  if [ -z "$is_upgrade" ] || [ -n "$is_new" ]; then
+    does chmod $dir_mode "$root$etc"
+    own "root:$group" "$etc"
+  elif [ -n "$(find "$root$etc" "$root$data" -maxdepth 0 -perm -o=x 2>/dev/null)" ]; then
+    echo "  other users can read $etc or $data: see \"Other distributions\" in $share/doc/start/INSTALL.md"
+  fi
+}
+
+print_next_steps() {
+  if [ -n "$is_upgrade" ] && ! is_empty "$data"; then
+    echo "corelog was not restarted. To run this version: ${systemctl[*]} reload-or-restart corelog"
+    return
+  fi
+  if [ "${CORELOG_SETUP:-yes}" != no ] && [ -n "$is_new" ] && is_empty "$data"; then
+    echo "next, only if this node is to run alone (each node that is formatted this way is a cluster of its own):"
+    echo "  $as_user\"$prefix/bin/corelog\" storage format --standalone -t $("$root$prefix/bin/corelog" storage random-uuid) -c \"$etc/server.properties\""
+    echo "otherwise, set up $etc/server.properties and the log directories for"
+  else
+    echo "next, set up $etc/server.properties and the log directories for"
+  fi
+  "$here/packaging/next-steps.sh" "$share/doc"
+  echo "then start it with: ${systemctl[*]} enable --now corelog"
 }
 
 remove_shared_files() {
@@ -92,7 +136,7 @@ copy_files() {
 write_unit() {
   if [ -z "$home" ]; then
     changed "$checkout/tuning/systemd/corelog.service" "$unit" -e "s|/usr/local/|$prefix/|" -e "s|/var/lib/corelog|\"$data\"|" \
-      -e "s|^User=.*|User=$user|" -e "s|^Group=.*|Group=$user|"
+      -e "s|^User=.*|User=$user|" -e "s|^Group=.*|Group=$group|"
   else
     changed "$here/packaging/user.service" "$unit" -e "s|@PREFIX@|$prefix|" -e "s|@ETC@|$etc|"
   fi
@@ -120,14 +164,12 @@ install_all() {
   [ -n "$binary" ] || binary=$(corelog_bin)
   [ -x "$binary" ] || { echo "$binary is not executable" >&2; exit 1; }
   [ -n "$home" ] || make_user
+  group=$user
+  getent group "$user" >/dev/null || group=$(id -gn "$user" 2>/dev/null) || group=$user
+  is_new=yes is_upgrade=''
+  [ ! -e "$root$unit" ] || is_upgrade=yes
   copy_files
-  does mkdir -p "$root$data"
-  [ -n "$home" ] || own "$data"
-  if [ -e "$root$etc/server.properties" ]; then
-    echo "  $root$etc/server.properties is kept"
-  else
-    changed "$checkout/tuning/server.properties" "$etc/server.properties" -e "s|^log.dirs=.*|log.dirs=$data|"
-  fi
+  make_directories
   write_unit
   if [ -n "$tune" ]; then
     TUNE_ROOT=$root "$here/tune.sh" apply ${dry:+--dry-run} | tail -3
@@ -135,11 +177,7 @@ install_all() {
   if [ -n "$dry" ]; then echo "nothing was changed"; return; fi
   if has_systemd; then "${systemctl[@]}" daemon-reload || true; fi
   verify
-  cat <<NEXT
-next, for a new node:
-  $as_user"$prefix/bin/corelog" storage format --standalone -t $("$root$prefix/bin/corelog" storage random-uuid) -c "$etc/server.properties"
-  ${systemctl[*]} enable --now corelog
-NEXT
+  print_next_steps
   [[ :$PATH: == *":$prefix/bin:"* ]] || echo "$prefix/bin is not on your PATH; add it to use the tools by name."
 }
 

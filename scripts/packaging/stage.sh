@@ -9,7 +9,7 @@ umask 022
 
 install -D "$binary" "$prefix/bin/corelog"
 install -D -t "$share/scripts" "$checkout"/scripts/{kafka-*,corelog-env,tune,install}.sh
-install -D -t "$share/scripts/packaging" "$checkout/scripts/packaging/link-tools.sh"
+install -D -t "$share/scripts/packaging" "$checkout"/scripts/packaging/{link-tools,next-steps}.sh
 ln -s ../../../bin/corelog "$share/scripts/corelog"
 cp -r --no-preserve=mode "$checkout/tuning" "$share/tuning"
 cp -r --no-preserve=mode "$checkout/docs" "$share/doc"

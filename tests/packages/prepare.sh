@@ -20,4 +20,5 @@ if [ ! -d "$tools/bare-root" ]; then
   rm -f "$tools"/bare-root.new/var/cache/apt/archives/*.deb
   mv "$tools/bare-root.new" "$tools/bare-root"
 fi
+"$(dirname "$0")/prepare-systemd.sh" "$tools"
 "$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --fast --output "$tools/corelog.deb"

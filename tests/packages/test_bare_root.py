@@ -93,8 +93,11 @@ def test_a_user_installs_without_root(shell):
     user = lambda script: shell(as_user("someone", f"export HOME='/home/a user'; PATH=~/.local/bin:$PATH; cd\n{script}"))
     told = user("/checkout/scripts/install.sh --home --binary /corelog")
     user(re.search(".* storage format --standalone .*", told.split("next,")[1])[0])
+    assert user("stat -c %a .config/corelog{,/server.properties} .local/state/corelog/data") == "700\n600\n700\n"
     start = user("sed -n s/^ExecStart=//p .config/systemd/user/corelog.service").strip()
     assert user(serve_a_record(start, ".config/corelog/server.properties")) == "hello\n"
+    assert "Using /home/a user/.config/corelog/server.properties" in user("corelog verify 2>&1")
+    assert "'/home/a user/.local/share/corelog/doc/operate/SIZING.md'" in user("corelog size --records-per-second 5k --record-bytes 1KB")
     user(".local/share/corelog/scripts/install.sh --home --uninstall; grep hello .local/state/corelog/data/t-0/*.log")
     assert user("find .config .local/{bin,share} ! -type d") == ".config/corelog/server.properties\n"
 
