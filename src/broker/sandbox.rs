@@ -8,8 +8,8 @@ use std::path::Path;
 const HIDDEN: [(&str, &str, &str); 4] = [
     ("/tmp", "/systemd-private-", "PrivateTmp"),
     ("/var/tmp", "/systemd-private-", "PrivateTmp"),
-    ("/home", "/systemd/inaccessible/", "ProtectHome"),
-    ("/root", "/systemd/inaccessible/", "ProtectHome"),
+    ("/home", "/inaccessible/", "ProtectHome"),
+    ("/root", "/inaccessible/", "ProtectHome"),
 ];
 
 /// Puts the cause first if the failure names a path that this process cannot see.

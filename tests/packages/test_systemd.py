@@ -127,7 +127,7 @@ def test_the_service_serves_reloads_survives_a_kill_stops_and_is_purged(service)
     assert "runs standalone and would become part of a cluster" in service.refusal("corelog restart")
     service.refusal("systemctl reload corelog")
     assert service("records 1; systemctl stop corelog; show Result") == "one\nsuccess\n"
-    service("test -e /var/lib/corelog/.kafka_cleanshutdown; systemctl reset-failed; sed -i '$d' /etc/corelog/*; systemctl start corelog")
+    service("test -e /var/lib/corelog/.kafka_cleanshutdown; sed -i '$d' /etc/corelog/*; systemctl reset-failed; systemctl start corelog")
     assert service("dpkg --purge corelog >&2; show LoadState; show ActiveState") == "not-found\ninactive\n"
     service("test ! -e /etc/corelog; grep -q two /var/lib/corelog/t-0/*.log")
 
@@ -202,6 +202,8 @@ def test_a_node_of_a_cluster_is_sent_to_the_manual_and_both_installers_protect_i
     format = f"as corelog /usr/local/bin/corelog storage format --standalone -t $(corelog storage random-uuid) -c {PROPERTIES}"
     machine(f"{format}; systemctl start corelog; write one; corelog status; systemctl stop corelog")
     assert "--standalone" not in machine(install)
-    machine.add_properties("log.dirs=/tmp/kraft-combined-logs")
-    machine.refusal(f"{format}; systemctl start corelog")
-    assert "because its unit sets PrivateTmp" in machine("journalctl --sync; journalctl -u corelog")
+    for directory, setting in ("/tmp/kraft-combined-logs", "PrivateTmp"), ("/home/logs", "ProtectHome"):
+        machine.add_properties(f"log.dirs={directory}")
+        machine(f"install -d -o corelog {directory}; {format}; drop_in Restart=no; systemctl reset-failed")
+        machine.refusal("systemctl start corelog")
+        assert f"because its unit sets {setting}" in machine("journalctl --sync; journalctl -u corelog")
