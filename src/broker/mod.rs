@@ -15,7 +15,7 @@ use corelog_ring::process::installation::with_installed_paths;
 use corelog_server::node::{self, Failure, Hooks, Running, Session, Stopped};
 
 /// A service that runs in the node's process is started here.
-const HOOKS: Hooks = Hooks { start_services: Admin::start, describe_machine };
+const HOOKS: Hooks = Hooks { start_services: Admin::start, describe_machine, on_ready: container::log_ready_lines };
 
 fn describe_machine() -> Option<String> {
     doctor::deviations(&|path| fs::read(path)).map(|line| with_installed_paths(&line))
@@ -32,9 +32,9 @@ fn serve(config: Config) -> Result<(), Failure> {
     let mut topics = Vec::new();
     if container::is_entry_point(&config) {
         topics = container::initial_topics().map_err(Failure)?;
-        if container::format_if_told(&config).map_err(Failure)? == Formatted::Exit {
-            return Ok(());
-        }
+    }
+    if container::format_if_told(&config).map_err(Failure)? == Formatted::Exit {
+        return Ok(());
     }
     let running = start(config, session).map_err(sandbox::explain)?;
     if !topics.is_empty() {

@@ -21,4 +21,5 @@ if [ ! -d "$tools/bare-root" ]; then
   mv "$tools/bare-root.new" "$tools/bare-root"
 fi
 "$(dirname "$0")/prepare-systemd.sh" "$tools"
+"$(dirname "$0")/drop-in-layer.sh" "$tools"
 "$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --fast --output "$tools/corelog.deb"

@@ -1,4 +1,5 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
+# Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
 ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 
@@ -8,7 +9,7 @@ COPY . .
 RUN cargo build --locked --profile dist --bin corelog \
  && scripts/packaging/stage.sh target/dist/corelog /staged
 
-FROM ${BASE_IMAGE}
+FROM ${BASE_IMAGE} AS installed
 # For OAuth providers and for GSSAPI.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 \
@@ -16,6 +17,28 @@ RUN apt-get update \
 COPY --from=build /staged /usr
 COPY scripts/packaging/container/setup.sh /usr/share/corelog/scripts/packaging/
 RUN /usr/share/corelog/scripts/packaging/setup.sh
+
+# It has no health check, like the images that it replaces: Testcontainers would wait for one.
+FROM installed AS drop-in
+COPY scripts/packaging/container/drop-in /usr/share/corelog/drop-in
+RUN apt-get update \
+ && xargs apt-get install -y --no-install-recommends </usr/share/corelog/drop-in/packages.txt \
+ && rm -rf /var/lib/apt/lists/* \
+ && /usr/share/corelog/drop-in/setup.sh
+ENV CORELOG_DROP_IN=true
+USER 1000:1000
+WORKDIR /home/appuser
+VOLUME /var/lib/kafka/data
+EXPOSE 9092
+ENTRYPOINT ["/opt/bitnami/scripts/kafka/entrypoint.sh"]
+CMD ["/etc/confluent/docker/run"]
+
+# The same files, run by the user who owns the volumes of Bitnami's image.
+FROM drop-in AS drop-in-bitnami
+USER 1001:0
+
+# The last stage is the default.
+FROM installed AS corelog
 USER 1000:1000
 VOLUME /var/lib/kafka/data
 EXPOSE 9092

@@ -22,8 +22,10 @@ pub fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<C
     };
     let outside =
         Outside { read_file: &|path| fs::read(path), env: &|name| std::env::var(name).ok(), hostname: &hostname };
-    if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
-        return container::load(overrides, &outside);
-    }
-    Given { file: file.map(read).transpose().map_err(ConfigError::new)?, overrides }.config(&outside)
+    let config = if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
+        container::load(overrides, &outside)
+    } else {
+        Given { file: file.map(read).transpose().map_err(ConfigError::new)?, overrides }.config(&outside)
+    };
+    config.map(container::open_controller_listener)
 }

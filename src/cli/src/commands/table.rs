@@ -16,6 +16,7 @@ pub const TOOLS: &[Tool] = &[
     local::backup::BACKUP,
     local::backup::RESTORE,
     local::shell_files::TOOL,
+    local::env_properties::TOOL,
     partitions::topics::TOOL,
     settings::configs::TOOL,
     groups::consumer_groups::TOOL,

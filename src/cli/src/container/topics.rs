@@ -4,7 +4,7 @@ use super::variable;
 use corelog_base::topic::validate_topic_name;
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-const TOPICS: &str = "KAFKA_CREATE_TOPICS";
+pub const TOPICS: &str = "KAFKA_CREATE_TOPICS";
 
 /// The topics to create at the start unless they exist.
 pub fn initial_topics() -> Result<Vec<CreatableTopic>, String> {

@@ -4,7 +4,7 @@
 
 mod look;
 mod metadata_disk;
-mod mounts;
+pub(crate) mod mounts;
 mod report;
 mod settings;
 

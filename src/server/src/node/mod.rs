@@ -38,11 +38,13 @@ pub struct Hooks {
     pub start_services: fn(&LocalNode),
     /// A line about the machine, for the log at startup.
     pub describe_machine: fn() -> Option<String>,
+    /// Runs once on the first core when the node has started, and must not block.
+    pub on_ready: fn(&corelog_config::Config),
 }
 
 impl Default for Hooks {
     fn default() -> Self {
-        Self { start_services: |_| {}, describe_machine: || None }
+        Self { start_services: |_| {}, describe_machine: || None, on_ready: |_| {} }
     }
 }
 

@@ -151,8 +151,9 @@ impl Startup {
         Ok(())
     }
 
-    pub fn announce_ready(&self) {
+    pub fn announce_ready(&self, shard: &Shard) {
         self.ready.store(true, Ordering::Release);
         tracing::info!("ready");
+        (self.hooks.on_ready)(&shard.shared.config);
     }
 }

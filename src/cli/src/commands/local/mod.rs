@@ -4,6 +4,7 @@ pub mod backup;
 pub mod cluster_setup;
 pub mod doctor;
 pub mod dump_log;
+pub mod env_properties;
 pub mod restart;
 pub mod shell_files;
 pub mod size;

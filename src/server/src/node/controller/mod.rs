@@ -76,7 +76,7 @@ impl Controller {
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.
         if self.broker.is_none() {
-            startup.announce_ready();
+            startup.announce_ready(shard);
         }
         let registering = async {
             registration::register(shard).await;

@@ -160,7 +160,7 @@ impl Member {
         let Some(()) = unless_ending(shard, self.until(unfenced)).await else { return Ok(()) };
         self.facts().state = BrokerState::Running;
         tasks.reporters.push(runtime::spawn(reachability::check(shard.clone())));
-        startup.announce_ready();
+        startup.announce_ready(shard);
         Ok(())
     }
 
