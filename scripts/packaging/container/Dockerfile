@@ -18,6 +18,13 @@ COPY --from=build /staged /usr
 COPY scripts/packaging/container/setup.sh /usr/share/corelog/scripts/packaging/
 RUN /usr/share/corelog/scripts/packaging/setup.sh
 
+FROM installed AS corelog
+USER 1000:1000
+VOLUME /var/lib/kafka/data
+EXPOSE 9092
+HEALTHCHECK --interval=5s --start-period=10m CMD ["corelog", "status", "--config", "env:"]
+CMD ["corelog", "env:"]
+
 # It has no health check, like the images that it replaces: Testcontainers would wait for one.
 FROM installed AS drop-in
 COPY scripts/packaging/container/drop-in /usr/share/corelog/drop-in
@@ -37,10 +44,5 @@ CMD ["/etc/confluent/docker/run"]
 FROM drop-in AS drop-in-bitnami
 USER 1001:0
 
-# The last stage is the default.
-FROM installed AS corelog
-USER 1000:1000
-VOLUME /var/lib/kafka/data
-EXPOSE 9092
-HEALTHCHECK --interval=5s --start-period=10m CMD ["corelog", "status", "--config", "env:"]
-CMD ["corelog", "env:"]
+# The last stage is what a build without --target gives.
+FROM corelog

@@ -69,13 +69,13 @@ check_owner() {
 
 # Bitnami's hook. It runs once for a volume.
 run_init_scripts() {
-  local script done=/bitnami/kafka/.user_scripts_initialized
-  [ ! -e $done ] || return 0
+  local script stamp=/bitnami/kafka/.user_scripts_initialized
+  [ ! -e $stamp ] || return 0
   for script in /docker-entrypoint-initdb.d/*.sh; do
     [ -e "$script" ] || return 0
     bash "$script" || { echo "$script failed" >&2; exit 1; }
   done
-  touch $done || true
+  touch $stamp || true
 }
 
 case ${1:-} in

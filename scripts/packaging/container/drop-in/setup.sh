@@ -6,7 +6,7 @@ node=$here/node.sh apache_file=/opt/kafka/config/server.properties confluent_fil
 
 # script PATH LINE...: users append to these scripts, so only one that starts the node ends with exec.
 script() {
-  mkdir -p "${1%/*}"
+  mkdir -p "$(dirname "$1")"
   printf '%s\n' '#!/bin/bash' "${@:2}" >"$1"
   chmod 755 "$1"
 }
