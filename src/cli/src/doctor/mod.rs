@@ -23,6 +23,7 @@ pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 /// wanted, or the machine shows none (a container).
 pub fn deviations(read: ReadFile) -> Option<String> {
     let deviating: Vec<String> = settings::compared(read)
+        .filter(|setting| setting.key != settings::ONLY_FOR_KAFKA)
         .filter_map(|setting| Some((setting.now?, setting.key, setting.wanted, setting.fits)))
         .filter(|(.., fits)| !fits)
         .map(|(now, key, wanted, _)| format!("{key}={now} (wanted {wanted})"))
@@ -53,6 +54,11 @@ pub fn run(config: &Config, read: ReadFile, self_test: bool) -> Report {
             );
             continue;
         };
+        if setting.key == settings::ONLY_FOR_KAFKA && !setting.fits {
+            let now = format!("{now}, which is enough for corelog; a return to Apache Kafka may need more");
+            report.note("sysctl", &setting.key, &now, &setting.wanted);
+            continue;
+        }
         let mend = "sudo scripts/tune.sh apply";
         report.compare("sysctl", &setting.key, &now, &setting.wanted, setting.fits, mend);
     }

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 const WANTED: &str = include_str!("../../../../tuning/sysctl.d/90-corelog.conf");
 
+/// corelog maps few files. `tuning/` raises this limit so that Apache Kafka can take the logs back.
+pub const ONLY_FOR_KAFKA: &str = "vm.max_map_count";
+
 /// One setting, now and wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {

@@ -102,6 +102,13 @@ fn each_setting_is_judged_as_tune_sh_judges_it() {
 }
 
 #[test]
+fn a_limit_that_only_kafka_needs_is_a_note() {
+    let machine = Machine::tuned().with("/proc/sys/vm/max_map_count", "65530");
+    assert_eq!(machine.deviations(), None);
+    assert_eq!(verdict_of(&machine.report(&config(&[])), "vm.max_map_count"), Verdict::Note);
+}
+
+#[test]
 fn the_report_judges_disks_sockets_and_memory() {
     let tuned = Machine::tuned().report(&config(&[("log.dirs", "/nowhere/a")]));
     for what in ["file system", "access times", "I/O scheduler", "transparent huge pages", "vm.swappiness"] {
