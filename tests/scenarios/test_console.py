@@ -132,6 +132,25 @@ def test_a_topic_is_created_configured_extended_and_deleted(page, console, node)
     assert described()["ErrorCode"] == 3
 
 
+def test_records_open_on_a_partition_that_has_some(page, console, node):
+    create_topics(node, "sparse", partitions=3)
+    produce(node, "sparse", [b"only here"], partition=2)
+    page.open(console.url("topic", name="sparse")).sees("Partition 2").activate("Records").sees("only here")
+    assert page.evaluate("[partition.value, location.hash]") == ["2", "#/records?name=sparse&partition=2"]
+    page.open(console.url("records", name="sparse", partition=0)).sees("This partition is empty")
+    ask(node, 20, 5, TopicNames=["sparse"], TimeoutMs=30000)
+
+
+def test_no_button_offers_what_is_useless_or_destroys_groups(page, console):
+    page.open(console.url("broker-config", q="background.threads")).sees("background.threads", "No effect", within="tr")
+    assert page.texts("tbody button") == []
+    page.open(console.url("broker-config", q="log.retention.ms")).sees("log.retention.ms", "Edit", within="tr")
+    page.open(console.url("topic", name="__consumer_offsets")).sees("Internal", "Partition 0")
+    assert not {"Delete topic", "Add partitions"} & set(page.texts("button"))
+    for change in ("delete-topic", "add-partitions"):
+        assert console.status(change, {"name": "__consumer_offsets", "partitions": "9"}) == 400
+
+
 def test_what_is_empty_missing_or_invalid_is_explained(page, console):
     for url, text in {
         console.url("records", name="bulk-1"): "This partition is empty",

@@ -37,11 +37,11 @@ export function configs(type, name, canChange) {
     search: (row) => `${row.name}=${row.value ?? ''}`,
     controls: toggle('Hide defaults', 'changed', draw),
     columns: [
-      ['name', 'Key', 'text', (key, row) => [breakAtDots(key), h('small.wide', row.documentation)]],
+      ['name', 'Key', 'text', (key, row) => [breakAtDots(key), row.no_effect && badge('No effect', 'muted'), h('small.wide', row.documentation)]],
       ['value', 'Value', 'text', showValue],
       ['source', 'Source', 'wide', (source) => (source === 'Default' ? h('span.muted', source) : badge(source, 'series1'))],
       canChange && ['read_only', 'Change', '', (readOnly, row) =>
-        !readOnly && button('Edit', () => edit(row.name), { 'aria-label': `Edit ${row.name}` })],
+        !readOnly && !row.no_effect && button('Edit', () => edit(row.name), { 'aria-label': `Edit ${row.name}` })],
     ].filter(Boolean),
   });
   return {

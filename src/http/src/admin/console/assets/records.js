@@ -107,8 +107,14 @@ function seekForm(source, position, seek) {
     select('Show', POSITIONS, kind, choose), Object.values(inputs), h('button.primary', { id: 'read' }, 'Read'));
 }
 
-export function records(user, { name = '', partition = 0, ...rest }) {
-  const source = { name, partition };
+/** Partition 0 if all are empty. Errors are left to the request for the records, which explains them. */
+async function firstWithRecords(name) {
+  const { partitions } = await get('topic', { name }).catch(() => ({ partitions: [] }));
+  return partitions.find(({ start, end }) => start !== end)?.partition ?? 0;
+}
+
+export function records(user, { name = '', partition, ...rest }) {
+  const source = { name, partition: partition ?? 0 };
   const position = Object.fromEntries(['offset', 'time', 'before'].filter((key) => key in rest).map((key) => [key, rest[key]]));
   const isNewest = Object.keys(position).length === 0;
   const newestFirst = isNewest || rest.order === 'newest';
@@ -118,7 +124,23 @@ export function records(user, { name = '', partition = 0, ...rest }) {
   const [list, range] = [h('div.card'), h('span.muted.grow')];
   const older = button('Older', () => turn({ before: page.from }), { id: 'older' });
   const newer = button('Newer', () => turn({ offset: page.next }), { id: 'newer' });
+  const form = seekForm(source, position, seek);
+  let isChosen = partition != null || !isNewest;
   let page;
+
+  async function load() {
+    if (!isChosen) {
+      source.partition = await firstWithRecords(name);
+      isChosen = true;
+      // The default value leaves alone what the user has typed meanwhile.
+      form.elements.partition.defaultValue = source.partition;
+      if (form.isConnected) {
+        remember({ partition: source.partition });
+        document.title = `${name}-${source.partition} · corelog`;
+      }
+    }
+    return get('records', { ...source, ...position });
+  }
 
   function draw() {
     const isEmpty = page.start === page.end;
@@ -137,10 +159,10 @@ export function records(user, { name = '', partition = 0, ...rest }) {
 
   const format = select('Format', FORMATS, rest.format, (format) => { remember({ format }); draw(); });
   return {
-    title: `${name}-${partition}`,
-    heading: [topicHeading(user, name, 'records'), seekForm(source, position, seek)],
+    title: `${name}-${source.partition}`,
+    heading: [topicHeading(user, name, 'records'), form],
     body: [h('div.bar', range, isNewest && toggle('Follow', 'follow', refresh), format, h('span', older, ' ', newer)), list],
-    load: () => get('records', { ...source, ...position }),
+    load,
     // Rows must not move while one is being read.
     isStill: () => !parameters().follow || list.querySelector('[open], :focus-visible'),
     show(data) {

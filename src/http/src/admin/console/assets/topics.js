@@ -6,6 +6,8 @@ import { badge, button, dialog, field, go, h, link, parameters, patch, reload, t
 import { big, byteRate, bytes, count, short } from './format.js';
 import { Table } from './table.js';
 
+const INTERNAL = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
+
 /** Returns a function that adds to topics their rates since its previous call. */
 function rateMeter() {
   let [previous, previousAt] = [new Map(), 0];
@@ -46,7 +48,7 @@ function deleteTopic(name) {
 }
 
 export const topicHeading = (user, name, page) => [
-  h('div.bar', h('h1', name), user.changes &&
+  h('div.bar', h('h1', name), INTERNAL.includes(name) ? badge('Internal', 'muted') : user.changes &&
     [button('Add partitions', () => addPartitions(name)), button('Delete topic', () => deleteTopic(name), { class: 'bad' })]),
   h('nav', { 'aria-label': 'Topic' }, tabs({ topic: 'Partitions', records: 'Records', 'topic-config': 'Configuration' }, page, { name })),
 ];
