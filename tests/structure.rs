@@ -36,7 +36,7 @@ const ONLY_IN_RING: &[&str] = &[
 const MODULES: &[(&str, &[&str])] = &[
     ("base", &["*", "pattern"]),
     ("security", &["*", "quota", "audit", "transport"]),
-    ("cluster", &["peer", "raft", "replication", "controller"]),
+    ("cluster", &["peer", "raft", "replication", "controller", "health"]),
     ("coordinator", &["share_partition", "*"]),
     ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
     ("http", &["http_server", "admin"]),
@@ -113,6 +113,7 @@ const PURE: &[&str] = &[
     "security/quota",
     "cluster/replication",
     "cluster/controller",
+    "cluster/health",
     "coordinator/share_partition",
     "server/telemetry",
 ];

@@ -164,4 +164,40 @@ groups:
         expr: max by (job) (kafka_controller_kafkacontroller_preferredreplicaimbalancecount) > 0
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} partitions are not led by their preferred replica"}
+        annotations: {summary: "{{ $value }} partitions are not led by their preferred replica: run corelog leader-election --election-type preferred --all-topic-partitions"}
+      # For the rules below, /health of any node and corelog doctor name the nodes and the full commands.
+      - alert: OtherCluster
+        expr: corelog_cluster_warning{problem="other_cluster"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Controller {{ $labels.instance }} finds another cluster at the addresses of its own: were several nodes formatted with --standalone? See its /health"}
+      - alert: VoterNotFetching
+        expr: max by (job) (corelog_cluster_warning{problem="voter_not_fetching"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "a voter of the metadata quorum does not fetch: start it, or run corelog metadata-quorum remove-controller"}
+      - alert: VoterDiskReplaced
+        expr: max by (job) (corelog_cluster_warning{problem="voter_disk_replaced"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "a controller has a new disk and no longer votes: run corelog metadata-quorum remove-controller, then add-controller"}
+      - alert: ControllerNotVoter
+        expr: max by (job) (corelog_cluster_warning{problem="controller_not_voter"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "a controller is not a voter: run corelog metadata-quorum add-controller on it"}
+      - alert: TooFewVoters
+        expr: max by (job) (corelog_cluster_warning{problem="too_few_voters"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "the metadata quorum has fewer than three voters and survives no failure: add controllers with corelog metadata-quorum add-controller"}
+      - alert: InternalTopicReplicas
+        expr: max by (job) (corelog_cluster_warning{problem="internal_topic_replicas"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "internal topics have, or would be created with, too few replicas: run corelog doctor for the keys or the reassignment"}
+      - alert: PreferredLeadersUneven
+        expr: max by (job) (corelog_cluster_warning{problem="preferred_leaders_uneven"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "some brokers lead far more partitions than others: run corelog reassign-partitions --generate --balance, then a preferred election"}

@@ -2,6 +2,7 @@
 //! nodes. Nothing here depends on shards or on client connections.
 
 pub mod controller;
+pub mod health;
 pub mod peer;
 pub mod raft;
 pub mod replication;

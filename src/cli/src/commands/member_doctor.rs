@@ -1,14 +1,16 @@
 //! `corelog doctor` for a member: asks the controllers and the brokers, with the broker's own credentials.
 
+use super::cluster_doctor::{Brokers, examine_cluster, is_cordoned, registered_brokers};
 use crate::client::{ClientError, Connection, Endpoint, Options};
 use crate::doctor::Report;
-use corelog_base::ErrorCode;
+use corelog_base::{BrokerId, ErrorCode};
+use corelog_cluster::health::describe_controllers_request;
 use corelog_config::meta_properties::MetaProperties;
 use corelog_config::{Config, ListenerConfig, MemberConfig, SecuritySettings};
 use corelog_metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 use corelog_metadata::image::METADATA_VERSION;
 use corelog_protocol::messages::metadata_response::MetadataResponsePartition;
-use corelog_protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use corelog_protocol::messages::{MetadataRequest, MetadataResponse};
 use corelog_ring::{clock, fs};
 use corelog_security::sasl_client::Login;
 use corelog_security::tls;
@@ -16,18 +18,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const AREA: &str = "cluster";
 const TIMEOUT_MS: i64 = 5000;
-/// DescribeCluster's `EndpointType` of controllers.
-const CONTROLLERS: i8 = 2;
 
 /// Adds the findings about the cluster; none for a standalone node.
 pub fn examine_member(report: &mut Report, config: &Config) {
-    let Some(member) = &config.member else { return };
-    let cluster_id = stored_cluster_id(report, config);
-    controllers(report, config, member, cluster_id.as_deref());
-    let listeners = &config.listeners;
-    let Some(own) = listeners.advertised.iter().find(|listener| listener.name == listeners.inter_broker) else {
-        return;
+    let (cluster_id, brokers) = match &config.member {
+        Some(member) => {
+            let cluster_id = stored_cluster_id(report, config);
+            controllers(report, config, member, cluster_id.as_deref());
+            (cluster_id, examine_broker(report, config, member))
+        }
+        // A controller may be checked before it is formatted.
+        None if config.role.has_controller() => (stored_cluster_id(&mut Report::default(), config), None),
+        None => return,
     };
+    if let Some(cluster_id) = cluster_id {
+        examine_cluster(report, config, &cluster_id, brokers.as_ref());
+    }
+}
+
+fn examine_broker(report: &mut Report, config: &Config, member: &MemberConfig) -> Option<Brokers> {
+    let listeners = &config.listeners;
+    let own = listeners.advertised.iter().find(|listener| listener.name == listeners.inter_broker)?;
     let is_local = |host: &str| ListenerConfig { host: host.to_owned(), ..own.clone() }.is_loopback();
     let reachable = !own.is_loopback() || member.controllers.iter().all(|controller| is_local(&controller.host));
     report.compare(
@@ -38,7 +49,8 @@ pub fn examine_member(report: &mut Report, config: &Config) {
         reachable,
         "",
     );
-    if let Err(error) = brokers(report, config, own) {
+    let brokers = brokers(report, config, own);
+    if let Err(error) = &brokers {
         report.note(
             AREA,
             "this broker",
@@ -46,6 +58,7 @@ pub fn examine_member(report: &mut Report, config: &Config) {
             "",
         );
     }
+    brokers.ok()
 }
 
 fn stored_cluster_id(report: &mut Report, config: &Config) -> Option<String> {
@@ -111,8 +124,7 @@ fn controller(
             report.broken(AREA, METADATA_VERSION, &feature.max_version_level.to_string(), &wanted);
         }
     }
-    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let answer = connection.ask(&request, clock::mono().plus_ms(TIMEOUT_MS))?;
+    let answer = connection.ask(&describe_controllers_request(), clock::mono().plus_ms(TIMEOUT_MS))?;
     match ClientError::check(answer.error_code, answer.error_message.as_deref()) {
         // A broker needs neither the permission nor the metadata.version that this request does.
         Err(ClientError::Broker(ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnsupportedVersion, _)) => {
@@ -132,10 +144,11 @@ fn controller(
     Ok(())
 }
 
-fn brokers(report: &mut Report, config: &Config, own: &ListenerConfig) -> Result<(), ClientError> {
+fn brokers(report: &mut Report, config: &Config, own: &ListenerConfig) -> Result<Brokers, ClientError> {
     let connect = |to: &ListenerConfig| connect(config, to, "sasl.mechanism.inter.broker.protocol");
     let request = MetadataRequest { topics: None, ..Default::default() };
-    let metadata = connect(own)?.ask(&request, clock::mono().plus_ms(TIMEOUT_MS))?;
+    let mut connection = connect(own)?;
+    let metadata = connection.ask(&request, clock::mono().plus_ms(TIMEOUT_MS))?;
     let unfenced = metadata.brokers.iter().any(|broker| broker.node_id == config.node.node_id);
     report.compare(
         AREA,
@@ -145,14 +158,19 @@ fn brokers(report: &mut Report, config: &Config, own: &ListenerConfig) -> Result
         unfenced,
         "see its log",
     );
+    let registered = registered_brokers(&mut connection).max(metadata.brokers.len());
+    let mut usable =
+        Vec::from_iter((unfenced && !is_cordoned(&mut connection)).then_some(BrokerId(config.node.node_id)));
     for broker in metadata.brokers.iter().filter(|broker| broker.node_id != config.node.node_id) {
         let to = ListenerConfig { host: broker.host.to_string(), port: broker.port as u16, ..own.clone() };
-        let failure = connect(&to).err().map(|error| error.to_string());
+        let cordoned = connect(&to).map(|mut connection| is_cordoned(&mut connection));
+        usable.extend(matches!(cordoned, Ok(false)).then_some(BrokerId(broker.node_id)));
+        let failure = cordoned.err().map(|error| error.to_string());
         let (what, now) = (format!("broker {} at {to}", broker.node_id), failure.as_deref().unwrap_or("answers"));
         report.compare(AREA, &what, now, "answers", failure.is_none(), "check its advertised.listeners");
     }
     partitions(report, &metadata);
-    Ok(())
+    Ok(Brokers { metadata, registered, usable })
 }
 
 fn partitions(report: &mut Report, metadata: &MetadataResponse) {

@@ -1,7 +1,9 @@
-//! `/health`: whether the broker serves, and which log directories take no writes, in one small JSON object.
+//! `/health`: whether the broker serves, which log directories take no writes, and the warnings about its cluster, in
+//! one small JSON object.
 
 use super::{Admin, Phase};
 use corelog_base::BrokerId;
+use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
 use corelog_server::monitor::{FaultRecord, Standing};
@@ -17,7 +19,8 @@ const FAULTS_LISTED_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Ok,
-    /// It serves, but some log directories take no writes, or some replicas have a fault.
+    /// It serves, but some log directories take no writes, some replicas have a fault, or it has split off from its
+    /// cluster.
     Degraded,
     /// It does not serve, or takes no writes at all.
     Unavailable,
@@ -73,7 +76,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let is_active = member.map_or(is_in_quorum || !node.is_controller(), |it| it.standing() == Standing::Active);
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
     let (fault_count, faults) = node.shared().replica_faults.sample(FAULTS_LISTED_MAX);
-    let status = if status == Status::Ok && fault_count > 0 { Status::Degraded } else { status };
+    let cluster = admin.cluster.latest();
+    let status =
+        if status == Status::Ok && (fault_count > 0 || cluster.is_split_off()) { Status::Degraded } else { status };
     let identity = &node.shared().identity;
     let mut report = serde_json::json!({
         "status": status.name(),
@@ -85,7 +90,11 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "silent_cores": silent,
         "failed_log_dirs": failed,
         "full_log_dirs": full,
+        "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
+    if node.is_member() || node.is_controller() {
+        report["voters"] = cluster.voters.as_ref().map(|voters| Vec::from_iter(voters.iter().map(voter_json))).into();
+    }
     if let (Some(quorum), Some(report)) = (quorum, report.as_object_mut()) {
         report.insert("quorum_state".into(), quorum.role.into());
         report.insert("active_controller".into(), quorum.leader.map(|id| id.0).into());
@@ -105,6 +114,21 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
 
 fn fault_json(record: &FaultRecord) -> serde_json::Value {
     serde_json::json!({ "partition": record.name.to_string(), "fault": record.fault.name(), "cause": record.cause })
+}
+
+fn warning_json(warning: &Warning) -> serde_json::Value {
+    serde_json::json!({ "problem": warning.problem.name(), "message": warning.message, "advice": warning.advice })
+}
+
+fn voter_json(voter: &VoterView) -> serde_json::Value {
+    serde_json::json!({
+        "id": voter.id.0,
+        "directory_id": (!voter.directory_id.is_zero()).then(|| voter.directory_id.to_string()),
+        "address": voter.address.as_ref().map(ToString::to_string),
+        "state": voter.state.name(),
+        "lag": voter.lag,
+        "last_fetch_age_ms": voter.last_fetch_age.map(|age| age.as_millis() as u64),
+    })
 }
 
 /// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.

@@ -19,6 +19,7 @@ use access::Access;
 use corelog_base::Now;
 use corelog_config::AdminAccess;
 use corelog_server::local::LocalNode;
+use corelog_server::monitor::ClusterWatch;
 use std::rc::Rc;
 
 /// What the broker is doing.
@@ -37,6 +38,7 @@ pub struct Admin {
     node: LocalNode,
     access: Access,
     started: Now,
+    cluster: ClusterWatch,
     /// One scrape at a time; others wait for their turn.
     scraping: corelog_base::local::Lock,
 }
@@ -46,10 +48,12 @@ impl Admin {
     /// address that cannot be bound is logged and retried, and the broker goes on.
     pub fn start(node: &LocalNode) {
         let config = AdminAccess::of(&node.shared().config.settings);
+        let has_listener = node.shared().config.admin_listener.is_some();
         let admin = Rc::new(Self {
             access: Access::new(&config),
             node: node.clone(),
             started: node.now(),
+            cluster: if has_listener { node.monitor().watch_cluster() } else { ClusterWatch::default() },
             scraping: corelog_base::local::Lock::default(),
         });
         if let Some(address) = node.shared().config.admin_listener.clone() {

@@ -1,6 +1,8 @@
 //! What metrics, health checks and the console can learn about a node. Each value is a copy, requested from the
 //! core that owns the state.
 
+mod cluster;
+mod controller_probes;
 mod coordinators;
 mod groups;
 mod member;
@@ -12,6 +14,7 @@ pub use crate::shard::replication::ReplicationStats;
 pub use crate::shard::security::authentication::AuthenticationEvent;
 pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
 pub use crate::shard::{ControllerFacts, Counted, Fetches, ShareFacts};
+pub use cluster::{ClusterHealth, ClusterWatch};
 pub use coordinators::{CoordinatorFacts, Phases};
 pub use groups::GROUPS_MAX;
 pub use member::{Member, Standing};
@@ -73,6 +76,11 @@ impl Monitor<'_> {
     /// `None` if the node has no controller, or if that does not answer in time.
     pub async fn controller(self) -> Option<ControllerFacts> {
         within(HEALTH_TIMEOUT, local_controller_facts(&self.0.shared)).await?
+    }
+
+    /// Starts to check the cluster's redundancy and balance. Each call starts a task.
+    pub fn watch_cluster(self) -> ClusterWatch {
+        ClusterWatch::start(self.0)
     }
 
     /// `None` unless the node is a broker of a cluster.

@@ -18,6 +18,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod warnings;
 
 use super::body::Body;
 use super::machine::MachineFacts;
@@ -32,7 +33,7 @@ use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
-use corelog_server::monitor::{ControllerFacts, CoreFacts, Member, Standing};
+use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -58,6 +59,7 @@ pub(super) struct Snapshot {
     phase: Phase,
     member: Option<Member>,
     role: Role,
+    cluster_health: Arc<ClusterHealth>,
     controller: Option<ControllerFacts>,
     core_count: usize,
     /// The cores that answered.
@@ -89,6 +91,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
+    let cluster_health = admin.cluster.latest();
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -98,6 +101,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             phase,
             member,
             role: shared.config.role,
+            cluster_health,
             controller,
             core_count,
             cores,
@@ -167,6 +171,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     snapshot.replica_faults.write(&mut out);
     membership::write(snapshot, &mut out);
     quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);
+    warnings::write(&snapshot.cluster_health, &mut out);
     groups::write(&snapshot.cores, &mut out);
     coordinators::write(&snapshot.cores, &mut out);
     share::write(snapshot, &mut out);

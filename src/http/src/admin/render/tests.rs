@@ -121,6 +121,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         phase: Phase::Serving,
         member: None,
         role: corelog_config::Role::Standalone,
+        cluster_health: Arc::default(),
         controller: None,
         core_count: cores.len(),
         cores,

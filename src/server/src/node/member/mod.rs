@@ -21,6 +21,7 @@ use crate::shard::log_dirs::cordon_at_start;
 use crate::shard::{Ending, Shard, ShardIndex, repair};
 use corelog_base::Uuid;
 use corelog_base::local::Event;
+use corelog_cluster::health::InternalTopicFactors;
 use corelog_cluster::raft::{Driver, ObserverConfig};
 use corelog_config::MemberConfig;
 use corelog_log_dirs::{self as storage, member::Checkpoints};
@@ -128,6 +129,9 @@ impl Member {
         tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
         let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
         self.facts().state = BrokerState::Recovery;
+        if let Some(warning) = InternalTopicFactors::warning_at_start(&shard.shared.config, &image) {
+            tracing::warn!("{} {}", warning.message, warning.advice);
+        }
         let (shared, known) = (shard.shared.clone(), image.clone());
         let reconcile = move || storage::member::reconcile(&shared.config, &known, &shared.log_dirs);
         if runtime::blocking(reconcile).await.map_err(Failure::of)? == Checkpoints::MustBeWritten {

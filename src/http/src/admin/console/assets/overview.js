@@ -17,21 +17,30 @@ function problems({ health }) {
   ].filter(Boolean);
 }
 
+/** Commands stand between backticks. */
+const withCommands = (text) => text.split('`').map((part, index) => (index % 2 ? h('code', part) : part));
+
+const warning = ({ problem, message, advice }) =>
+  notice([message, h('span.advice', withCommands(advice))], problem === 'other_cluster' ? 'bad' : 'warn');
+
 function summary(data, user) {
   const { node, brokers, offline, under_replicated: underReplicated } = data;
   const active = brokers.filter((broker) => broker.state === 'Active').length;
   let state = node && badge('Healthy', 'good');
+  if (node?.health.warnings.length) state = badge('Needs attention', 'warn');
   if (underReplicated || active < brokers.length || node?.health.status === 'degraded') state = badge('Degraded', 'warn');
   if (offline) state = badge('Partitions offline', 'bad');
   if (node?.health.status === 'unavailable') state = badge('Unavailable', 'bad');
   const unhealthy = (number) => (number && !user.controller ? link(count(number), 'topics', { unhealthy: 1 }) : count(number));
+  const controller = node?.health.active_controller == null ? '–' : `Node ${node.health.active_controller}`;
   const about = node && ` · corelog ${node.version} · up ${duration(node.uptime_ms)}`;
   return [
     h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
     node && problems(node).map((text) => notice(text, 'bad')),
+    node?.health.warnings.map(warning),
     tiles(
       ['Active brokers', `${active} of ${brokers.length}`, active < brokers.length && 'warn'],
-      ['Controller', user.member || user.controller ? node?.health.active_controller ?? '–' : 'This node'],
+      ['Active controller', user.member || user.controller ? controller : 'This node'],
       ['Topics', count(data.topics)],
       ['Partitions', count(data.partitions)],
       ['Under-replicated', unhealthy(underReplicated), underReplicated && 'warn'],
@@ -47,6 +56,17 @@ const brokerTable = (user) => new Table({ name: 'brokers', empty: 'No broker is 
   ['rack', 'Rack', 'wide'],
   ['leaders', 'Leaders', 'number', count],
   ['replicas', 'Replicas', 'number', count],
+] });
+
+const VOTER_STATES = { leader: ['Leader', 'good'], follower: ['Follower', 'good'], silent: ['Not fetching', 'bad'], replaced: ['Disk replaced', 'bad'] };
+
+const voterTable = () => new Table({ name: 'voters', empty: 'No active controller describes the quorum to this node.', columns: [
+  ['id', 'Voter', '', (id) => `Node ${id}`],
+  ['state', 'State', '', (state) => badge(...VOTER_STATES[state])],
+  ['address', 'Address', 'text.wide'],
+  ['directory_id', 'Directory id', 'text.wide'],
+  ['lag', 'Lag', 'number', count],
+  ['last_fetch_age_ms', 'Last fetch', 'number', (ms) => (ms == null ? '–' : `${duration(ms)} ago`)],
 ] });
 
 const usage = (used) => [h('meter.wide', { value: used, max: 100, low: 80, high: 90, optimum: 0, 'aria-label': 'Used' }), percent(used)];
@@ -75,18 +95,21 @@ export function overview(user) {
     charts.forEach((chart) => chart.show(history, minutes * 60_000));
   }
   const span = select('Last', SPANS, null, (minutes) => { remember({ minutes }); draw(); });
-  const [top, brokers, disks] = [h('div'), brokerTable(user), diskTable()];
+  const [top, brokers, voters, disks] = [h('div'), brokerTable(user), voterTable(), diskTable()];
+  const quorum = h('section', h('h2', 'Metadata quorum'), voters.node);
   const activity = h('section', h('div.bar', h('h2', `Node ${user.node}`), span), h('div.charts', charts.map((chart) => chart.node)));
   const storage = h('section', h('h2', 'Log directories'), disks.node);
   return {
     title: 'Overview',
-    body: [top, activity, h('h2', 'Brokers'), brokers.node, storage],
+    body: [top, activity, h('h2', 'Brokers'), brokers.node, quorum, storage],
     load: () => get('overview'),
     show(data) {
       patch(top, summary(data, user));
       brokers.show(data.brokers);
       activity.hidden = storage.hidden = !data.node;
+      quorum.hidden = data.node?.health.voters === undefined;
       if (!data.node) return;
+      voters.show(data.node.health.voters ?? []);
       disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: dir.total ? 100 - (dir.free / dir.total) * 100 : null })));
       history = data.node.history;
       draw();

@@ -1,0 +1,46 @@
+"""The alert rules about a cluster's redundancy and balance, evaluated by Prometheus on made-up series."""
+
+import json
+import re
+
+import pytest
+
+from harness.paths import ROOT, TOOLS
+from harness.process import run
+
+RULES = ROOT / "tuning/prometheus/corelog-alerts.yml"
+#: by problem: the alert, and the minutes until it fires
+ALERTS = {
+    "other_cluster": ("OtherCluster", 1),
+    "voter_disk_replaced": ("VoterDiskReplaced", 5),
+    "voter_not_fetching": ("VoterNotFetching", 5),
+    "controller_not_voter": ("ControllerNotVoter", 15),
+    "too_few_voters": ("TooFewVoters", 15),
+    "internal_topic_replicas": ("InternalTopicReplicas", 15),
+    "preferred_leaders_uneven": ("PreferredLeadersUneven", 60),
+    "leaders_not_preferred": ("LeadersImbalanced", 60),
+}
+
+
+def test_every_problem_has_an_alert():
+    assert set(re.findall(r'Self::\w+ => "(\w+)"', (ROOT / "src/cluster/src/health/mod.rs").read_text())) == set(ALERTS)
+
+
+@pytest.mark.parametrize("problem", ALERTS)
+def test_an_alert_fires_once_for_a_cluster_after_its_delay_and_ends_with_the_problem(problem, tmp_path):
+    alert, minutes = ALERTS[problem]
+    nodes, lasting = ["a", "b"], f"0 1x{minutes} 0x5"
+    series = {f'corelog_cluster_warning{{job="c",instance="{node}",problem="{it}"}}': lasting if it == problem else "0x70" for node in nodes for it in ALERTS}
+    if problem == "leaders_not_preferred":
+        series |= {f'kafka_controller_kafkacontroller_preferredreplicaimbalancecount{{job="c",instance="{node}"}}': lasting for node in nodes}
+    # Each node may be a cluster of its own.
+    firing = [{"labels": f'{{alertname="{alert}",job="c"}}', "value": len(nodes) if problem == "other_cluster" else 1}]
+    query = 'count by (alertname, job) (ALERTS{alertstate="firing",job="c"})'
+    expected = {minutes: [], minutes + 1: firing, minutes + 2: []}
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [{"expr": query, "eval_time": f"{at}m", "exp_samples": samples} for at, samples in expected.items()],
+    }
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
+    run([TOOLS / "promtool", "test", "rules", tmp_path / "test.yml"])
