@@ -1,4 +1,16 @@
-//! `corelog.admin.listener`: where `/metrics` and `/health` are served.
+//! `corelog.admin.listener`: where `/metrics` and `/health` are served, and under which names the metrics are.
+
+/// The values of `corelog.metrics.names`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MetricNames {
+    /// Only corelog's own names.
+    #[default]
+    Corelog,
+    /// Also those of Strimzi's JMX exporter rules.
+    Strimzi,
+    /// Also those of the rules in Confluent's jmx-monitoring-stacks.
+    Confluent,
+}
 
 /// An address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! [`Config`]: what the rest of the program reads, as narrow structs of plain values.
 
-use super::admin::AdminListener;
+use super::admin::{AdminListener, MetricNames};
 use super::authorizer::AuthorizerConfig;
 use super::cleaner::CleanerConfig;
 use super::connection_limits::ConnectionLimitSettings;
@@ -55,6 +55,8 @@ pub struct Config {
     pub connection_limits: ConnectionLimitSettings,
     /// `corelog.admin.listener`; none where it is empty.
     pub admin_listener: Option<AdminListener>,
+    /// `corelog.metrics.names`.
+    pub metric_names: MetricNames,
     /// `corelog.io.backend`; `None` is auto.
     pub io_backend: Option<Backend>,
     /// The server's own log.
@@ -301,6 +303,11 @@ impl Config {
             network: network_config(s),
             connection_limits,
             admin_listener,
+            metric_names: match s.text("corelog.metrics.names") {
+                Some("strimzi") => MetricNames::Strimzi,
+                Some("confluent") => MetricNames::Confluent,
+                _ => MetricNames::Corelog,
+            },
             io_backend: s.text("corelog.io.backend").and_then(Backend::named),
             logging: LoggingConfig::read(s).map_err(|e| vec![e])?,
             fetch_path: match s.text("corelog.fetch.path") {

@@ -42,7 +42,7 @@ mod typing;
 pub mod value;
 mod variables;
 
-pub use admin::AdminListener;
+pub use admin::{AdminListener, MetricNames};
 pub use admin_access::AdminAccess;
 pub use authorizer::{AuthorizerConfig, STANDARD_AUTHORIZER};
 pub use broker::{

@@ -2,7 +2,13 @@
 
 use super::sim;
 use corelog_base::{Instant, Now, TimestampMs};
+use std::cell::Cell;
 use std::sync::OnceLock;
+
+thread_local! {
+    static TURN_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static IO_COMPLETED: Cell<Option<Instant>> = const { Cell::new(None) };
+}
 
 /// Both clocks, read now: the monotonic one for timers, the wall clock for what goes into records.
 #[inline]
@@ -26,6 +32,30 @@ pub fn mono() -> Instant {
     }
     let now = nanoseconds(libc::CLOCK_MONOTONIC);
     Instant(AT_START + now - *START.get_or_init(|| now))
+}
+
+/// When this core last polled for I/O and messages. A task that was woken then has waited for the core since.
+/// On a core this reads no clock.
+#[inline]
+pub fn turn_began() -> Instant {
+    TURN_BEGAN.get().filter(|_| sim::current().is_none()).unwrap_or_else(mono)
+}
+
+/// When this core last saw an I/O operation complete, for a task that has just awaited one. On a core this reads no clock.
+#[inline]
+pub fn io_completed() -> Instant {
+    IO_COMPLETED.get().filter(|_| sim::current().is_none()).unwrap_or_else(mono)
+}
+
+/// The core has polled for I/O and messages.
+pub(crate) fn note_turn(now: Instant) {
+    TURN_BEGAN.set(Some(now));
+    note_io(now);
+}
+
+/// An I/O operation has completed within a turn.
+pub(crate) fn note_io(now: Instant) {
+    IO_COMPLETED.set(Some(now));
 }
 
 /// Zero if the clock cannot be read or is negative. `std::time` costs as much again in conversions.

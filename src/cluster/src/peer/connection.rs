@@ -1,12 +1,14 @@
 //! A connection to one node that opens itself when it is needed.
 
 use super::link::Link;
-use super::{Cause, Node, PeerError, before, sasl};
+use super::{Cause, Node, PeerError, Traffic, before, sasl};
 use corelog_base::Instant;
 use corelog_protocol::{ApiKey, Request, Str};
 use corelog_ring::{clock, net};
 use corelog_security::outbound::Credentials;
 use corelog_security::transport::{TlsStream, Transport};
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,17 +31,23 @@ pub struct Connection {
     /// Taken out while in use, so that an interrupted exchange closes the socket.
     link: Option<Box<Link>>,
     reauthenticate_at: Option<Instant>,
+    traffic: Rc<Cell<Traffic>>,
 }
 
 impl Connection {
     /// Not connected yet.
     pub fn new(node: Node, options: ConnectionOptions) -> Self {
-        Self { node, options, link: None, reauthenticate_at: None }
+        Self { node, options, link: None, reauthenticate_at: None, traffic: Rc::default() }
     }
 
     /// The other end.
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// What was exchanged since the last call.
+    pub fn take_traffic(&self) -> Traffic {
+        self.traffic.take()
     }
 
     /// Sends `request` in the highest common version. `timeout` includes connecting. Records in the response are
@@ -98,7 +106,7 @@ impl Connection {
             Some(config) => Transport::Tls(TlsStream::connect(stream, config, &self.node.host).await?),
             None => Transport::Plain(stream),
         };
-        Link::negotiate(transport, self.options.client_id.clone()).await
+        Link::negotiate(transport, self.options.client_id.clone(), self.traffic.clone()).await
     }
 }
 

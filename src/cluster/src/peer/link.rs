@@ -1,5 +1,6 @@
 //! One open socket to a node: framing, correlation ids, and the versions that the node supports.
 
+use super::Traffic;
 use super::error::Cause;
 use bytes::Bytes;
 use corelog_base::ErrorCode;
@@ -8,6 +9,8 @@ use corelog_protocol::{ApiKey, Decoder, Encoder, Message, Request, Str};
 use corelog_security::transport::Transport;
 use corelog_security::transport::frame::{Assembler, BadSize, SIZE_BYTES, Step};
 use futures_lite::future;
+use std::cell::Cell;
+use std::rc::Rc;
 use zeroize::Zeroizing;
 
 /// From this size on a response is received straight into a buffer of its own.
@@ -26,13 +29,20 @@ pub(super) struct Link {
     client_id: Str,
     correlation_id: i32,
     supported: ApiVersionsResponse,
+    /// Shared with the connection, which outlives a failed link.
+    traffic: Rc<Cell<Traffic>>,
 }
 
 impl Link {
     /// Asks the node for its versions.
-    pub(super) async fn negotiate(transport: Transport, client_id: Str) -> Result<Self, Cause> {
+    pub(super) async fn negotiate(
+        transport: Transport,
+        client_id: Str,
+        traffic: Rc<Cell<Traffic>>,
+    ) -> Result<Self, Cause> {
         let assembler = Assembler::new(FIRST_RESPONSE_BYTES_MAX, LARGE_RESPONSE_BYTES);
-        let mut link = Self { transport, assembler, client_id, correlation_id: 0, supported: Default::default() };
+        let mut link =
+            Self { transport, assembler, client_id, correlation_id: 0, supported: Default::default(), traffic };
         link.supported = link.exchange(&api_versions_request(), API_VERSIONS_VERSION).await?;
         if ErrorCode::from_code(link.supported.error_code) != Some(ErrorCode::None) {
             return Err(Cause::UnsupportedVersion(ApiKey::ApiVersions));
@@ -88,8 +98,13 @@ impl Link {
     }
 
     async fn round_trip(&mut self, frame: Bytes, header_version: i16) -> Result<Decoder, Cause> {
+        let bytes_out = frame.len() as u64;
         self.transport.send(vec![frame]).await?;
-        let mut response = Decoder::new(self.receive().await?);
+        self.traffic.update(|sum| sum.plus(Traffic { requests: 1, bytes_out, ..Traffic::default() }));
+        let frame = self.receive().await?;
+        let bytes_in = (SIZE_BYTES + frame.len()) as u64;
+        self.traffic.update(|sum| sum.plus(Traffic { responses: 1, bytes_in, ..Traffic::default() }));
+        let mut response = Decoder::new(frame);
         match ResponseHeader::decode(&mut response, header_version)?.correlation_id {
             id if id == self.correlation_id => Ok(response),
             id => Err(Cause::InvalidResponse(format!("correlation id {id} instead of {}", self.correlation_id))),

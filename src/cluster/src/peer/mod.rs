@@ -10,6 +10,7 @@ mod pool;
 mod sasl;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
 pub use backoff::Backoff;
 pub use connection::{Connection, ConnectionOptions};
@@ -17,6 +18,7 @@ pub use controller::ActiveController;
 pub use error::{Cause, PeerError};
 pub use link::api_versions_request;
 pub use pool::Pool;
+pub use traffic::Traffic;
 
 use corelog_base::{BrokerId, Instant};
 use corelog_ring::runtime;

@@ -13,6 +13,8 @@ pub struct MachineFacts {
     pub cpu_seconds: f64,
     /// Resident memory of the process.
     pub resident_bytes: u64,
+    /// Bytes that the process has caused to be read from and written to disks; `None` without I/O accounting.
+    pub disk_bytes: Option<(u64, u64)>,
     /// Descriptors open now.
     pub open_files: u64,
     /// How many may be.
@@ -44,11 +46,13 @@ pub fn ask() -> MachineFacts {
     let text =
         |path: &str| fs::read(Path::new(path)).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
     let (meminfo, vmstat) = (text("/proc/meminfo"), text("/proc/vmstat"));
+    let io = Some(text("/proc/self/io")).filter(|io| !io.is_empty());
     let kib = |name: &str| field(&meminfo, name) * 1024;
     let pages = |name: &str| field(&vmstat, name) * limits::page_bytes();
     MachineFacts {
         cpu_seconds: limits::cpu_time().map_or(0.0, |time| time.as_secs_f64()),
         resident_bytes: limits::resident_bytes().unwrap_or(0),
+        disk_bytes: io.map(|io| (field(&io, "read_bytes:"), field(&io, "write_bytes:"))),
         open_files: limits::open_files_now().unwrap_or(0),
         open_files_max: limits::open_files().unwrap_or(0),
         log_lines_dropped: output::dropped_log_lines(),

@@ -41,6 +41,7 @@ pub struct Admin {
     cluster: ClusterWatch,
     /// One scrape at a time; others wait for their turn.
     scraping: corelog_base::local::Lock,
+    history: render::History,
 }
 
 impl Admin {
@@ -55,6 +56,7 @@ impl Admin {
             started: node.now(),
             cluster: if has_listener { node.monitor().watch_cluster() } else { ClusterWatch::default() },
             scraping: corelog_base::local::Lock::default(),
+            history: render::History::default(),
         });
         if let Some(address) = node.shared().config.admin_listener.clone() {
             // Loaded, checked and renewed with the certificates of the other listeners.

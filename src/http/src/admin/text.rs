@@ -1,5 +1,6 @@
 //! Prometheus' text format, version 0.0.4.
 
+use corelog_config::MetricNames;
 use std::fmt::{Display, Write};
 
 /// What a family of samples is.
@@ -11,28 +12,51 @@ pub enum Kind {
     Gauge,
     /// Buckets of a distribution.
     Histogram,
+    /// A counter or a summary under a name that does not follow the conventions of its type.
+    Untyped,
 }
 
 /// The text of one scrape.
 #[derive(Default)]
-pub struct Text(String);
+pub struct Text {
+    text: String,
+    names: MetricNames,
+}
 
 /// The samples of one name.
 pub struct Family<'a> {
     out: &'a mut String,
     name: &'a str,
+    label_name: fn(&str) -> &str,
 }
 
 impl Text {
+    /// An empty text for a node with this `corelog.metrics.names`.
+    pub fn new(names: MetricNames) -> Self {
+        Self { text: String::new(), names }
+    }
+
+    /// The value of `corelog.metrics.names`.
+    pub fn names(&self) -> MetricNames {
+        self.names
+    }
+
+    /// Whether the text is for dashboards that were made for Kafka's JMX exporter. A family that has the same name there
+    /// then has Kafka's labels, and comes from the nodes that the dashboards expect.
+    pub fn follows_jmx(&self) -> bool {
+        self.names != MetricNames::Corelog
+    }
+
     /// Begins a family; all of its samples follow at once.
     pub fn family<'a>(&'a mut self, name: &'a str, kind: Kind, help: &str) -> Family<'a> {
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
             Kind::Histogram => "histogram",
+            Kind::Untyped => "untyped",
         };
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        Family { out: &mut self.0, name }
+        let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        Family { out: &mut self.text, name, label_name: |label| label }
     }
 
     /// A family of one sample.
@@ -47,11 +71,16 @@ impl Text {
 
     /// The whole text.
     pub fn finish(self) -> String {
-        self.0
+        self.text
     }
 }
 
 impl Family<'_> {
+    /// Writes each label under the name that `label_name` gives it.
+    pub fn with_label_names(self, label_name: fn(&str) -> &str) -> Self {
+        Self { label_name, ..self }
+    }
+
     /// One sample.
     pub fn sample(&mut self, labels: &[(&str, &dyn Display)], value: impl Display) {
         self.sample_of("", labels, value);
@@ -61,6 +90,7 @@ impl Family<'_> {
     pub fn sample_of(&mut self, suffix: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
         let _ = write!(self.out, "{}{suffix}", self.name);
         for (at, (label, text)) in labels.iter().enumerate() {
+            let label = (self.label_name)(label);
             let _ = write!(self.out, "{}{label}=\"", if at == 0 { '{' } else { ',' });
             let _ = write!(Escaped(self.out), "{text}");
             self.out.push('"');

@@ -95,6 +95,7 @@ impl File {
         });
         let waited = || waits.map(|before| limits::thread_waits() != before);
         let ended = crate::clock::mono();
+        crate::clock::note_io(ended);
         self.0.device.plain_write_took(begun, ended, waited);
         LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
         result

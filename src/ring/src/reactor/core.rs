@@ -194,6 +194,7 @@ impl Core {
         self.buffers.collect();
         self.rearm_starved();
         let now = crate::clock::mono();
+        crate::clock::note_turn(now);
         self.turns.ended(now, &self.activity);
         if let Some(place) = &self.place {
             place.turn(now);

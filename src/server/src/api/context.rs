@@ -3,6 +3,7 @@
 use super::audit::{Denials, RecentCommit};
 use super::data::produce_in_transaction::KnownOpen;
 use super::throttle::Throttle;
+use super::timeline::Marks;
 use super::traffic::Traffic;
 use crate::shard::Shard;
 use crate::shard::replication::FollowerSession;
@@ -37,6 +38,8 @@ pub struct RequestContext {
     pub denials: Denials,
     /// This request's part of its connection's memory account.
     pub charged_bytes: Cell<usize>,
+    /// For the metrics of the request's time.
+    pub marks: Marks,
 }
 
 /// What stays the same for all requests of one connection.
@@ -48,6 +51,8 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     /// The library's name and version, as ApiVersions told them.
     pub software: RefCell<Option<(String, String)>>,
+    /// Counts the connection under its software while it is held.
+    pub software_count: Cell<Option<Rc<()>>>,
     /// Who the client is; `User:ANONYMOUS` on a PLAINTEXT listener.
     pub principal: RefCell<Principal>,
     /// The listener's security protocol.
@@ -103,6 +108,7 @@ impl ConnectionInfo {
             security_protocol,
             principal: RefCell::new(principal),
             software: RefCell::default(),
+            software_count: Cell::default(),
             sasl: None,
             ending: Ending::default(),
             traffic: Traffic::default(),
@@ -116,6 +122,13 @@ impl ConnectionInfo {
             memory: MemoryAccount::default(),
             client_id: RefCell::default(),
             forwarded: None,
+        }
+    }
+
+    /// Counts the connection on `shard` under its software, if that is known.
+    pub fn count_software(&self, shard: &Shard) {
+        if let Some(software) = &*self.software.borrow() {
+            self.software_count.set(shard.stats.listeners.count_software(&self.listener, software));
         }
     }
 

@@ -3,10 +3,10 @@
 use super::context::{ConnectionInfo, RequestContext};
 use super::reply::Close;
 use super::table::{self, ReplyFuture};
+use super::timeline::Timeline;
 use super::{limits, request_log, throttle};
 use crate::shard::Shard;
 use bytes::{BufMut, Bytes};
-use corelog_base::Instant;
 use corelog_protocol::messages::RequestHeader;
 use corelog_protocol::{ApiKey, Decoder, Message};
 use std::rc::Rc;
@@ -54,8 +54,10 @@ pub struct Started {
     pub response_header: ResponseHeader,
     /// Which API.
     pub key: ApiKey,
-    /// When the request was read.
-    pub began: Instant,
+    /// When it entered each phase.
+    pub timeline: Timeline,
+    /// For the handler's marks. It holds the request's memory charge, so it is dropped as soon as the handler ends.
+    pub context: Option<Rc<RequestContext>>,
     /// Polled once at once; its answer leaves in request order.
     pub reply: ReplyFuture,
 }
@@ -83,10 +85,12 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
         now,
         denials: Default::default(),
         charged_bytes: Default::default(),
+        marks: Default::default(),
     });
     let flexible = supported && api.key.response_header_version(version) >= 1;
     let span = request_log::is_enabled().then(|| request_log::received(&context, header.correlation_id, frame_bytes));
     let request_time = throttle::begin(&context, frame_bytes);
+    let kept = context.clone();
     let mut reply = if supported { limits::admit(api, context, decoder) } else { (api.handle)(context, Bytes::new()) };
     if let Some(bucket) = request_time {
         reply = throttle::timed(shard.clone(), bucket, reply);
@@ -97,7 +101,8 @@ pub fn start(shard: &Rc<Shard>, connection: &Rc<ConnectionInfo>, frame: Bytes) -
     Ok(Started {
         response_header: ResponseHeader::new(header.correlation_id, flexible),
         key: api.key,
-        began: now.mono,
+        timeline: Timeline::new(api.key, now.mono),
+        context: Some(kept),
         reply,
     })
 }

@@ -20,6 +20,7 @@ mod quorum;
 mod security;
 mod share;
 mod throttle;
+mod timeline;
 mod topics;
 mod transactions;
 
@@ -35,4 +36,5 @@ pub use dispatch::{ResponseHeader, Started, peek, start};
 pub use pace::Pace;
 pub use reply::{Close, Part, Reply, Response};
 pub use security::login::Login;
+pub use timeline::Timeline;
 pub use traffic::Traffic;

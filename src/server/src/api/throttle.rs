@@ -42,6 +42,11 @@ impl Throttle {
         Some(left)
     }
 
+    /// What is left of the connection's pause at `now`.
+    pub fn remaining_at(&self, now: Instant) -> Duration {
+        self.paused_until.get().map_or(Duration::ZERO, |end| end.since(now))
+    }
+
     /// Pauses the connection at least until `end`.
     pub(super) fn pause_until(&self, end: Instant) {
         self.paused_until.set(self.paused_until.get().max(Some(end)));

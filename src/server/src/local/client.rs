@@ -112,6 +112,7 @@ impl<'a> Client<'a> {
             now: self.service.node.now(),
             denials: Default::default(),
             charged_bytes: Default::default(),
+            marks: Default::default(),
         };
         context.audit_denial(operation.name(), resource.name(), name);
         false

@@ -10,10 +10,13 @@ mod survey;
 
 pub use crate::partition::{PartitionFacts, ReplicationFacts};
 pub use crate::shard::repair::{FaultRecord, ReplicaFaults};
-pub use crate::shard::replication::ReplicationStats;
+pub use crate::shard::replication::{FetcherFacts, ReplicationStats};
 pub use crate::shard::security::authentication::AuthenticationEvent;
 pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
-pub use crate::shard::{ControllerFacts, Counted, Fetches, ShareFacts};
+pub use crate::shard::{
+    ClientSoftware, ControllerFacts, Counted, DecisionFacts, Fetches, ListenerCounts, Produces, RequestKind,
+    RequestTimes, ShareFacts,
+};
 pub use cluster::{ClusterHealth, ClusterWatch};
 pub use coordinators::{CoordinatorFacts, Phases};
 pub use groups::GROUPS_MAX;
@@ -117,8 +120,8 @@ impl Totals {
         self.records_in += stats.records_in.get();
         self.requests += stats.requests.get();
         self.connections += stats.connections.get();
-        if let Some((_, produce)) = stats.apis.used().find(|(key, _)| *key == ApiKey::Produce) {
-            self.produce.add(&produce.total_time.snapshot());
+        if let Some((_, produce)) = stats.apis.used().find(|(kind, _)| kind.key() == ApiKey::Produce) {
+            self.produce.add(&produce.times().total);
         }
         self
     }

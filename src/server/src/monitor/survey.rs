@@ -4,10 +4,10 @@ use super::coordinators::CoordinatorFacts;
 use super::groups;
 use super::within;
 use crate::partition::{PartitionFacts, ReplicationFacts};
-use crate::shard::replication::ReplicationStats;
+use crate::shard::replication::{FetcherFacts, ReplicationStats};
 use crate::shard::security::authentication::AuthenticationCounts;
 use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
-use crate::shard::{Fetches, Shard, ShardIndex};
+use crate::shard::{ClientSoftware, Fetches, ListenerCounts, Produces, RequestKind, RequestTimes, Shard, ShardIndex};
 use crate::telemetry::ClientSeries;
 use corelog_base::histogram::Distribution;
 use corelog_base::local::join_all;
@@ -16,7 +16,9 @@ use corelog_coordinator::group::GroupFacts;
 use corelog_protocol::ApiKey;
 use corelog_ring::runtime;
 use corelog_ring::stats::{self, CoreStats};
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A core that does not answer within this time is left out.
@@ -39,11 +41,11 @@ pub struct ClientFacts {
 
 /// One API's counts on one core.
 pub struct ApiFacts {
-    pub key: ApiKey,
+    pub kind: RequestKind,
     pub requests: u64,
     pub request_bytes: u64,
     pub response_bytes: u64,
-    pub total_time: Distribution,
+    pub times: RequestTimes<Distribution>,
 }
 
 /// What compaction did.
@@ -83,21 +85,28 @@ pub struct CoreFacts {
     /// Moves between cores that paused requests and were then abandoned.
     pub moves_in_vain: u64,
     pub connections_refused: u64,
+    pub listeners: BTreeMap<Arc<str>, ListenerCounts>,
+    /// Open connections whose client software is known.
+    pub software: Vec<(ClientSoftware, usize)>,
     pub authentications: AuthenticationCounts,
     pub bytes_in: u64,
     pub records_in: u64,
     pub produces: u64,
     pub produces_failed: u64,
+    /// What has to be added to the counts of `partitions`.
+    pub produced_by_topic: Vec<(Uuid, Produces)>,
     pub apis: Vec<ApiFacts>,
     pub errors: Vec<(ApiKey, i16, u64)>,
     pub fetched: Fetches,
     pub fetched_by_topic: Vec<(Uuid, Fetches)>,
     pub share: ShareTraffic,
     pub fetch_sessions: (usize, usize),
+    pub fetch_session_evictions: u64,
     pub waiting_fetches: usize,
     pub partitions: Vec<PartitionFacts>,
     pub replicas: Vec<(TopicIdPartition, ReplicationFacts)>,
     pub replication_counts: ReplicationStats,
+    pub fetchers: Vec<FetcherFacts>,
     pub offline_partitions: usize,
     pub cleaner: CleanerFacts,
     pub groups: Vec<GroupFacts>,
@@ -127,12 +136,12 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
     let coordinators = super::coordinators::ask(&shard).await;
     let image = shard.image();
     let counts = &shard.stats;
-    let api = |(key, api): (ApiKey, &crate::shard::ApiStats)| ApiFacts {
-        key,
+    let api = |(kind, api): (RequestKind, &crate::shard::ApiStats)| ApiFacts {
+        kind,
         requests: api.requests.get(),
         request_bytes: api.request_bytes.get(),
         response_bytes: api.response_bytes.get(),
-        total_time: api.total_time.snapshot(),
+        times: api.times(),
     };
     CoreFacts {
         core: shard.index.0,
@@ -147,12 +156,15 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         connections_moved: counts.connections_moved.get(),
         partitions_moved: counts.partitions_moved.get(),
         moves_in_vain: counts.moves_in_vain.get(),
+        listeners: counts.listeners.counts(),
+        software: counts.listeners.software(),
         authentications: shard.authentication.counts(),
         connections_refused: counts.connections_refused.get(),
         bytes_in: counts.bytes_in.get(),
         records_in: counts.records_in.get(),
         produces: counts.produces.get(),
         produces_failed: counts.produces_failed.get(),
+        produced_by_topic: counts.produced.by_topic(|id| image.topic_by_id(id).is_some()),
         apis: counts.apis.used().map(api).collect(),
         errors: counts.apis.errors(),
         fetched: counts.fetched.all.get(),
@@ -164,10 +176,12 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             locks_timed_out: counts.share.locks_timed_out.get(),
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
+        fetch_session_evictions: shard.fetch_sessions.borrow().evictions(),
         waiting_fetches: shard.waits.counts().0,
         partitions,
         replicas,
         replication_counts: shard.replication.stats.clone(),
+        fetchers: shard.replication.fetcher_facts(),
         offline_partitions: shard.offline_partitions(),
         cleaner: CleanerFacts {
             rounds: counts.cleaned.rounds.get(),

@@ -4,14 +4,13 @@ use super::pending::{InFlight, Pending};
 use super::probation::{self, Caller, Probation};
 use super::sasl_gate::SaslGate;
 use super::send;
-use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started};
+use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started, Timeline};
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::{Shard, ShardIndex};
 use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_base::logging::REQUEST;
 use corelog_config as config;
-use corelog_protocol::ApiKey;
 use corelog_ring::clock;
 use corelog_ring::net::FetchPath;
 use corelog_ring::runtime;
@@ -37,8 +36,7 @@ const PATIENCE_AFTER_END: Duration = Duration::from_secs(30);
 /// A request whose answer is on its way, to be counted when that has left.
 struct Answered {
     header: ResponseHeader,
-    key: ApiKey,
-    began: Instant,
+    timeline: Timeline,
     request_bytes: usize,
     response_bytes: usize,
     memory_bytes: usize,
@@ -287,7 +285,7 @@ impl Connection {
         let (frame_len, held_nothing) = (frame.len(), self.info.memory.held() == 0);
         let started = api::start(shard, &self.info, frame)?;
         shard.stats.requests.set(shard.stats.requests.get() + 1);
-        let began = started.began;
+        let began = started.timeline.began;
         self.last_active.set(began);
         if held_nothing {
             self.last_progress.set(began);
@@ -311,20 +309,23 @@ impl Connection {
                 end = self.add(&mut batch, &mut answered, request, reply);
             }
             self.charge_unsent(&shard);
+            let sending = clock::mono();
+            let throttle = self.info.throttle.remaining_at(sending);
             let sent = batch.send(&self.stream, fetch_path).await;
             self.pending.sent(answered.iter().map(|answered| answered.memory_bytes).sum());
             self.charge_unsent(&shard);
             let now = clock::mono();
             self.last_active.set(now);
             self.last_progress.set(now);
-            for Answered { header, key, began, request_bytes, response_bytes, .. } in answered.drain(..) {
-                shard.stats.apis.answered(key, request_bytes, response_bytes, now.since(began));
+            for Answered { header, timeline, request_bytes, response_bytes, .. } in answered.drain(..) {
+                let times = timeline.times(sending, now, throttle);
+                shard.stats.apis.answered(timeline.kind, request_bytes, response_bytes, &times);
                 if sent.is_ok() && response_bytes > 0 {
                     tracing::debug!(
                         target: REQUEST,
                         bytes = response_bytes,
-                        elapsed_us = now.since(began).as_micros() as u64,
-                        api = %key,
+                        elapsed_us = now.since(timeline.began).as_micros() as u64,
+                        api = %timeline.kind.key(),
                         peer = %self.info.peer,
                         correlation_id = header.correlation_id(),
                         "response sent"
@@ -360,15 +361,14 @@ impl Connection {
         request: InFlight,
         reply: Reply,
     ) -> Option<Close> {
-        let InFlight { started: Started { response_header: header, key, began, .. }, frame_len } = request;
+        let InFlight { started: Started { response_header: header, timeline, .. }, frame_len } = request;
         let (before, memory_bytes) = (batch.bytes(), reply.memory_bytes());
         let end = Self::add_reply(batch, header, reply);
         if end.is_none() {
             let response_bytes = batch.bytes() - before;
             answered.push(Answered {
                 header,
-                key,
-                began,
+                timeline,
                 request_bytes: SIZE_BYTES + frame_len,
                 response_bytes,
                 memory_bytes,

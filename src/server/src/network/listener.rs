@@ -54,6 +54,8 @@ pub fn serve(shard: &Rc<Shard>, listeners: &[BoundListener], ways: Ways) -> std:
     };
     for bound in listeners {
         let listener = Listener::bind(bound.address, options)?;
+        // A listener has its metrics before its first connection.
+        shard.stats.listeners.update(&bound.name, |_| {});
         runtime::spawn(served.clone().accept(listener, bound.name.clone())).detach();
     }
     if let Ok(max_idle @ 1..) = u64::try_from(shard.shared.config.network.connections_max_idle_ms) {
@@ -148,8 +150,11 @@ impl Served {
                         tracing::warn!(listener = %name, "new connections must wait: a connection limit is reached");
                     }
                     is_first = false;
-                    let until = until.min(self.shard.now().mono.plus(ASK_AGAIN_AFTER));
+                    let before = self.shard.now().mono;
+                    let until = until.min(before.plus(ASK_AGAIN_AFTER));
                     future::or(async { _ = rung.recv().await }, runtime::sleep_until(until)).await;
+                    let blocked = self.shard.now().mono.since(before);
+                    self.shard.stats.listeners.update(name, |counts| counts.blocked += blocked);
                 }
             }
         }
@@ -177,6 +182,7 @@ impl Served {
             ..ConnectionInfo::new(name.clone(), peer, security_protocol, Principal::anonymous())
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
+        shard.stats.listeners.update(name, |counts| counts.created += 1);
         let stay = CoreAffinity::connection(shard.index);
         if !security_protocol.uses_tls() {
             return self.go_on(Transport::Plain(stream), info, stay, permit, probation);
@@ -185,7 +191,7 @@ impl Served {
         runtime::spawn(async move {
             match this.handshake(stream, &info).await {
                 Ok(stream) if !this.shard.is_stopping() => {
-                    this.go_on(Transport::Tls(stream), info, stay, permit, probation)
+                    return this.go_on(Transport::Tls(stream), info, stay, permit, probation);
                 }
                 Err(e) if matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) => {
                     this.shard.authentication.report_failure(
@@ -202,6 +208,7 @@ impl Served {
                 // Health checks of load balancers connect and leave.
                 _ => {}
             }
+            this.shard.stats.listeners.update(&info.listener, |counts| counts.closed += 1);
         })
         .detach();
     }
@@ -249,8 +256,16 @@ impl Served {
         runtime::spawn(async move {
             let open = &shard.stats.connections;
             open.set(open.get() + 1);
+            let (listeners, info) = (&shard.stats.listeners, &connection.info);
+            listeners.update(&info.listener, |counts| counts.open += 1);
+            info.count_software(&shard);
             let left = connection.clone().serve(shard.clone(), probation).await;
             open.set(open.get() - 1);
+            info.software_count.take();
+            listeners.update(&info.listener, |counts| {
+                counts.open -= 1;
+                counts.closed += u64::from(left.is_none());
+            });
             connections.ended(open.get());
             if let Some((to, detached)) = left {
                 let moved = Moved::leaving(&shard, &connection.info, detached, stay.at(to, shard.now().mono), permit);

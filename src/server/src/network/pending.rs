@@ -102,6 +102,10 @@ impl Entry {
         {
             unsent_bytes.set(unsent_bytes.get() + reply.memory_bytes());
             self.done = Some(reply);
+            let started = &mut self.in_flight.started;
+            if let Some(context) = started.context.take() {
+                started.timeline.take_marks(&context);
+            }
         }
     }
 }
@@ -116,7 +120,13 @@ impl Pending {
         let writer = self.writer.take_waiting();
         entry.poll(&mut Context::from_waker(writer.as_ref().unwrap_or(Waker::noop())), &self.unsent_bytes);
         let answered = entry.done.is_some();
-        if !answered {
+        let started = &mut entry.in_flight.started;
+        if answered {
+            started.timeline.handled_at_once();
+        } else {
+            if let Some(context) = &started.context {
+                started.timeline.continues(context);
+            }
             entry.runs = true;
             self.running.set(self.running.get() + 1);
             self.running_api.set(entry.in_flight.started.key as i16);
@@ -257,7 +267,7 @@ impl Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{Response, ResponseHeader};
+    use crate::api::{Response, ResponseHeader, Timeline};
     use bytes::Bytes;
     use corelog_base::Instant;
     use corelog_base::local::{Sender, oneshot};
@@ -311,7 +321,13 @@ mod tests {
     fn request_of(key: ApiKey, reply: impl Future<Output = Reply> + 'static) -> InFlight {
         let response_header = ResponseHeader::new(1, false);
         InFlight {
-            started: Started { response_header, key, began: Instant(1), reply: Box::pin(reply) },
+            started: Started {
+                response_header,
+                key,
+                timeline: Timeline::new(key, Instant(1)),
+                context: None,
+                reply: Box::pin(reply),
+            },
             frame_len: FRAME,
         }
     }

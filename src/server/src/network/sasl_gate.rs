@@ -2,7 +2,7 @@
 //! frames are small and each is read only after the one before it is answered, so pipelining gains nothing.
 
 use super::pending::{InFlight, Pending};
-use crate::api::{ConnectionInfo, Login, Reply, Response, ResponseHeader, Started};
+use crate::api::{ConnectionInfo, Login, Reply, Response, ResponseHeader, Started, Timeline};
 use crate::shard::Shard;
 use crate::shard::security::authentication::AuthenticationEvent;
 use bytes::Bytes;
@@ -72,7 +72,8 @@ impl<'a> SaslGate<'a> {
         let started = Started {
             response_header: ResponseHeader::NONE,
             key: ApiKey::SaslAuthenticate,
-            began: clock::mono(),
+            timeline: Timeline::new(ApiKey::SaslAuthenticate, clock::mono()),
+            context: None,
             reply: Box::pin(answer_raw(self.shard.clone(), self.info.clone(), frame.to_vec().into())),
         };
         // With its size, or an empty message would not count as in flight.

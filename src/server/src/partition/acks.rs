@@ -7,7 +7,18 @@ use corelog_ring::prefetch;
 use std::collections::VecDeque;
 
 /// What a waiting producer is told.
-pub type AckResult = Result<(), ErrorCode>;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AckResult {
+    pub(super) result: Result<(), ErrorCode>,
+    /// When the leader had written the batch, if it then had to wait for followers.
+    pub(super) written_at: Option<Instant>,
+}
+
+impl From<Result<(), ErrorCode>> for AckResult {
+    fn from(result: Result<(), ErrorCode>) -> Self {
+        Self { result, written_at: None }
+    }
+}
 
 /// What a producer waits for.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +31,14 @@ pub struct PendingAck {
 struct Waiting {
     required: Offset,
     deadline: Instant,
+    written_at: Option<Instant>,
     answer: Sender<AckResult>,
+}
+
+impl Waiting {
+    fn answer(self, result: Result<(), ErrorCode>) {
+        self.answer.send(AckResult { result, written_at: self.written_at });
+    }
 }
 
 /// The waiting producers of one partition, in the order of their batches.
@@ -39,15 +57,19 @@ impl Acks {
         let (answer, receiver) = local::oneshot();
         // Duplicates of batches still in flight may ask for less than those before them.
         let place = waiting.iter().rposition(|w| w.required <= required).map_or(0, |i| i + 1);
-        waiting.insert(place, Waiting { required, deadline, answer });
+        waiting.insert(place, Waiting { required, deadline, written_at: None, answer });
         receiver
     }
 
-    /// Acknowledges what these offsets have passed.
-    pub fn complete(&mut self, written: Offset, high_watermark: Offset) {
+    /// Acknowledges what these offsets have passed. Batches that wait only for followers from now on are marked with `now`.
+    pub fn complete(&mut self, written: Offset, high_watermark: Offset, now: impl Fn() -> Instant) {
         for (waiting, reached) in [(&mut self.written, written), (&mut self.committed, high_watermark)] {
             let done = waiting.partition_point(|w| w.required <= reached);
-            waiting.drain(..done).for_each(|w| w.answer.send(Ok(())));
+            waiting.drain(..done).for_each(|w| w.answer(Ok(())));
+        }
+        let replicating = self.committed.partition_point(|w| w.required <= written);
+        for waiting in self.committed.range_mut(..replicating).rev().take_while(|w| w.written_at.is_none()) {
+            waiting.written_at = Some(now());
         }
     }
 
@@ -70,7 +92,7 @@ impl Acks {
         for waiting in [&mut self.written, &mut self.committed].into_iter().filter(|it| !it.is_empty()) {
             let (failed, kept): (VecDeque<_>, _) = waiting.drain(..).partition(|w| fails(w) || w.answer.is_abandoned());
             *waiting = kept;
-            failed.into_iter().for_each(|w| w.answer.send(Err(error)));
+            failed.into_iter().for_each(|w| w.answer(Err(error)));
         }
     }
 
@@ -82,7 +104,7 @@ impl Acks {
     /// Everyone who waits, with the way to answer them.
     pub fn into_pending(self) -> Vec<(PendingAck, Sender<AckResult>)> {
         let pending =
-            |acks| move |Waiting { required, deadline, answer }| (PendingAck { required, acks, deadline }, answer);
+            |acks| move |Waiting { required, deadline, answer, .. }| (PendingAck { required, acks, deadline }, answer);
         let written = self.written.into_iter().map(pending(RequiredAcks::Leader));
         written.chain(self.committed.into_iter().map(pending(RequiredAcks::All))).collect()
     }
@@ -104,13 +126,25 @@ mod tests {
         let first = acks.wait_for(Offset(5), RequiredAcks::All, far);
         let second = acks.wait_for(Offset(9), RequiredAcks::All, far);
         let duplicate = acks.wait_for(Offset(5), RequiredAcks::All, far);
-        acks.complete(Offset(9), Offset(5));
-        assert_eq!(first.try_take(), Some(Ok(())));
-        assert_eq!(duplicate.try_take(), Some(Ok(())));
+        acks.complete(Offset(9), Offset(5), || Instant(7));
+        assert_eq!(first.try_take(), Some(Ok(()).into()));
+        assert_eq!(duplicate.try_take(), Some(Ok(()).into()));
         assert_eq!(second.try_take(), None);
         acks.fail_all(ErrorCode::KafkaStorageError);
-        assert_eq!(second.try_take(), Some(Err(ErrorCode::KafkaStorageError)));
+        assert_eq!(second.try_take().map(|it| it.result), Some(Err(ErrorCode::KafkaStorageError)));
         assert!(acks.is_empty());
+    }
+
+    #[test]
+    fn a_producer_that_waited_for_followers_learns_when_its_own_batch_was_written() {
+        let mut acks = Acks::default();
+        let waiting = [1, 2, 3].map(|end| acks.wait_for(Offset(end), RequiredAcks::All, Instant(100)));
+        acks.complete(Offset(1), Offset(0), || Instant(10));
+        acks.complete(Offset(2), Offset(0), || Instant(20));
+        acks.complete(Offset(2), Offset(1), || Instant(30));
+        acks.expire(Instant(100));
+        let written_at = waiting.map(|it| it.try_take().unwrap().written_at);
+        assert_eq!(written_at, [Some(Instant(10)), Some(Instant(20)), None]);
     }
 
     #[test]
@@ -119,7 +153,7 @@ mod tests {
         let late = acks.wait_for(Offset(1), RequiredAcks::All, Instant(10));
         let patient = acks.wait_for(Offset(2), RequiredAcks::All, Instant(20));
         acks.expire(Instant(10));
-        assert_eq!(late.try_take(), Some(Err(ErrorCode::RequestTimedOut)));
+        assert_eq!(late.try_take(), Some(Err(ErrorCode::RequestTimedOut).into()));
         assert_eq!(patient.try_take(), None);
     }
 }

@@ -10,7 +10,7 @@ use corelog_base::local::Receiver;
 use corelog_base::{ErrorCode, Instant, Now, Offset};
 use corelog_log::{AppendInfo, AppendOrigin, Checked, Verification, WriteError};
 use corelog_record::{BatchHeader, Compression};
-use corelog_ring::errno;
+use corelog_ring::{clock, errno};
 use std::rc::Rc;
 
 /// An append that is accepted or refused; [`finish`](Self::finish) waits for its acknowledgement.
@@ -70,11 +70,10 @@ impl Appending {
 
     async fn acknowledged(self) -> AppendOutcome {
         let Some(waiting) = self.waiting else { return self.outcome };
-        match waiting.await {
-            Ok(Ok(())) => self.outcome,
-            Ok(Err(error)) => AppendOutcome::failed(error),
-            Err(_) => AppendOutcome::failed(ErrorCode::NotLeaderOrFollower),
-        }
+        let AckResult { result, written_at } = waiting.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower).into());
+        let mut outcome = result.map_or_else(AppendOutcome::failed, |()| self.outcome);
+        outcome.written_at = written_at;
+        outcome
     }
 }
 
@@ -231,7 +230,7 @@ impl Partition {
         }
         let moved = state.advance();
         let (written, high_watermark) = (state.log.committable_offset(), state.high_watermark);
-        state.acks.complete(written, high_watermark);
+        state.acks.complete(written, high_watermark, clock::io_completed);
         drop(state);
         if moved {
             self.watches.fire();
@@ -270,5 +269,6 @@ fn outcome(info: &AppendInfo) -> AppendOutcome {
         current_leader: None,
         guard: None,
         unverified: None,
+        written_at: None,
     }
 }

@@ -67,6 +67,8 @@ pub struct AppendOutcome {
     pub guard: Option<Guard>,
     /// With a guard: the batch, to be appended again.
     pub unverified: Option<Box<Bytes>>,
+    /// When the leader had written the batch, if it then had to wait for followers.
+    pub written_at: Option<Instant>,
 }
 
 impl AppendOutcome {
@@ -82,6 +84,7 @@ impl AppendOutcome {
             current_leader: None,
             guard: None,
             unverified: None,
+            written_at: None,
         }
     }
 }

@@ -6,13 +6,14 @@
 use super::security::certificates::configure_tls;
 use super::security::quotas::take_quotas;
 use super::{Circumstances, Shard, SharedServices};
-use corelog_base::{BrokerId, ErrorCode, Offset};
+use corelog_base::histogram::{Distribution, Histogram};
+use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::controller::{ActiveController, ControllerConfig, Decision};
 use corelog_cluster::raft::{Quorum, QuorumStatus};
-use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord};
 use corelog_ring::{clock, mailbox, runtime};
 use futures_lite::future::or;
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,20 @@ pub struct Control {
     quorum: OnceCell<Rc<Quorum>>,
     /// With the epoch in which this node became the active controller.
     active: RefCell<Option<(i32, ActiveController)>>,
+    queue_time: Histogram,
+    processing_time: Histogram,
+    unclean_elections: Cell<u64>,
+}
+
+/// What this node has decided as the active controller. A decision corresponds to an event of Kafka's controller.
+#[derive(Clone, Debug, Default)]
+pub struct DecisionFacts {
+    /// From the core's poll for I/O until a decision begins.
+    pub queue_time: Distribution,
+    /// From then until its records are appended.
+    pub processing_time: Distribution,
+    /// Leaders that it elected although they may lack committed records.
+    pub unclean_elections: u64,
 }
 
 /// A node's controller at one moment, for metrics and health.
@@ -38,6 +53,8 @@ pub struct ControllerFacts {
     pub image: Arc<MetadataImage>,
     /// On the active controller: the brokers that partitions without a leader wait for, and how many do.
     pub awaited_brokers: Vec<(BrokerId, usize)>,
+    /// Counts since the start of the process.
+    pub decisions: DecisionFacts,
 }
 
 impl Control {
@@ -63,12 +80,17 @@ impl Control {
         decide: impl FnOnce(&mut ActiveController, &MetadataImage, &Circumstances) -> Decision<R>,
     ) -> Result<R, ErrorCode> {
         let (quorum, epoch) = self.quorum().zip(self.active_epoch()).ok_or(ErrorCode::NotController)?;
-        let circumstances = Circumstances::new(clock::now(), quorum.end_offset());
+        let now = clock::now();
+        self.queue_time.record(now.mono.since(clock::turn_began()));
+        let circumstances = Circumstances::new(now, quorum.end_offset());
         let decision = match &mut *self.active.borrow_mut() {
             Some((_, active)) => decide(active, &quorum.latest_image(), &circumstances),
             None => return Err(ErrorCode::NotController),
         };
+        let unclean_elections = count_unclean_elections(&quorum.latest_image(), &decision.records);
         let end = append(&quorum, epoch, decision.records)?;
+        self.unclean_elections.update(|n| n + unclean_elections);
+        self.processing_time.record(clock::mono().since(now.mono));
         quorum.until_committed(epoch, end).await?;
         Ok(decision.response)
     }
@@ -137,11 +159,32 @@ pub async fn local_controller_facts(shared: &SharedServices) -> Option<Controlle
             quorum: it.status(),
             image,
             awaited_brokers,
+            decisions: DecisionFacts {
+                queue_time: controller.control.queue_time.snapshot(),
+                processing_time: controller.control.processing_time.snapshot(),
+                unclean_elections: controller.control.unclean_elections.get(),
+            },
         });
         let _ = answer.send(facts);
     };
     shared.controller.as_ref()?.send(Box::new(ask)).ok()?;
     answered.recv().await?
+}
+
+/// The records that give a partition a leader which has to recover. `image` is the one that they change.
+fn count_unclean_elections(image: &MetadataImage, records: &[MetadataRecord]) -> u64 {
+    let is_unclean = |record: &&MetadataRecord| match record {
+        MetadataRecord::PartitionChange(change) if change.leader >= 0 => {
+            let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition_id };
+            let recovery = match change.leader_recovery_state {
+                ..0 => image.partition(&id).map(|partition| partition.recovery),
+                state => Some(LeaderRecoveryState::of(state)),
+            };
+            recovery == Some(LeaderRecoveryState::Recovering)
+        }
+        _ => false,
+    };
+    records.iter().filter(is_unclean).count() as u64
 }
 
 /// Returns the end of the log. After an error the controller's sessions may not match the log, so it resigns.

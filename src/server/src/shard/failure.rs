@@ -101,6 +101,7 @@ pub(super) fn take_dir_offline(shard: &Rc<Shard>, dir: &PathBuf) {
             partition.with_log(|log| log.set_offline());
             shard.partitions.borrow_mut().remove(&partition.id);
             shard.offline.borrow_mut().insert(partition.id);
+            shard.stats.produced.keep(&partition);
             partition.close(ErrorCode::KafkaStorageError);
             shard.replication.fetchers.assign(shard, partition.id);
         }

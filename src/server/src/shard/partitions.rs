@@ -1,7 +1,7 @@
 //! The partitions of this core, as handlers reach them.
 
-use super::Shard;
 use super::replication::admission;
+use super::{Produces, Shard};
 use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, TopicIdPartition};
@@ -75,6 +75,7 @@ impl Shard {
             return;
         } else {
             stats.produces_failed.set(stats.produces_failed.get() + 1);
+            stats.produced.count(partition.id.topic_id, Produces { failed: 1, ..Produces::default() });
         }
         self.count_append(partition, appending, bytes);
     }

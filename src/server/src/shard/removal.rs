@@ -39,6 +39,10 @@ pub(super) async fn remove(
             shard.replication.fetchers.assign(shard, id);
             shard.log_dir_mover.cancel(&id);
             partition.close(error);
+            shard.stats.produced.keep(partition);
+        }
+        if shard.borrow_image().topic_by_id(&id.topic_id).is_none() {
+            shard.stats.produced.forget(id.topic_id);
         }
         if was_offline || partition.is_some() {
             shard.shared.replica_faults.remove(&id);

@@ -1,7 +1,9 @@
 //! A core's counters: plain fields, read by whoever asks the core.
 
+use super::listener_stats::ListenerTable;
 use super::share::stats::ShareStats;
-use corelog_base::histogram::Histogram;
+use crate::partition::Partition;
+use corelog_base::histogram::{Distribution, Histogram};
 use corelog_base::{IdMap, Uuid};
 use corelog_protocol::ApiKey;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -10,6 +12,8 @@ use std::time::Duration;
 
 /// API keys are below this; a key beyond it would not be counted.
 const API_KEYS: usize = 128;
+/// The place of followers' fetches in the table of APIs. That of the key Fetch has the consumers'.
+const FOLLOWER_FETCH: usize = API_KEYS;
 
 /// Adds to a counter.
 fn add(counter: &Cell<u64>, more: u64) {
@@ -49,6 +53,10 @@ pub struct ShardStats {
     pub produces: Cell<u64>,
     /// Those that were refused.
     pub produces_failed: Cell<u64>,
+    /// Produce requests that the counts of open partitions do not hold, by topic.
+    pub produced: ProducedTable,
+    /// Connections by listener.
+    pub listeners: ListenerTable,
     /// By API.
     pub apis: ApiTable,
     /// What was fetched over connections of this core, by topic.
@@ -62,13 +70,77 @@ pub struct ShardStats {
 /// What this core answered, by API; room is taken for those that are used.
 #[derive(Debug)]
 pub struct ApiTable {
-    by_key: [OnceCell<Box<ApiStats>>; API_KEYS],
+    by_key: [OnceCell<Box<ApiStats>>; API_KEYS + 1],
     errors: RefCell<BTreeMap<(ApiKey, i16), u64>>,
 }
 
 impl Default for ApiTable {
     fn default() -> Self {
-        Self { by_key: [const { OnceCell::new() }; API_KEYS], errors: RefCell::default() }
+        Self { by_key: [const { OnceCell::new() }; API_KEYS + 1], errors: RefCell::default() }
+    }
+}
+
+/// What requests are counted by: the API, and for a fetch who sent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestKind {
+    /// Any request but a follower's fetch.
+    Api(ApiKey),
+    /// A fetch of a follower, or of the metadata log.
+    FollowerFetch,
+}
+
+impl RequestKind {
+    /// Its API.
+    pub fn key(self) -> ApiKey {
+        match self {
+            Self::Api(key) => key,
+            Self::FollowerFetch => ApiKey::Fetch,
+        }
+    }
+
+    fn index(self) -> usize {
+        match self {
+            Self::Api(key) => key as usize,
+            Self::FollowerFetch => FOLLOWER_FETCH,
+        }
+    }
+}
+
+/// The parts of a request's time, as in Kafka's `RequestMetrics`. All but the throttle time add up to the total.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RequestTimes<T> {
+    /// From the core's poll for I/O until the handler starts.
+    pub queue: T,
+    /// In the handler, until it begins to wait for others. For a produce this includes the write to the leader's log.
+    pub local: T,
+    /// Waiting for followers, for records to fetch, for a coordinator or for the controller.
+    pub remote: T,
+    /// The pause that quotas impose on the connection after the response.
+    pub throttle: T,
+    /// From the end of the handler until the response is sent.
+    pub response_queue: T,
+    /// Until the socket has taken the response.
+    pub send: T,
+    /// From the start of `queue` to the end of `send`.
+    pub total: T,
+}
+
+impl<T> RequestTimes<T> {
+    fn all(&self) -> [&T; 7] {
+        [&self.queue, &self.local, &self.remote, &self.throttle, &self.response_queue, &self.send, &self.total]
+    }
+
+    fn from_all([queue, local, remote, throttle, response_queue, send, total]: [T; 7]) -> Self {
+        Self { queue, local, remote, throttle, response_queue, send, total }
+    }
+}
+
+impl RequestTimes<Distribution> {
+    /// Adds the times of other requests.
+    pub fn add(&mut self, other: &Self) {
+        let mut sums = self.all().map(Clone::clone);
+        sums.iter_mut().zip(other.all()).for_each(|(sum, more)| sum.add(more));
+        *self = Self::from_all(sums);
     }
 }
 
@@ -81,19 +153,40 @@ pub struct ApiStats {
     pub request_bytes: Cell<u64>,
     /// Bytes of the answers.
     pub response_bytes: Cell<u64>,
-    /// From the request's arrival until its answer had left (Kafka's TotalTimeMs).
-    pub total_time: Histogram,
+    /// Without the times that were zero: most requests skip several phases, and need not touch their memory.
+    times: RequestTimes<Histogram>,
+}
+
+impl ApiStats {
+    /// The times of all its requests.
+    pub fn times(&self) -> RequestTimes<Distribution> {
+        RequestTimes::from_all(self.times.all().map(|histogram| {
+            let mut times = histogram.snapshot();
+            times.counts[0] += self.requests.get() - times.count();
+            times
+        }))
+    }
 }
 
 impl ApiTable {
     /// A request was answered.
-    pub fn answered(&self, key: ApiKey, request_bytes: usize, response_bytes: usize, took: Duration) {
-        let Some(cell) = self.by_key.get(key as usize) else { return };
+    pub fn answered(
+        &self,
+        kind: RequestKind,
+        request_bytes: usize,
+        response_bytes: usize,
+        took: &RequestTimes<Duration>,
+    ) {
+        let Some(cell) = self.by_key.get(kind.index()) else { return };
         let api = cell.get_or_init(Box::default);
         add(&api.requests, 1);
         add(&api.request_bytes, request_bytes as u64);
         add(&api.response_bytes, response_bytes as u64);
-        api.total_time.record(took);
+        for (histogram, took) in api.times.all().into_iter().zip(took.all()) {
+            if !took.is_zero() {
+                histogram.record(*took);
+            }
+        }
     }
 
     /// An answer carries an error.
@@ -103,9 +196,9 @@ impl ApiTable {
     }
 
     /// The APIs used so far.
-    pub fn used(&self) -> impl Iterator<Item = (ApiKey, &ApiStats)> {
-        let used = |key: ApiKey| Some((key, &**self.by_key.get(key as usize)?.get()?));
-        ApiKey::all().filter_map(used)
+    pub fn used(&self) -> impl Iterator<Item = (RequestKind, &ApiStats)> {
+        let used = |kind: RequestKind| Some((kind, &**self.by_key.get(kind.index())?.get()?));
+        ApiKey::all().map(RequestKind::Api).chain([RequestKind::FollowerFetch]).filter_map(used)
     }
 
     /// How often each error was answered.
@@ -179,6 +272,48 @@ impl FetchedTable {
     }
 }
 
+/// Failed produce requests, and the counts of partitions that were closed.
+pub type ProducedTable = ByTopic<Produces>;
+
+/// Counts of produce requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Produces {
+    /// Partitions' shares of produce requests.
+    pub produces: u64,
+    /// Bytes of the batches that were accepted.
+    pub bytes: u64,
+    /// Records in them.
+    pub records: u64,
+    /// Shares that were refused.
+    pub failed: u64,
+}
+
+impl Counted for Produces {
+    fn plus(self, other: Self) -> Self {
+        Self {
+            produces: self.produces + other.produces,
+            bytes: self.bytes + other.bytes,
+            records: self.records + other.records,
+            failed: self.failed + other.failed,
+        }
+    }
+}
+
+impl ProducedTable {
+    /// Keeps the counts of a partition that leaves this broker. Prometheus would take a drop of its topic's counters
+    /// for a restart, and show all that remains as new traffic.
+    pub fn keep(&self, partition: &Partition) {
+        let counts = &partition.counts;
+        let (produces, bytes, records) = (counts.produces.get(), counts.bytes.get(), counts.records.get());
+        self.count(partition.id.topic_id, Produces { produces, bytes, records, failed: 0 });
+    }
+
+    /// Forgets a deleted topic.
+    pub fn forget(&self, topic: Uuid) {
+        self.by_topic.borrow_mut().remove(&topic);
+    }
+}
+
 /// What compaction did on this core's logs.
 #[derive(Debug, Default)]
 pub struct CleanerStats {
@@ -200,11 +335,15 @@ mod tests {
     fn every_api_key_has_its_place_and_only_used_ones_take_room() {
         assert!(ApiKey::all().all(|key| (key as usize) < API_KEYS));
         let table = ApiTable::default();
-        table.answered(ApiKey::Produce, 100, 50, Duration::from_micros(70));
-        table.answered(ApiKey::Produce, 10, 5, Duration::from_millis(7));
+        let produce = RequestKind::Api(ApiKey::Produce);
+        table.answered(produce, 100, 50, &RequestTimes::default());
+        table.answered(produce, 10, 5, &RequestTimes { remote: Duration::from_millis(7), ..Default::default() });
         table.failed(ApiKey::Produce, 6);
         let used: Vec<_> = table.used().map(|(key, api)| (key, api.requests.get(), api.request_bytes.get())).collect();
-        assert_eq!(used, [(ApiKey::Produce, 2, 110)]);
+        assert_eq!(used, [(produce, 2, 110)]);
+        let times = table.used().next().unwrap().1.times();
+        assert_eq!(times.all().map(Distribution::count), [2; 7], "a time of zero counts too");
+        assert_eq!((times.remote.counts[0], times.remote.sum_ns, times.local.sum_ns), (1, 7_000_000, 0));
         assert_eq!(table.errors(), [(ApiKey::Produce, 6, 1)]);
     }
 

@@ -101,6 +101,7 @@ impl Quorum {
         if state.outcome.is_some() {
             return;
         }
+        state.stats.traffic = state.stats.traffic.plus(connection.take_traffic());
         if let Some(error) = problem {
             tracing::warn!(%error, "a request to another controller failed");
             state.last_error = Some(error);

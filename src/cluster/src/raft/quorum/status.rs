@@ -1,6 +1,7 @@
 //! The state of the local replica, for metrics and health checks.
 
 use super::Quorum;
+use crate::peer::Traffic;
 use crate::raft::replica::{ReplicaKey, Voter};
 use corelog_base::histogram::{Distribution, Histogram};
 use corelog_base::{BrokerId, LeaderEpoch, Offset};
@@ -49,6 +50,8 @@ pub struct QuorumStatus {
     pub commit_latency: Distribution,
     /// From standing for election until a leader is known.
     pub election_latency: Distribution,
+    /// This node's requests to other controllers.
+    pub traffic: Traffic,
 }
 
 #[derive(Default)]
@@ -59,6 +62,7 @@ pub(super) struct Stats {
     pub flushes: u64,
     pub commit_latency: Histogram,
     pub election_latency: Histogram,
+    pub traffic: Traffic,
 }
 
 impl Quorum {
@@ -87,6 +91,7 @@ impl Quorum {
             flushes: stats.flushes,
             commit_latency: stats.commit_latency.snapshot(),
             election_latency: stats.election_latency.snapshot(),
+            traffic: stats.traffic,
         }
     }
 

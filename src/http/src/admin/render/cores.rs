@@ -1,6 +1,8 @@
 //! Per-core metrics: connections, event loop, stalls, I/O queue depth and memory budgets.
 
 use super::Snapshot;
+use super::mbean::MBeanType;
+use super::recent::Recent;
 use super::requests::distribution;
 use crate::admin::text::{Kind, Text};
 use corelog_base::histogram::Distribution;
@@ -14,10 +16,6 @@ use std::time::Duration;
 type OfCore = (&'static str, Kind, &'static str, fn(&CoreFacts) -> u64);
 
 const OF_CORE: &[OfCore] = &[
-    ("kafka_server_socket_server_metrics_connection_count", Kind::Gauge, "Open connections.", |c| c.connections as u64),
-    ("kafka_server_socket_server_metrics_connection_creation_total", Kind::Counter, "Accepted connections.", |c| {
-        c.connections_taken
-    }),
     (
         "corelog_connections_moved_total",
         Kind::Counter,
@@ -51,9 +49,6 @@ const OF_CORE: &[OfCore] = &[
     ("corelog_uring_receives_starved", Kind::Gauge, "Socket reads waiting for a receive buffer.", |c| {
         c.runtime.receives_starved as u64
     }),
-    ("kafka_server_fetchsessioncache_numincrementalfetchsessions", Kind::Gauge, "Cached fetch sessions.", |c| {
-        c.fetch_sessions.0 as u64
-    }),
     ("corelog_cleaner_rounds_total", Kind::Counter, "Completed log compactions.", |c| c.cleaner.rounds),
     ("corelog_cleaner_bytes_total", Kind::Counter, "Bytes read and written by compaction.", |c| c.cleaner.bytes),
     ("corelog_cleaner_bytes_freed_total", Kind::Counter, "Bytes that compaction freed.", |c| c.cleaner.bytes_freed),
@@ -64,7 +59,7 @@ const OF_CORE: &[OfCore] = &[
 ];
 
 /// All of it.
-pub fn write(snapshot: &Snapshot, out: &mut Text) {
+pub fn write(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
     let mut up = out.family("corelog_core_up", Kind::Gauge, "1 if the core responded to this scrape, else 0.");
     for core in 0..snapshot.core_count {
         up.sample(&[("core", &core)], u8::from(snapshot.cores.iter().any(|facts| facts.core == core)));
@@ -85,6 +80,34 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     }
     turns(&snapshot.cores, out);
     memory(&snapshot.cores, out);
+    if out.follows_jmx() {
+        idle_share(&snapshot.cores, recent, out);
+    }
+}
+
+/// The cores do the work of both of Kafka's thread pools.
+fn idle_share(cores: &[CoreFacts], recent: &mut Recent, out: &mut Text) {
+    let busy = recent.rate("busy", cores.iter().map(|core| core.runtime.turns.sum_ns as f64 / 1e9).sum());
+    let idle = busy.map(|busy| (1.0 - busy / cores.len() as f64).max(0.0));
+    for mbean in [
+        MBeanType("kafka.network", "SocketServer").gauge("NetworkProcessorAvgIdlePercent"),
+        MBeanType("kafka.server", "KafkaRequestHandlerPool").meter_rate("RequestHandlerAvgIdlePercent"),
+    ] {
+        mbean.write_jmx_value(out, "Recent share of the time in which the cores were idle, from 0 to 1.", idle);
+    }
+}
+
+/// The fetch sessions of consumers. Those of followers belong to their connections, and are not cached.
+pub fn write_fetch_sessions(cores: &[CoreFacts], out: &mut Text) {
+    let cache = MBeanType("kafka.server", "FetchSessionCache");
+    let (sessions, help) = (cache.gauge("NumIncrementalFetchSessions"), "Cached fetch sessions.");
+    sessions.write_own(out, help, |family| {
+        cores.iter().for_each(|core| family.sample(&[("core", &core.core)], core.fetch_sessions.0));
+    });
+    sessions.write_jmx_value(out, help, Some(cores.iter().map(|core| core.fetch_sessions.0).sum::<usize>()));
+    let evictions: u64 = cores.iter().map(|core| core.fetch_session_evictions).sum();
+    let help = "Fetch sessions that had to make room for others.";
+    cache.meter("IncrementalFetchSessionEvictionsPerSec").write_value(out, help, Some(evictions));
 }
 
 fn turns(cores: &[CoreFacts], out: &mut Text) {

@@ -1,9 +1,11 @@
 //! Consumer groups: state, members, committed offsets, lag.
 
+use super::topics::OTHERS;
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupFacts;
 use corelog_server::monitor::{CoreFacts, GROUPS_MAX};
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
 /// Committed offsets with lines of their own, in all groups.
 pub const OFFSETS_MAX: usize = 5000;
@@ -15,6 +17,17 @@ struct Committed<'a> {
     partition: i32,
     offset: i64,
     lag: Option<i64>,
+}
+
+/// A group's sums for one topic, as kafka_exporter has them.
+#[derive(Default)]
+struct TopicSum<'a> {
+    group: &'a str,
+    topic: &'a str,
+    offsets: i64,
+    lag: i64,
+    /// Of the partitions that have no series of their own.
+    lag_left_out: Option<i64>,
 }
 
 /// All cores together.
@@ -61,15 +74,23 @@ fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
         let lag: i64 = committed[from..].iter().filter_map(|c| c.lag).sum();
         // A sum without some of the partitions would look like progress.
         if !committed[from..].iter().any(|c| c.lag.is_none() && ends.contains_key(&(c.topic, c.partition))) {
-            lag_sums.push((&group.id, lag));
+            lag_sums.push((&group.id, lag, from..committed.len()));
         }
     }
-    let mut family = out.family(
-        "kafka_consumergroup_lag_sum",
-        Kind::Gauge,
-        "Lag of the group summed over its partitions, in records.",
-    );
-    lag_sums.iter().for_each(|(group, lag)| family.sample(&[("consumergroup", group)], lag));
+    let by_topic =
+        if out.follows_jmx() { topic_sums(&committed, lag_sums.iter().map(|it| it.2.clone())) } else { Vec::new() };
+    let help = "Lag of the group summed over its partitions, in records.";
+    let by_group = if out.follows_jmx() { &[] } else { &lag_sums[..] };
+    let mut family = out.family("kafka_consumergroup_lag_sum", Kind::Gauge, help);
+    by_group.iter().for_each(|(group, lag, _)| family.sample(&[("consumergroup", group)], lag));
+    by_topic.iter().for_each(|sum| family.sample(&[("consumergroup", &sum.group), ("topic", &sum.topic)], sum.lag));
+    if out.follows_jmx() {
+        let help = "Committed offsets of the group summed over the topic's partitions.";
+        let mut family = out.family("kafka_consumergroup_current_offset_sum", Kind::Gauge, help);
+        by_topic
+            .iter()
+            .for_each(|sum| family.sample(&[("consumergroup", &sum.group), ("topic", &sum.topic)], sum.offsets));
+    }
     let left_out = committed.len().saturating_sub(OFFSETS_MAX);
     committed.truncate(OFFSETS_MAX);
     let mut family = out.family(
@@ -92,6 +113,32 @@ fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
             [("consumergroup", &c.group), ("topic", &c.topic), ("partition", &c.partition)];
         c.lag.iter().for_each(|lag| family.sample(&labels, lag));
     }
+    for sum in &by_topic {
+        if let Some(lag) = sum.lag_left_out {
+            family.sample(&[("consumergroup", &sum.group), ("topic", &sum.topic), ("partition", &OTHERS)], lag);
+        }
+    }
     let help = "Committed offsets omitted from per-partition metrics; lag sums still include them.";
     out.gauge("corelog_metrics_group_offsets_left_out", help, left_out);
+}
+
+/// Each of `groups` is one group's part of `committed`. Beyond [`OFFSETS_MAX`] sums, a group has one for all further topics.
+fn topic_sums<'a>(committed: &[Committed<'a>], groups: impl Iterator<Item = Range<usize>>) -> Vec<TopicSum<'a>> {
+    let mut sums = Vec::new();
+    for group in groups {
+        let mut topics: BTreeMap<&str, TopicSum> = BTreeMap::new();
+        for (at, it) in group.clone().zip(&committed[group]) {
+            let Some(lag) = it.lag else { continue };
+            let fits = sums.len() + topics.len() < OFFSETS_MAX || topics.contains_key(it.topic);
+            let topic = if fits { it.topic } else { OTHERS };
+            let sum = topics.entry(topic).or_insert_with(|| TopicSum { group: it.group, topic, ..TopicSum::default() });
+            sum.offsets = sum.offsets.saturating_add(it.offset);
+            sum.lag = sum.lag.saturating_add(lag);
+            if at >= OFFSETS_MAX {
+                sum.lag_left_out = Some(lag.saturating_add(sum.lag_left_out.unwrap_or(0)));
+            }
+        }
+        sums.extend(topics.into_values());
+    }
+    sums
 }

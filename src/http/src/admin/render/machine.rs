@@ -1,5 +1,6 @@
 //! The process, the machine, the log directories.
 
+use super::mbean::MBeanType;
 use super::{DirFacts, Snapshot};
 use crate::admin::text::{Kind, Text};
 
@@ -56,16 +57,21 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     ] {
         out.gauge(name, help, value);
     }
+    let server = MBeanType("kafka.server", "KafkaServer");
+    let (read, written) = m.disk_bytes.unzip();
+    server.gauge("linux-disk-read-bytes").write_value(out, "Bytes that the process has read from disks.", read);
+    server.gauge("linux-disk-write-bytes").write_value(out, "Bytes that the process has written to disks.", written);
     dirs(&snapshot.dirs, out);
 }
 
 fn dirs(dirs: &[DirFacts], out: &mut Text) {
     let failed = dirs.iter().filter(|dir| dir.failed).count();
     out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.", failed);
-    let of_dir: [(&str, &str, fn(&DirFacts) -> u64); 5] = [
-        ("kafka_log_logmanager_logdirectoryoffline", "1 if the log directory is offline, else 0.", |d| {
-            u64::from(d.failed)
-        }),
+    let help = "1 if the log directory is offline, else 0.";
+    MBeanType("kafka.log", "LogManager").gauge("LogDirectoryOffline").write(out, help, |family| {
+        dirs.iter().for_each(|dir| family.sample(&[("logDirectory", &dir.path)], u8::from(dir.failed)));
+    });
+    let of_dir: [(&str, &str, fn(&DirFacts) -> u64); 4] = [
         ("corelog_log_dir_full", "1 if the log directory's disk is full, else 0.", |d| u64::from(d.full)),
         ("corelog_log_dir_stalled", "1 if a write to the log directory hangs, else 0.", |d| u64::from(d.stalled)),
         ("corelog_log_dir_free_bytes", "Free space on the log directory's file system, in bytes.", |d| d.free_bytes),

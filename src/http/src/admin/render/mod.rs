@@ -3,13 +3,17 @@
 mod authentication;
 mod certificates;
 mod clients;
+mod connections;
 mod coordinators;
 mod cores;
+mod exporter;
 mod groups;
 mod machine;
+mod mbean;
 mod membership;
 mod quorum;
 mod quotas;
+mod recent;
 mod replica_faults;
 mod replication;
 mod requests;
@@ -20,6 +24,8 @@ mod tests;
 mod topics;
 mod warnings;
 
+pub(super) use recent::History;
+
 use super::body::Body;
 use super::machine::MachineFacts;
 use super::text::{Kind, Text};
@@ -27,7 +33,7 @@ use super::{Admin, Phase};
 use corelog_base::request_budget::RequestBudgetUsage;
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, TimestampMs};
-use corelog_config::Role;
+use corelog_config::{MetricNames, Role};
 use corelog_log::dirs::LogDirs;
 use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
@@ -39,6 +45,7 @@ use flate2::write::GzEncoder;
 use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// One log directory.
 pub(super) struct DirFacts {
@@ -60,6 +67,8 @@ pub(super) struct Snapshot {
     member: Option<Member>,
     role: Role,
     cluster_health: Arc<ClusterHealth>,
+    names: MetricNames,
+    history: History,
     controller: Option<ControllerFacts>,
     core_count: usize,
     /// The cores that answered.
@@ -92,6 +101,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
     let cluster_health = admin.cluster.latest();
+    let history = admin.history.clone();
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -102,6 +112,8 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             member,
             role: shared.config.role,
             cluster_health,
+            names: shared.config.metric_names,
+            history,
             controller,
             core_count,
             cores,
@@ -162,28 +174,41 @@ fn dirs(log_dirs: &LogDirs) -> Vec<DirFacts> {
 
 /// The text of a scrape.
 pub(super) fn text(snapshot: &Snapshot) -> String {
-    let mut out = Text::default();
+    let mut out = Text::new(snapshot.names);
+    let uptime = Duration::from_millis(snapshot.uptime_ms.max(0) as u64);
+    let recent = &mut snapshot.history.at(uptime, snapshot.cores.len() == snapshot.core_count);
     broker(snapshot, &mut out);
     authentication::write(&snapshot.cores, &mut out);
-    requests::write(&snapshot.cores, &mut out);
+    connections::write(&snapshot.cores, recent, &mut out);
+    requests::write(&snapshot.cores, recent, &mut out);
     requests::write_budget(snapshot.request_budget, &mut out);
-    topics::write(snapshot, &mut out);
+    if has_broker_metrics(snapshot, &out) {
+        topics::write(snapshot, recent, &mut out);
+        exporter::write(snapshot, &mut out);
+        groups::write(&snapshot.cores, &mut out);
+        coordinators::write(&snapshot.cores, &mut out);
+        share::write(snapshot, &mut out);
+        cores::write_fetch_sessions(&snapshot.cores, &mut out);
+        quotas::write_recent(&snapshot.quotas, recent, &mut out);
+    }
     snapshot.replica_faults.write(&mut out);
     membership::write(snapshot, &mut out);
-    quorum::write(snapshot.controller.as_ref(), clock::now().wall, &mut out);
+    quorum::write(snapshot.controller.as_ref(), clock::now().wall, recent, &mut out);
     warnings::write(&snapshot.cluster_health, &mut out);
-    groups::write(&snapshot.cores, &mut out);
-    coordinators::write(&snapshot.cores, &mut out);
-    share::write(snapshot, &mut out);
     clients::write(&snapshot.cores, &mut out);
     quotas::write(&snapshot.quotas, &mut out);
     state::write(&snapshot.state_budget, &mut out);
     out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
     out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);
-    cores::write(snapshot, &mut out);
+    cores::write(snapshot, recent, &mut out);
     snapshot.certificates.write(&mut out);
     machine::write(snapshot, &mut out);
     out.finish()
+}
+
+/// Dashboards for Kafka count the nodes that have a broker's metrics as brokers.
+fn has_broker_metrics(snapshot: &Snapshot, out: &Text) -> bool {
+    snapshot.role != Role::Controller || !out.follows_jmx()
 }
 
 fn broker(snapshot: &Snapshot, out: &mut Text) {
@@ -210,12 +235,13 @@ fn broker(snapshot: &Snapshot, out: &mut Text) {
         Phase::Stopping => 6,
     };
     let state = snapshot.member.map_or(state, |member| member.facts.state as u8);
-    out.gauge(
-        "kafka_server_kafkaserver_brokerstate",
-        "Broker state: 1 starting, 2 recovering, 3 running, 6 in controlled shutdown, 7 shutting down.",
-        state,
-    );
-    out.gauge("kafka_brokers", "Registered brokers in the cluster.", snapshot.image.brokers().count());
+    if has_broker_metrics(snapshot, out) {
+        out.gauge(
+            "kafka_server_kafkaserver_brokerstate",
+            "Broker state: 1 starting, 2 recovering, 3 running, 6 in controlled shutdown, 7 shutting down.",
+            state,
+        );
+    }
     out.gauge(
         "kafka_controller_kafkacontroller_activecontrollercount",
         "1 on the active controller and on a standalone node; otherwise 0.",

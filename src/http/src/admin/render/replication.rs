@@ -1,41 +1,35 @@
 //! Replication. As in Kafka, only its leader counts a partition as under-replicated, so sums over brokers are right.
 
 use super::Snapshot;
+use super::mbean::{MBean, MBeanType};
+use super::recent::Recent;
+use super::topics::{BROKER_TOPIC_METRICS, write_summable};
 use crate::admin::text::{Kind, Text};
-use corelog_base::TopicIdPartition;
 use corelog_server::monitor::{PartitionFacts, ReplicationFacts, ReplicationStats};
 use std::collections::HashMap;
 
-/// Name, help and value.
-type Counter = (&'static str, &'static str, fn(&ReplicationStats) -> u64);
+const REPLICA_MANAGER: MBeanType = MBeanType("kafka.server", "ReplicaManager");
+const FETCHER_MANAGER: MBeanType = MBeanType("kafka.server", "ReplicaFetcherManager");
 
 /// What each core counts.
-const COUNTERS: [Counter; 8] = [
-    ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks by this leader.", |s| s.isr_shrinks.get()),
-    ("kafka_server_replicamanager_isrexpands_total", "ISR expansions by this leader.", |s| s.isr_expands.get()),
-    ("kafka_server_replicamanager_failedisrupdates_total", "ISR updates that failed.", |s| s.failed_isr_updates.get()),
-    (
-        "kafka_controller_controllerstats_uncleanleaderelections_total",
-        "Unclean leader elections that made this broker the leader.",
-        |s| s.unclean_elections.get(),
-    ),
-    ("kafka_server_brokertopicmetrics_replicationbytesin_total", "Bytes replicated from leaders.", |s| {
-        s.bytes_in.get()
-    }),
-    ("kafka_server_brokertopicmetrics_replicationbytesout_total", "Bytes replicated to followers.", |s| {
-        s.bytes_out.get()
-    }),
-    ("corelog_replica_truncations_total", "Log truncations as a follower.", |s| s.truncations.get()),
-    ("corelog_replica_fetch_failures_total", "Replica fetch requests that failed.", |s| s.failed_fetches.get()),
+const METERS: [(MBean, &str, fn(&ReplicationStats) -> u64); 5] = [
+    (REPLICA_MANAGER.meter("IsrShrinksPerSec"), "ISR shrinks by this leader.", |s| s.isr_shrinks.get()),
+    (REPLICA_MANAGER.meter("IsrExpandsPerSec"), "ISR expansions by this leader.", |s| s.isr_expands.get()),
+    (REPLICA_MANAGER.meter("FailedIsrUpdatesPerSec"), "ISR updates that failed.", |s| s.failed_isr_updates.get()),
+    (BROKER_TOPIC_METRICS.meter("ReplicationBytesInPerSec"), "Bytes replicated from leaders.", |s| s.bytes_in.get()),
+    (BROKER_TOPIC_METRICS.meter("ReplicationBytesOutPerSec"), "Bytes replicated to followers.", |s| s.bytes_out.get()),
 ];
 
-type ByPartition<'a> = HashMap<TopicIdPartition, &'a ReplicationFacts>;
+type Replica<'a> = (&'a PartitionFacts, &'a ReplicationFacts);
 
-/// `shown` are those of `partitions` that have series of their own.
-pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: &[&PartitionFacts], out: &mut Text) {
-    let replicas: ByPartition =
+/// The first `shown` of `partitions` have series of their own.
+pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: usize, recent: &mut Recent, out: &mut Text) {
+    let by_id: HashMap<_, _> =
         snapshot.cores.iter().flat_map(|core| &core.replicas).map(|(id, it)| (*id, it)).collect();
-    let led = || partitions.iter().filter(|p| p.leads).filter_map(|p| replicas.get(&p.id));
+    let unknown = ReplicationFacts::default();
+    let replicas: Vec<Replica> =
+        partitions.iter().map(|p| (*p, by_id.get(&p.id).copied().unwrap_or(&unknown))).collect();
+    let led = || replicas.iter().filter(|(p, _)| p.leads).map(|(_, it)| it);
     let under_replicated = led().filter(|it| it.in_sync < it.replicas).count();
     let under_min_isr = partitions.iter().filter(|p| p.leads && p.under_min_isr).count();
     let at_min_isr = led().filter(|it| it.in_sync == it.min_isr).count();
@@ -57,38 +51,44 @@ pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: &[&Part
     ] {
         out.gauge(&format!("kafka_server_replicamanager_{name}"), help, value);
     }
-    for (name, help, count) in COUNTERS {
-        out.counter(name, help, snapshot.cores.iter().map(|core| count(&core.replication_counts)).sum::<u64>());
-    }
-    // On a standalone node these series would be constant.
-    let shown = if snapshot.member.is_some() { shown } else { &[] };
-    by_partition(&replicas, shown, out);
-    lags(&replicas, shown, out);
-}
-
-fn by_partition(replicas: &ByPartition, shown: &[&PartitionFacts], out: &mut Text) {
-    let mut write = |name: &str, help: &str, value: fn(&ReplicationFacts) -> usize| {
-        let mut family = out.family(name, Kind::Gauge, help);
-        for p in shown {
-            let value = replicas.get(&p.id).copied().filter(|_| p.leads).map_or(0, value);
-            family.sample(&[("topic", &p.name.topic), ("partition", &p.name.partition)], value);
-        }
+    let all = |count: fn(&ReplicationStats) -> u64| {
+        snapshot.cores.iter().map(|core| count(&core.replication_counts)).sum::<u64>()
     };
-    write("kafka_cluster_partition_replicascount", "Replicas of the partition; 0 on a follower.", |it| it.replicas);
-    write("kafka_cluster_partition_insyncreplicascount", "In-sync replicas; 0 on a follower.", |it| it.in_sync);
-    write(
-        "kafka_cluster_partition_underreplicated",
-        "1 if this broker leads the partition and it is under-replicated.",
-        |it| usize::from(it.in_sync < it.replicas),
-    );
+    METERS.iter().for_each(|(mbean, help, count)| mbean.write_value(out, help, Some(all(*count))));
+    out.counter("corelog_replica_truncations_total", "Log truncations as a follower.", all(|s| s.truncations.get()));
+    let failed = all(|s| s.failed_fetches.get());
+    out.counter("corelog_replica_fetch_failures_total", "Replica fetch requests that failed.", failed);
+    // On a standalone node these series are constant, but Strimzi's dashboard lists the topics from them.
+    let listed =
+        if snapshot.member.is_some() || out.follows_jmx() { replicas.split_at(shown) } else { Default::default() };
+    by_partition(listed, out);
+    lags(&replicas, listed.0, out);
+    min_fetch_rate(snapshot, recent, out);
 }
 
-fn lags(replicas: &ByPartition, shown: &[&PartitionFacts], out: &mut Text) {
-    let shown = || shown.iter().filter_map(|p| Some((&p.name, *replicas.get(&p.id)?)));
+fn by_partition(listed: (&[Replica], &[Replica]), out: &mut Text) {
+    let families: [(&str, &str, fn(&ReplicationFacts) -> usize); 4] = [
+        ("replicascount", "Replicas of the partition; 0 on a follower.", |it| it.replicas),
+        ("insyncreplicascount", "In-sync replicas; 0 on a follower.", |it| it.in_sync),
+        ("underreplicated", "1 if this broker leads the partition and it is under-replicated.", |it| {
+            usize::from(it.in_sync < it.replicas)
+        }),
+        ("atminisr", "1 if this broker leads the partition and its ISR is exactly min.insync.replicas.", |it| {
+            usize::from(it.in_sync == it.min_isr)
+        }),
+    ];
+    for (name, help, value) in families {
+        write_summable(out, (&format!("kafka_cluster_partition_{name}"), help), listed, |(p, it)| {
+            (&p.name.topic, p.name.partition, if p.leads { value(it) as u64 } else { 0 })
+        });
+    }
+}
+
+fn lags(replicas: &[Replica], shown: &[Replica], out: &mut Text) {
+    let shown = || shown.iter().map(|(p, it)| (&p.name, *it));
     let help = "Largest lag of this broker's follower replicas behind the leader's high watermark, in records.";
-    let most = replicas.values().filter_map(|it| it.lag).max().unwrap_or(0);
-    out.family("kafka_server_replicafetchermanager_maxlag", Kind::Gauge, help)
-        .sample(&[("clientId", &"Replica")], most);
+    let most = replicas.iter().filter_map(|(_, it)| it.lag).max().unwrap_or(0);
+    FETCHER_MANAGER.gauge("MaxLag").write(out, help, |family| family.sample(&[("clientId", &"Replica")], most));
     let help = "Lag of this follower behind the leader's high watermark at its last fetch, in records.";
     let mut family = out.family("kafka_server_fetcherlagmetrics_consumerlag", Kind::Gauge, help);
     for (name, lag) in shown().filter_map(|(name, it)| Some((name, it.lag?))) {
@@ -101,4 +101,16 @@ fn lags(replicas: &ByPartition, shown: &[&PartitionFacts], out: &mut Text) {
             family.sample(&[("topic", &name.topic), ("partition", &name.partition), ("replica", &replica.0)], lag);
         }
     }
+}
+
+fn min_fetch_rate(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
+    let help = "Recent fetches per second of the slowest replica fetcher; 0 without any.";
+    FETCHER_MANAGER.gauge("MinFetchRate").write_jmx(out, help, |family| {
+        let fetchers = snapshot.cores.iter().flat_map(|core| core.fetchers.iter().map(|it| (core.core, it)));
+        let rates = fetchers.filter_map(|(core, it)| {
+            let age = snapshot.member.map(|member| member.now.mono.since(it.started));
+            recent.rate_of_age(&format!("fetcher {core} {:?} {}", it.id, it.started.0), it.fetches as f64, age)
+        });
+        family.sample(&[("clientId", &"Replica")], rates.reduce(f64::min).unwrap_or(0.0));
+    });
 }

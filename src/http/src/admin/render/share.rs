@@ -1,23 +1,25 @@
 //! Share consumer metrics: fetches, acknowledgements and lock timeouts.
 
 use super::Snapshot;
-use super::topics::{OTHERS, TOPICS_MAX};
-use crate::admin::text::{Kind, Text};
+use super::mbean::MBeanType;
+use super::topics::{BROKER_TOPIC_METRICS, OTHERS, TOPICS_MAX};
+use crate::admin::text::Text;
 use corelog_server::monitor::{ACKNOWLEDGE_TYPES, Counted, ShareRequests};
 use std::collections::BTreeMap;
 
 /// All cores together.
 pub fn write(snapshot: &Snapshot, out: &mut Text) {
     requests(snapshot, out);
-    let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-    let mut family = out.family(name, Kind::Counter, "Records acknowledged, by acknowledgement type.");
-    for (at, kind) in ACKNOWLEDGE_TYPES.iter().enumerate() {
-        let records = snapshot.cores.iter().filter_map(|core| core.share.acknowledged.get(at));
-        family.sample(&[("ackType", kind)], records.sum::<u64>());
-    }
+    let acknowledged = MBeanType("kafka.server", "ShareGroupMetrics").meter("RecordAcknowledgementsPerSec");
+    acknowledged.write(out, "Records acknowledged, by acknowledgement type.", |family| {
+        for (at, kind) in ACKNOWLEDGE_TYPES.iter().enumerate() {
+            let records = snapshot.cores.iter().filter_map(|core| core.share.acknowledged.get(at));
+            family.sample(&[("ackType", kind)], records.sum::<u64>());
+        }
+    });
     let timed_out: u64 = snapshot.cores.iter().map(|core| core.share.locks_timed_out).sum();
-    let name = "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
-    out.counter(name, "Records whose acquisition lock timed out.", timed_out);
+    let timeouts = MBeanType("kafka.server", "SharePartitionMetrics").meter("AcquisitionLockTimeoutPerSec");
+    timeouts.write_value(out, "Records whose acquisition lock timed out.", Some(timed_out));
 }
 
 /// Topics that share consumers never asked for have no lines.
@@ -38,16 +40,18 @@ fn requests(snapshot: &Snapshot, out: &mut Text) {
         topics.insert(OTHERS, others.fold(ShareRequests::default(), Counted::plus));
     }
     let families: [(&str, &str, fn(&ShareRequests) -> u64); 4] = [
-        ("totalsharefetchrequests", "Share fetch requests", |r| r.fetches),
-        ("failedsharefetchrequests", "Failed share fetch requests", |r| r.fetches_failed),
-        ("totalshareacknowledgementrequests", "Share acknowledgement requests", |r| r.acknowledgements),
-        ("failedshareacknowledgementrequests", "Failed share acknowledgement requests", |r| r.acknowledgements_failed),
+        ("TotalShareFetchRequestsPerSec", "Share fetch requests", |r| r.fetches),
+        ("FailedShareFetchRequestsPerSec", "Failed share fetch requests", |r| r.fetches_failed),
+        ("TotalShareAcknowledgementRequestsPerSec", "Share acknowledgement requests", |r| r.acknowledgements),
+        ("FailedShareAcknowledgementRequestsPerSec", "Failed share acknowledgement requests", |r| {
+            r.acknowledgements_failed
+        }),
     ];
     for (name, help, value) in families {
-        let name = format!("kafka_server_brokertopicmetrics_{name}_total");
-        let mut family =
-            out.family(&name, Kind::Counter, &format!("{help}; the series without a topic is the broker's total."));
-        family.sample(&[], value(&all));
-        topics.iter().for_each(|(topic, requests)| family.sample(&[("topic", topic)], value(requests)));
+        let help = format!("{help}; the series without a topic is the broker's total.");
+        BROKER_TOPIC_METRICS.meter(name).write(out, &help, |family| {
+            family.sample(&[], value(&all));
+            topics.iter().for_each(|(topic, requests)| family.sample(&[("topic", topic)], value(requests)));
+        });
     }
 }

@@ -6,11 +6,11 @@ use corelog_coordinator::transaction::TransactionFacts;
 use corelog_protocol::ApiKey;
 use corelog_ring::stats::{CoreStats, Stall};
 use corelog_server::monitor::{
-    ApiFacts, AuthenticationEvent, CleanerFacts, ClientFacts, CoordinatorFacts, Fetches, GROUPS_MAX, PartitionFacts,
-    Phases, ReplicationStats, ShareFacts, ShareRequests, ShareTraffic,
+    ApiFacts, AuthenticationEvent, CleanerFacts, ClientFacts, CoordinatorFacts, Fetches, GROUPS_MAX, ListenerCounts,
+    PartitionFacts, Phases, Produces, ReplicationStats, RequestKind, RequestTimes, ShareFacts, ShareRequests,
+    ShareTraffic,
 };
 use std::collections::HashSet;
-use std::time::Duration;
 
 fn partition(topic: &str, index: i32) -> PartitionFacts {
     let mut id = [1; 16];
@@ -38,11 +38,11 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
     times.record(Duration::from_micros(100));
     times.record(Duration::from_secs(300));
     let produce = ApiFacts {
-        key: ApiKey::Produce,
+        kind: RequestKind::Api(ApiKey::Produce),
         requests: 2,
         request_bytes: 20,
         response_bytes: 10,
-        total_time: times.snapshot(),
+        times: RequestTimes { total: times.snapshot(), remote: times.snapshot(), ..Default::default() },
     };
     let fetched_by_topic = partitions.first().map(|p| (p.id.topic_id, Fetches { fetches: 4, bytes: 400, failed: 1 }));
     CoreFacts {
@@ -61,12 +61,16 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
         connections_moved: 1,
         partitions_moved: 1,
         moves_in_vain: 0,
+        listeners: [("PLAINTEXT".into(), ListenerCounts { open: 3, created: 4, closed: 1, ..Default::default() })]
+            .into(),
+        software: vec![(("PLAINTEXT".into(), ("librdkafka".into(), "2.6".into())), 2)],
         authentications: [(("SASL_SSL".into(), AuthenticationEvent::Failed), 1)].into(),
         connections_refused: 0,
         bytes_in: 4000,
         records_in: 96,
         produces: 7,
         produces_failed: 1,
+        produced_by_topic: Vec::new(),
         apis: vec![produce],
         errors: vec![(ApiKey::Produce, 6, 5)],
         fetched: Fetches { fetches: 4, bytes: 400, failed: 1 },
@@ -78,6 +82,7 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
             ..Default::default()
         },
         fetch_sessions: (1, 10),
+        fetch_session_evictions: 0,
         waiting_fetches: 2,
         partitions,
         replicas: Vec::new(),
@@ -91,6 +96,7 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
             truncations: 1.into(),
             failed_fetches: 1.into(),
         },
+        fetchers: Vec::new(),
         offline_partitions: 0,
         cleaner: CleanerFacts::default(),
         groups: Vec::new(),
@@ -122,6 +128,8 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         member: None,
         role: corelog_config::Role::Standalone,
         cluster_health: Arc::default(),
+        names: MetricNames::Corelog,
+        history: History::default(),
         controller: None,
         core_count: cores.len(),
         cores,
@@ -321,3 +329,5 @@ fn a_member_leaves_to_the_leader_what_would_be_counted_twice() {
     }
     assert!(!text.contains(r#"kafka_topic_partition_current_offset{topic="t",partition="1"}"#));
 }
+
+mod namings;

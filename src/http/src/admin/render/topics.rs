@@ -1,9 +1,11 @@
 //! Traffic by topic, and partitions: sizes and offsets.
 
 use super::Snapshot;
-use crate::admin::text::{Kind, Text};
+use super::mbean::MBeanType;
+use super::recent::Recent;
+use crate::admin::text::{Family, Kind, Text};
 use corelog_base::Uuid;
-use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts};
+use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -14,36 +16,33 @@ pub const PARTITIONS_MAX: usize = 2000;
 /// The label of what is summed.
 pub const OTHERS: &str = "(others)";
 
+pub const BROKER_TOPIC_METRICS: MBeanType = MBeanType("kafka.server", "BrokerTopicMetrics");
+
 #[derive(Default)]
 struct TopicSum {
-    bytes_in: u64,
-    records_in: u64,
-    produces: u64,
+    produced: Produces,
     fetched: Fetches,
     size_bytes: u64,
 }
 
 impl TopicSum {
     fn add(&mut self, other: &Self) {
-        self.bytes_in += other.bytes_in;
-        self.records_in += other.records_in;
-        self.produces += other.produces;
+        self.produced = self.produced.plus(other.produced);
         self.fetched = self.fetched.plus(other.fetched);
         self.size_bytes += other.size_bytes;
     }
 }
 
 /// All of it.
-pub fn write(snapshot: &Snapshot, out: &mut Text) {
+pub fn write(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
     let mut partitions: Vec<&PartitionFacts> = snapshot.cores.iter().flat_map(|core| &core.partitions).collect();
     partitions.sort_by(|a, b| a.name.cmp(&b.name));
     traffic(snapshot, &partitions, out);
     let shown = with_own_series(&partitions);
-    by_partition(snapshot, shown, out);
+    by_partition(snapshot, shown, &partitions[shown.len()..], out);
     let help = "Partitions omitted from per-partition metrics; topic totals still include them.";
     out.gauge("corelog_metrics_partitions_left_out", help, partitions.len() - shown.len());
-    super::replication::write(snapshot, &partitions, shown, out);
-    partition_counts(snapshot, out);
+    super::replication::write(snapshot, &partitions, shown.len(), recent, out);
 }
 
 fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Arc<str>, TopicSum>, usize) {
@@ -52,9 +51,12 @@ fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Ar
     for facts in partitions {
         names.entry(facts.id.topic_id).or_insert_with(|| facts.name.topic.clone());
         let sum = TopicSum {
-            bytes_in: facts.bytes_in,
-            records_in: facts.records_in,
-            produces: facts.produces,
+            produced: Produces {
+                produces: facts.produces,
+                bytes: facts.bytes_in,
+                records: facts.records_in,
+                failed: 0,
+            },
             fetched: Fetches::default(),
             size_bytes: facts.size_bytes,
         };
@@ -63,6 +65,11 @@ fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Ar
     for (id, fetched) in snapshot.cores.iter().flat_map(|core| &core.fetched_by_topic) {
         if let Some(topic) = names.get(id).and_then(|name| topics.get_mut(name)) {
             topic.fetched = topic.fetched.plus(*fetched);
+        }
+    }
+    for (id, produced) in snapshot.cores.iter().flat_map(|core| &core.produced_by_topic) {
+        if let Some(topic) = names.get(id).and_then(|name| topics.get_mut(name)) {
+            topic.produced = topic.produced.plus(*produced);
         }
     }
     let summed = topics.len().saturating_sub(TOPICS_MAX);
@@ -80,30 +87,35 @@ fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) 
     let (topics, summed) = by_topic(snapshot, partitions);
     let all = |value: fn(&CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
     let families: [(&str, &str, u64, fn(&TopicSum) -> u64); 6] = [
-        ("bytesin", "Bytes received from producers", all(|c| c.bytes_in), |t| t.bytes_in),
-        ("messagesin", "Records received from producers", all(|c| c.records_in), |t| t.records_in),
-        ("totalproducerequests", "Produce requests, counted per partition", all(|c| c.produces), |t| t.produces),
-        ("bytesout", "Record bytes sent in fetch responses", all(|c| c.fetched.bytes), |t| t.fetched.bytes),
-        ("totalfetchrequests", "Fetch requests, counted per partition", all(|c| c.fetched.fetches), |t| {
+        ("BytesInPerSec", "Bytes received from producers", all(|c| c.bytes_in), |t| t.produced.bytes),
+        ("MessagesInPerSec", "Records received from producers", all(|c| c.records_in), |t| t.produced.records),
+        ("TotalProduceRequestsPerSec", "Produce requests, counted per partition", all(|c| c.produces), |t| {
+            t.produced.produces
+        }),
+        ("BytesOutPerSec", "Record bytes sent in fetch responses", all(|c| c.fetched.bytes), |t| t.fetched.bytes),
+        ("TotalFetchRequestsPerSec", "Fetch requests, counted per partition", all(|c| c.fetched.fetches), |t| {
             t.fetched.fetches
         }),
-        ("failedfetchrequests", "Failed fetch requests, counted per partition", all(|c| c.fetched.failed), |t| {
+        ("FailedFetchRequestsPerSec", "Failed fetch requests, counted per partition", all(|c| c.fetched.failed), |t| {
             t.fetched.failed
         }),
     ];
-    for (name, help, sum, value) in families {
-        let name = format!("kafka_server_brokertopicmetrics_{name}_total");
-        let mut family =
-            out.family(&name, Kind::Counter, &format!("{help}; the series without a topic is the broker's total."));
+    let samples = |family: &mut Family, sum: u64, value: fn(&TopicSum) -> u64| {
         family.sample(&[], sum);
         topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], value(sums)));
+    };
+    for (name, help, sum, value) in families {
+        let help = format!("{help}; the series without a topic is the broker's total.");
+        BROKER_TOPIC_METRICS.meter(name).write(out, &help, |family| samples(family, sum, value));
     }
-    let failed = all(|c| c.produces_failed);
-    out.counter(
-        "kafka_server_brokertopicmetrics_failedproducerequests_total",
-        "Failed produce requests, counted per partition.",
-        failed,
-    );
+    // Queries for corelog's own name expect one series, and would count those of the topics a second time.
+    let (mbean, failed) = (BROKER_TOPIC_METRICS.meter("FailedProduceRequestsPerSec"), all(|c| c.produces_failed));
+    let help = "Failed produce requests, counted per partition.";
+    mbean.write_own(out, help, |family| family.sample(&[], failed));
+    mbean.write_jmx(out, help, |family| samples(family, failed, |t| t.produced.failed));
+    for name in ["ProduceMessageConversionsPerSec", "FetchMessageConversionsPerSec"] {
+        BROKER_TOPIC_METRICS.meter(name).write_jmx_value(out, "Always 0: no other record format is served.", Some(0));
+    }
     let mut family =
         out.family("corelog_topic_log_size_bytes", Kind::Gauge, "Size of the topic's logs on this broker, in bytes.");
     topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], sums.size_bytes));
@@ -127,17 +139,45 @@ fn with_own_series<'a>(partitions: &'a [&'a PartitionFacts]) -> &'a [&'a Partiti
     partitions.get(..told).unwrap_or_default()
 }
 
-fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], out: &mut Text) {
-    let families: [(&str, &str, fn(&PartitionFacts) -> i64); 7] = [
-        ("kafka_log_log_size", "Size of the partition's log, in bytes.", |p| p.size_bytes as i64),
-        ("kafka_log_log_numlogsegments", "Segments in the partition's log.", |p| p.segments as i64),
+/// Writes a gauge that can be added up. For dashboards that do so, the partitions without series of their own are summed by topic.
+pub fn write_summable<'a, P: Copy>(
+    out: &mut Text,
+    (name, help): (&str, &str),
+    (shown, left_out): (&[P], &[P]),
+    sample: impl Fn(P) -> (&'a str, i32, u64),
+) {
+    let left_out = if out.follows_jmx() { left_out } else { &[] };
+    let mut family = out.family(name, Kind::Gauge, help);
+    for (topic, partition, value) in shown.iter().copied().map(&sample) {
+        family.sample(&[("topic", &topic), ("partition", &partition)], value);
+    }
+    let mut sums: Vec<(&str, u64)> = Vec::new();
+    for (topic, _, value) in left_out.iter().copied().map(&sample) {
+        let is_full = sums.len() > TOPICS_MAX;
+        match sums.last_mut() {
+            Some((last, sum)) if is_full || *last == topic => *sum += value,
+            _ => sums.push((if sums.len() < TOPICS_MAX { topic } else { OTHERS }, value)),
+        }
+    }
+    sums.iter().for_each(|(topic, sum)| family.sample(&[("topic", topic), ("partition", &OTHERS)], sum));
+}
+
+fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], left_out: &[&PartitionFacts], out: &mut Text) {
+    let summable: [(&str, &str, fn(&PartitionFacts) -> u64); 3] = [
+        ("kafka_log_log_size", "Size of the partition's log, in bytes.", |p| p.size_bytes),
+        ("kafka_log_log_numlogsegments", "Segments in the partition's log.", |p| p.segments as u64),
+        ("kafka_cluster_partition_underminisr", "1 if the ISR is smaller than min.insync.replicas.", |p| {
+            u64::from(p.leads && p.under_min_isr)
+        }),
+    ];
+    for (name, help, value) in summable {
+        write_summable(out, (name, help), (shown, left_out), |p| (&p.name.topic, p.name.partition, value(p)));
+    }
+    let families: [(&str, &str, fn(&PartitionFacts) -> i64); 4] = [
         ("kafka_log_log_logstartoffset", "Log start offset of the partition.", |p| p.start.0),
         ("kafka_log_log_logendoffset", "Log end offset of the partition.", |p| p.end.0),
         ("kafka_topic_partition_oldest_offset", "Log start offset of the partition.", |p| p.start.0),
         ("kafka_topic_partition_current_offset", "High watermark of the partition.", |p| p.high_watermark.0),
-        ("kafka_cluster_partition_underminisr", "1 if the ISR is smaller than min.insync.replicas.", |p| {
-            i64::from(p.leads && p.under_min_isr)
-        }),
     ];
     for (name, help, value) in families {
         let mut family = out.family(name, Kind::Gauge, help);
@@ -154,12 +194,4 @@ fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], out: &mut Text) 
             family.sample(&[("topic", &p.name.topic), ("partition", &p.name.partition)], until.0 / 1000);
         }
     }
-}
-
-fn partition_counts(snapshot: &Snapshot, out: &mut Text) {
-    let mut counts: Vec<_> =
-        snapshot.image.topics().map(|topic| (topic.name.clone(), topic.partitions.len())).collect();
-    counts.sort();
-    let mut family = out.family("kafka_topic_partitions", Kind::Gauge, "Partitions of the topic.");
-    counts.iter().take(TOPICS_MAX).for_each(|(topic, count)| family.sample(&[("topic", topic)], count));
 }

@@ -70,6 +70,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         // Boxed, so that the future of an ordinary request stays small.
         Some(transaction) => Box::pin(transaction.append(&ctx, items, outcomes)).await,
     };
+    if let Some(written_at) = outcomes.iter().filter_map(|outcome| outcome.written_at).max() {
+        ctx.marks.begin_wait(written_at);
+    }
     if request_log::is_enabled() {
         request_log::appended(&ctx, &topics, wire_acks, &outcomes);
     }

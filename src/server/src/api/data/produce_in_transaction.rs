@@ -48,6 +48,7 @@ impl Transaction {
         }
         let mut outcomes = produce::append(ctx, items, outcomes).await;
         if outcomes.iter().any(|outcome| outcome.guard.is_some()) {
+            ctx.marks.begin_wait_now();
             let verified = self.verify(ctx, &partitions, &mut outcomes).await;
             outcomes = produce::append(ctx, verified, outcomes.into_iter().map(Some).collect()).await;
         }

@@ -74,6 +74,7 @@ pub struct SessionCache {
     look_again_at: Instant,
     /// The partitions of a session for which no slot was found.
     without_slot: Option<usize>,
+    evictions: u64,
 }
 
 /// What a request changes in its session.
@@ -110,6 +111,7 @@ impl SessionCache {
             budget,
             look_again_at: Instant::default(),
             without_slot: None,
+            evictions: 0,
         }
     }
 
@@ -204,7 +206,16 @@ impl SessionCache {
     /// session may go.
     pub fn make_room(&mut self, partitions: usize, now: Instant) -> bool {
         let id = self.evictable(partitions, now);
-        id.is_some_and(|id| self.take(id).is_some())
+        id.is_some_and(|id| self.evict(id).is_some())
+    }
+
+    /// Sessions that had to make room for others.
+    pub fn evictions(&self) -> u64 {
+        self.evictions
+    }
+
+    fn evict(&mut self, id: i32) -> Option<Session> {
+        self.take(id).inspect(|_| self.evictions += 1)
     }
 
     /// The partitions of a session for which this core found no slot, once: another core may have one that may go.
@@ -232,7 +243,7 @@ impl SessionCache {
             return None;
         };
         // If that frees too little, the client's next fetch evicts another one.
-        let slot = self.take(id).map(|session| session.slot);
+        let slot = self.evict(id).map(|session| session.slot);
         slot.filter(|_| self.budget.check(Claim::New, bytes).is_ok())
     }
 

@@ -221,11 +221,15 @@ fn forward_ack(shard: &Rc<Shard>, (id, to): Assignment, ack: PendingAck, produce
             owner.partition(&id).inspect(|partition| owner.maintenance.flusher.sweep_acks(&owner, partition));
         let waiting = partition.map(|it| it.resume_ack(ack)).ok_or_else(|| owner.why_absent(&id));
         async move {
-            let Some(result) = waiting? else { return Ok(()) };
-            result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+            match waiting {
+                Ok(Some(result)) => result.await.ok(),
+                Ok(None) => Some(Ok(()).into()),
+                Err(error) => Some(Err(error).into()),
+            }
         }
     });
-    runtime::spawn(async move { producer.send(result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))) }).detach();
+    let gone = AckResult::from(Err(ErrorCode::NotLeaderOrFollower));
+    runtime::spawn(async move { producer.send(result.await.ok().flatten().unwrap_or(gone)) }).detach();
 }
 
 /// On the new core.

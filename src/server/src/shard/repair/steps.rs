@@ -82,6 +82,7 @@ pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
 pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc<Partition>> {
     let partition = shard.partitions.borrow_mut().remove(&id)?;
     shard.offline.borrow_mut().insert(id);
+    shard.stats.produced.keep(&partition);
     shard.replication.fetchers.assign(shard, id);
     shard.log_dir_mover.cancel(&id);
     partition.close(ErrorCode::KafkaStorageError);

@@ -47,9 +47,30 @@ pub(super) struct Fetcher {
     pub(super) session: RefCell<FetchSession>,
     partition_added: Event,
     short_polls_until: Cell<Instant>,
+    started: Instant,
+    fetches: Cell<u64>,
+}
+
+/// A replica fetcher, for metrics.
+#[derive(Clone, Copy, Debug)]
+pub struct FetcherFacts {
+    /// The leader, and its number among this core's fetchers for that leader.
+    pub id: (BrokerId, usize),
+    /// When it was created.
+    pub started: Instant,
+    /// Its successful requests since.
+    pub fetches: u64,
 }
 
 impl Fetchers {
+    pub(super) fn facts(&self) -> Vec<FetcherFacts> {
+        let running = self.running.borrow();
+        running
+            .iter()
+            .map(|(id, it)| FetcherFacts { id: *id, started: it.started, fetches: it.fetches.get() })
+            .collect()
+    }
+
     /// Gives a partition to the fetcher for its leader, or to none where this core does not follow it.
     pub(in crate::shard) fn assign(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
         let Self { running, assigned } = self;
@@ -66,9 +87,11 @@ impl Fetchers {
         }
         let Some((fetcher_id, _)) = wanted else { return };
         let known = running.borrow().get(&fetcher_id).cloned();
-        let fetcher = known.unwrap_or_else(|| Rc::new(Fetcher { leader: fetcher_id.0, ..Fetcher::default() }));
+        let now = shard.now().mono;
+        let fetcher =
+            known.unwrap_or_else(|| Rc::new(Fetcher { leader: fetcher_id.0, started: now, ..Fetcher::default() }));
         fetcher.session.borrow_mut().add(id);
-        fetcher.short_polls_until.set(shard.now().mono.plus(SHORT_POLLS_FOR));
+        fetcher.short_polls_until.set(now.plus(SHORT_POLLS_FOR));
         fetcher.partition_added.notify();
         if running.borrow_mut().insert(fetcher_id, fetcher.clone()).is_none() {
             runtime::spawn(run_fetcher(shard.clone(), fetcher_id, fetcher)).detach();
@@ -106,6 +129,7 @@ impl Fetcher {
         match response.map(|response| (ErrorCode::from_wire(response.error_code), response)) {
             Some((ErrorCode::None, response)) => {
                 self.session.borrow_mut().request_succeeded(response.session_id);
+                self.fetches.update(|n| n + 1);
                 return self.take_response(shard, connection, response).await.map_err(|error| error.to_string());
             }
             Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}")),

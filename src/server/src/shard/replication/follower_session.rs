@@ -11,7 +11,7 @@ use crate::shard::waits::FetchWait;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::{Instant, TopicIdPartition};
-use corelog_ring::runtime;
+use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -101,7 +101,8 @@ impl FollowerSession {
     }
 
     /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
-    pub async fn fetch(&mut self, request: FollowerRequest) -> BTreeMap<TopicIdPartition, Fetched> {
+    /// `on_wait` is called before each wait.
+    pub async fn fetch(&mut self, request: FollowerRequest, on_wait: impl Fn()) -> BTreeMap<TopicIdPartition, Fetched> {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         let mut refresh = self.refreshed_at.is_none_or(|at| request.received >= at.plus(self.refresh_interval()));
         if refresh {
@@ -124,13 +125,14 @@ impl FollowerSession {
             if urgent || expired || bytes >= request.min_bytes {
                 return results;
             }
+            on_wait();
             let moved_or_expired = async {
                 or(moved, runtime::sleep_until(request.deadline)).await;
                 Vec::new()
             };
             changed = or(self.wait.changed(), moved_or_expired).await;
             // One more round at the end brings the newest high watermarks.
-            (refresh, expired) = (false, self.shard.now().mono >= request.deadline);
+            (refresh, expired) = (false, clock::mono() >= request.deadline);
         }
     }
 

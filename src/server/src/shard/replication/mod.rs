@@ -11,6 +11,7 @@ mod throttles;
 mod truncation;
 
 pub use admission::has_session_expired;
+pub use fetcher::FetcherFacts;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
 
@@ -50,6 +51,11 @@ pub struct Replication {
 }
 
 impl Replication {
+    /// The fetchers that run on this core.
+    pub fn fetcher_facts(&self) -> Vec<FetcherFacts> {
+        self.fetchers.facts()
+    }
+
     /// Takes the refused batches of the partitions that `is_leaving` this core.
     pub(super) fn take_refused(&self, is_leaving: impl Fn(&TopicIdPartition) -> bool) -> RefusedBatches {
         self.refused_batches.borrow_mut().split_off(is_leaving)

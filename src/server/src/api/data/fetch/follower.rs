@@ -15,6 +15,7 @@ use std::sync::Arc;
 /// Answers a fetch of a broker that has ClusterAction.
 pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: BrokerId, broker_epoch: i64) -> Reply {
     ctx.shard.request_time.exempt();
+    ctx.marks.set_follower_fetch();
     ctx.connection.holds_up.set(true);
     let mut session = match session(ctx, &request) {
         Ok(session) => session,
@@ -24,7 +25,7 @@ pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: Broker
     ctx.connection.traffic.follower_fetches(ctx.shard.index, session.cores_in_use());
     let super::Limits { min_bytes, max_bytes, deadline } = limits(ctx, &request, FetchAllowance::Unlimited);
     let request = FollowerRequest { replica, broker_epoch, min_bytes, max_bytes, received: ctx.now.mono, deadline };
-    let mut results = session.fetch(request).await;
+    let mut results = session.fetch(request, || ctx.marks.begin_wait_now()).await;
     let mut response = respond::ResponseBuilder::new(session.id);
     for (key, id) in named {
         let fetched = id.and_then(|id| results.remove(&id));

@@ -13,7 +13,7 @@ use crate::shard::replication::current_leader;
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
 use corelog_base::local::join_all;
-use corelog_ring::{prefetch, runtime};
+use corelog_ring::{clock, prefetch, runtime};
 use futures_lite::future;
 use std::rc::Rc;
 
@@ -40,7 +40,7 @@ pub struct PartitionRead {
 /// Fills in the answers of `plan`. A session has its `watch` from the start, because it needs it after this request too.
 pub async fn run(ctx: &RequestContext, plan: &mut Plan, mut watch: Option<&mut FetchWatch>, limits: Limits) {
     let shard = &ctx.shard;
-    let at_once = shard.now().mono >= limits.deadline || limits.min_bytes == 0;
+    let at_once = clock::mono() >= limits.deadline || limits.min_bytes == 0;
     // Local reads cost no hop, so a fetch that will probably not wait reads before it registers a watch.
     if watch.is_none() && (at_once || is_local_with_records(shard, plan)) {
         read(ctx, plan, None, None, limits).await;
@@ -51,7 +51,12 @@ pub async fn run(ctx: &RequestContext, plan: &mut Plan, mut watch: Option<&mut F
     let mut own = None;
     let watch = watch.take().unwrap_or_else(|| own.insert(FetchWatch::new(shard)));
     read(ctx, plan, None, Some(watch), limits).await;
-    while !at_once && !is_satisfied(plan, limits) && shard.now().mono < limits.deadline {
+    while !at_once && !is_satisfied(plan, limits) {
+        let now = clock::mono();
+        if now >= limits.deadline {
+            return;
+        }
+        ctx.marks.begin_wait(now);
         let timeout = async {
             runtime::sleep_until(limits.deadline).await;
             None
