@@ -5,11 +5,13 @@ tools=$1 binary=$2
 root=(); [ "$(id -u)" -eq 0 ] || root=(sudo)
 
 # Unpacked, because installing the package would start a Prometheus server.
-if [ ! -x "$tools/promtool" ]; then (
+if [ ! -x "$tools/promtool" ] || [ ! -x "$tools/prometheus" ]; then (
   scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT; cd "$scratch"
-  fetch() { apt-get download promtool || apt-get download prometheus; }
+  # Since Debian 13, promtool has a package of its own.
+  fetch() { apt-get download prometheus promtool || apt-get download prometheus; }
   fetch || { "${root[@]}" apt-get update -q && fetch; }
-  dpkg-deb -x ./*.deb . && mv usr/bin/promtool "$tools/promtool"
+  for package in ./*.deb; do dpkg-deb -x "$package" .; done
+  mv usr/bin/promtool usr/bin/prometheus "$tools"
 ) fi
 
 [ "$(id -u)" -eq 0 ] || exit 0 # the tests in a bare root are left out

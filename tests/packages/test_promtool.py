@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from harness.clients import create_topic, rdk
 from harness.observe import ADMIN, get
 from harness.paths import ROOT, TOOLS
@@ -14,8 +16,9 @@ def test_the_alert_rules_are_valid():
     run([PROMTOOL, "check", "rules", "--lint-fatal", ROOT / "tuning/prometheus/corelog-alerts.yml"])
 
 
-def test_the_metrics_parse_and_follow_the_conventions(make_broker):
-    broker = make_broker(**ADMIN).start()
+@pytest.mark.parametrize("names", ["corelog", "strimzi", "confluent"])
+def test_the_metrics_parse_and_follow_the_conventions(make_broker, names):
+    broker = make_broker(**ADMIN, **{"corelog.metrics.names": names}).start()
     create_topic(broker, "t")
     run(rdk(broker, "transact", "--topic", "t", "--group", 'a "group"\\', transactional_id="id"))
     metrics = get(broker, "/metrics")[1]
