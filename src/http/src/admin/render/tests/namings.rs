@@ -9,7 +9,8 @@ fn named(names: MetricNames, cores: Vec<CoreFacts>) -> String {
 }
 
 fn two_cores() -> Vec<CoreFacts> {
-    vec![core(0, vec![partition("a", 0)]), core(1, vec![partition("b", 0)])]
+    let second = CoreFacts { client_series: Vec::new(), ..core(1, vec![partition("b", 0)]) };
+    vec![core(0, vec![partition("a", 0)]), second]
 }
 
 fn families(text: &str) -> Vec<&str> {
