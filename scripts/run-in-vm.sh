@@ -3,9 +3,14 @@
 #   scripts/run-in-vm.sh CPUS COMMAND...     runs in the current directory, with an empty ext4 disk as TMPDIR (tests/README.md)
 # The guest sees this machine's files read-only, and has no network but loopback. Needs root on Debian for x86-64.
 # KERNEL_PACKAGE names the kernel and MEMORY its memory. The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
+# With ACCEL=icount the guest's clock counts instructions, so deadlines and CPU loads are those of a real machine. Its CPUs take turns.
 set -euo pipefail
 cpus=${1:?the number of CPUs}; shift
 target=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}"); vm=$target/test-tools/vm; mkdir -p "$vm"
+case ${ACCEL:-tcg} in
+  icount) acceleration=(-accel tcg -icount shift=0,sleep=off) ;;
+  *) acceleration=(-accel "${ACCEL:-tcg}") ;;
+esac
 modules=(9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay loop)
 
 install_tools() {
@@ -58,7 +63,7 @@ install_tools
 write_initramfs "$@"
 trap 'rm -f "$vm/disk"' EXIT
 truncate -s 20G "$vm/disk" && mkfs.ext4 -q -F "$vm/disk"
-qemu-system-x86_64 -accel "${ACCEL:-tcg}" -cpu max,la57=off -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
+qemu-system-x86_64 "${acceleration[@]}" -cpu max,la57=off -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
   -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1 mitigations=off" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
   -drive "file=$vm/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tee "$vm/console.log"
