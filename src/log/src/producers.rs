@@ -15,9 +15,13 @@ use std::collections::BTreeMap;
 /// How many of a producer's last batches are kept to recognise repeats.
 pub const BATCHES_KEPT: usize = 5;
 /// The memory of one producer with all its batches.
-const PRODUCER_BYTES: usize = footprint::slot(size_of::<(i64, usize)>()) + footprint::block(size_of::<ProducerEntry>());
+const PRODUCER_BYTES: usize = producers_bytes(MANY_PRODUCERS) / MANY_PRODUCERS;
 /// A log with this many producers cannot take the last part of the budget, so a flood of ids spares other partitions.
 const MANY_PRODUCERS: usize = 1_000;
+
+const fn producers_bytes(count: usize) -> usize {
+    footprint::tree(count, size_of::<(i64, usize)>()) + count * footprint::block(size_of::<ProducerEntry>())
+}
 
 /// One batch of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +176,7 @@ impl Producers {
 
     /// Brings the charge up to date. It does not change while known producers write.
     pub fn charge_to(&mut self, budget: &Budget) {
-        let bytes = self.entries.len() * PRODUCER_BYTES + self.verifying.bytes(self.entries.len());
+        let bytes = producers_bytes(self.entries.len()) + self.verifying.bytes(self.entries.len());
         budget.set(&mut self.charge, bytes);
     }
 
