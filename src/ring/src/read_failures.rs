@@ -4,7 +4,7 @@
 use super::file::File;
 use super::file_identity::FileIdentity;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Beyond this the oldest failure is forgotten, which costs one more closed connection if that file is read again.
@@ -12,10 +12,15 @@ const FILES_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct ReadFailures {
-    /// Keeps fetches from a healthy device off the lock.
-    any: AtomicBool,
+    /// Grows with each change of `files`.
+    version: AtomicU64,
     files: Mutex<VecDeque<FileIdentity>>,
 }
+
+/// Whether an open file is among the failed ones, so that its fetches need no system call and no lock. The lowest bit is
+/// the answer, and the others are the version that it holds for.
+#[derive(Default)]
+pub(super) struct ReadCheck(AtomicU64);
 
 impl ReadFailures {
     fn files(&self) -> MutexGuard<'_, VecDeque<FileIdentity>> {
@@ -29,8 +34,8 @@ impl ReadFailures {
                 files.pop_front();
             }
             files.push_back(file);
+            self.version.fetch_add(1, Ordering::Release);
         }
-        self.any.store(true, Ordering::Release);
     }
 }
 
@@ -45,9 +50,18 @@ impl File {
     /// Whether [`Self::record_read_failure`] was called for this file, through any descriptor.
     #[inline]
     pub(super) fn has_failed_a_read(&self) -> bool {
-        let failures = &self.device().read_failures;
-        failures.any.load(Ordering::Acquire)
-            && self.identity().is_some_and(|identity| failures.files().contains(&identity))
+        let version = self.device().read_failures.version.load(Ordering::Acquire);
+        if version == 0 {
+            return false;
+        }
+        let known = self.read_check().0.load(Ordering::Relaxed);
+        if known >> 1 == version { known & 1 == 1 } else { self.look_up_read_failure(version) }
+    }
+
+    fn look_up_read_failure(&self, version: u64) -> bool {
+        let has_failed = self.identity().is_some_and(|it| self.device().read_failures.files().contains(&it));
+        self.read_check().0.store(version << 1 | u64::from(has_failed), Ordering::Relaxed);
+        has_failed
     }
 }
 

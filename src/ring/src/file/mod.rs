@@ -11,6 +11,7 @@ use super::errno;
 use super::file_identity::{FileIdentity, identity_of};
 use super::fs::FsKind;
 use super::reactor::{Core, FileCall, Keep, Owner, Request};
+use super::read_failures::ReadCheck;
 use nix::sys::statfs;
 use recent_writes::FileTail;
 use std::io;
@@ -18,8 +19,8 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 /// `RWF_DONTCACHE` (Linux 6.14): what had to be read from the disk does not stay in the page cache; what is written goes
 /// to the device at once.
@@ -82,6 +83,7 @@ struct Inner {
     cuts: AtomicU64,
     cold: ColdChunks,
     tail: FileTail,
+    read_check: ReadCheck,
     /// For faults.
     #[cfg(any(test, feature = "test-support"))]
     path: std::path::PathBuf,
@@ -97,6 +99,7 @@ impl Inner {
             cuts: AtomicU64::new(0),
             cold: ColdChunks::default(),
             tail: FileTail::new(),
+            read_check: ReadCheck::default(),
             #[cfg(any(test, feature = "test-support"))]
             path: path.to_owned(),
         }
@@ -106,6 +109,17 @@ impl Inner {
 /// An open file, shared between cores; it stays open while a clone lives or an operation is in flight.
 #[derive(Clone)]
 pub struct File(Arc<Inner>);
+
+/// Refers to a [`File`] without keeping it open.
+#[derive(Clone, Debug)]
+pub struct WeakFile(Weak<Inner>);
+
+impl WeakFile {
+    /// The file, if it is still open.
+    pub fn upgrade(&self) -> Option<File> {
+        self.0.upgrade().map(File)
+    }
+}
 
 impl std::fmt::Debug for File {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -131,6 +145,11 @@ impl File {
         ))))
     }
 
+    /// A reference that does not keep the file open.
+    pub fn downgrade(&self) -> WeakFile {
+        WeakFile(Arc::downgrade(&self.0))
+    }
+
     /// For a simulated file -1, which every system call refuses.
     pub(crate) fn fd(&self) -> RawFd {
         match &self.0.file {
@@ -153,6 +172,10 @@ impl File {
 
     pub(super) fn cold_chunks(&self) -> &ColdChunks {
         &self.0.cold
+    }
+
+    pub(super) fn read_check(&self) -> &ReadCheck {
+        &self.0.read_check
     }
 
     pub(super) fn owner(&self) -> Owner {
