@@ -41,6 +41,8 @@ pub struct Config {
     pub cores: CoreSelection,
     /// `corelog.shards`; `None` is one for each core.
     pub shards: Option<usize>,
+    /// `corelog.flush.journal.bytes`.
+    pub flush_journal_bytes: u64,
     /// `corelog.move.connections`.
     pub move_connections: bool,
     /// `corelog.move.partitions`.
@@ -296,6 +298,7 @@ impl Config {
             metadata_log_dir,
             cores,
             shards: s.int("corelog.shards").and_then(|count| count.try_into().ok()),
+            flush_journal_bytes: s.number("corelog.flush.journal.bytes"),
             move_connections: s.flag("corelog.move.connections"),
             move_partitions: s.flag("corelog.move.partitions"),
             move_pause_max: Duration::from_millis(s.number("corelog.move.pause.max.ms")),

@@ -29,6 +29,7 @@ impl Log {
     pub fn close(self) -> io::Result<Closed> {
         let (closed, loose) = self.finish()?;
         loose.sync()?;
+        loose.remove_journal_marker()?;
         Ok(closed)
     }
 
@@ -70,7 +71,8 @@ impl Log {
         }
         paths.extend(self.unsynced.snapshots.iter().map(|s| FileKind::Snapshot.path(&dir, *s)));
         let loose = !paths.is_empty() || (self.unsynced.any() && end > Offset::ZERO);
-        let loose = Loose { dir: loose.then_some(dir), written, paths, created: self.unsynced.created };
+        let journal_marker = self.journal.and_then(|journal| journal.marker).map(|marker| marker.path(&dir));
+        let loose = Loose { dir: loose.then_some(dir), written, paths, created: self.unsynced.created, journal_marker };
         Ok((Closed { recovery_point: end, start_offset: self.start }, loose))
     }
 
@@ -93,6 +95,7 @@ pub struct Loose {
     written: Vec<File>,
     paths: Vec<PathBuf>,
     created: bool,
+    journal_marker: Option<PathBuf>,
 }
 
 impl Loose {
@@ -108,10 +111,15 @@ impl Loose {
             None => Ok(()),
         }
     }
+
+    /// After the sync, the log no longer needs the journal. Blocking.
+    pub(super) fn remove_journal_marker(&self) -> io::Result<()> {
+        self.journal_marker.as_deref().map_or(Ok(()), fs::remove_file)
+    }
 }
 
 impl Unsynced {
-    fn any(&self) -> bool {
+    pub(super) fn any(&self) -> bool {
         self.created || self.dir || self.epochs || !self.snapshots.is_empty()
     }
 }

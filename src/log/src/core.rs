@@ -6,6 +6,7 @@ use super::epochs::{EpochEnd, Epochs};
 use super::files::FileKind;
 use super::health::DirHealth;
 use super::hints::Hints;
+use super::journal::JournalState;
 use super::mend::Suspects;
 use super::producers::Producers;
 use super::segment::{Segment, Tail};
@@ -28,6 +29,8 @@ pub struct Log {
     pub(super) start: Offset,
     /// On the device up to here.
     pub(super) flushed: Offset,
+    /// Boxed, because few logs use the journal.
+    pub(super) journal: Option<Box<JournalState>>,
     /// The segment that the next accepted batch goes to: the active one, or one whose roll is queued.
     pub(super) accepted_base: Offset,
     /// How far that segment is accepted.
@@ -101,6 +104,9 @@ impl Log {
     /// Takes new settings; they hold from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
+        if !self.flushes_every_write() {
+            self.journal.iter_mut().for_each(|journal| journal.release());
+        }
     }
 
     /// The log start offset: the first that may be read.
@@ -111,6 +117,12 @@ impl Log {
     /// The offset up to which everything is on the device. Never moves back but by truncation.
     pub fn flushed_offset(&self) -> Offset {
         self.flushed
+    }
+
+    /// The offset up to which everything survives a power failure: it is flushed, or in the journal.
+    #[inline]
+    pub fn durable_offset(&self) -> Offset {
+        self.journal.as_ref().map_or(self.flushed, |journal| journal.offset.max(self.flushed))
     }
 
     /// The offset up to which everything is written (in the page cache) and may be read.

@@ -5,6 +5,7 @@ use super::checkpoint_table::CheckpointFile::{self, Cleaned, HighWatermarks, Log
 use super::checkpoint_table::{CheckpointTable, Offsets};
 use super::close::delete_dir;
 use super::health::DirHealth;
+use super::journal;
 use super::names::{self, DirKind};
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Held while a broker uses the directory.
-const LOCK: &str = ".lock";
+pub const LOCK: &str = ".lock";
 /// There after a clean shutdown, until the next start.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
@@ -156,6 +157,7 @@ pub fn format(path: &Path, meta: &MetaProperties) -> Result<(), LogDirError> {
 impl LogDir {
     /// Takes a directory into use: its lock, its `meta.properties`, its checkpoints, and the clean-shutdown file,
     /// which is deleted: from here on an end without [`Self::write_clean_shutdown`] is an unclean one.
+    /// Replays the journal.
     pub fn open(path: &Path) -> Result<Self, LogDirError> {
         let io = |e| LogDirError::Io(path.to_owned(), e);
         match state_of(path).map_err(io)? {
@@ -169,6 +171,9 @@ impl LogDir {
         })?;
         let meta = fs::read(&path.join(META_PROPERTIES)).map_err(io)?;
         let meta = MetaProperties::parse(&meta).map_err(|why| LogDirError::BadMetaProperties(path.to_owned(), why))?;
+        if let Some(missing) = journal::replay(path, &lock).map_err(io)?.describe_missing() {
+            tracing::info!(dir = %path.display(), "replayed the journal, because {missing}");
+        }
         let checkpoints = read_checkpoints(path).map_err(io)?;
         let clean = take_clean_shutdown(path).map_err(io)?;
         Ok(Self {
@@ -327,6 +332,7 @@ impl LogDir {
 
     /// Says that everything was closed: the last thing before the process ends.
     pub fn write_clean_shutdown(&self, broker_epoch: i64) -> io::Result<()> {
+        journal::discard(&self.path, &self.lock)?;
         let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
         fs::write_atomic(&self.path.join(CLEAN_SHUTDOWN), text.as_bytes())
     }

@@ -2,14 +2,19 @@
 
 use super::core::Log;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use super::journal::Marker;
 use super::replace::SEGMENT_FILES;
 use super::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::file::File;
-use corelog_ring::{fs, runtime};
+use corelog_ring::{errno, fs, runtime};
+use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// With more files than this to sync, the whole file system is synced instead: it costs one journal commit.
+pub(super) const SYNCS_ONE_BY_ONE_MAX: usize = 200;
 
 /// One flush: everything that was written when it began. Owns what it needs.
 #[derive(Debug)]
@@ -26,6 +31,10 @@ pub struct FlushJob {
     closed: Vec<Offset>,
     sync_dir: bool,
     created: bool,
+    /// The journal marker of a closed segment, to be removed.
+    old_marker: Option<Marker>,
+    /// The one to create for the active segment. Cleared if there is no space for it.
+    new_marker: Cell<Option<Marker>>,
 }
 
 impl Log {
@@ -33,14 +42,14 @@ impl Log {
     /// sync class, that is anything at all.
     #[inline]
     pub fn must_flush(&self) -> bool {
-        self.written_offset().since(self.flushed) >= self.config.flush_messages.max(1)
+        self.written_offset().since(self.durable_offset()) >= self.config.flush_messages.max(1)
     }
 
     /// How far records may be acknowledged and shown: all that is written, but what [`Self::must_flush`] only to where
-    /// it is flushed.
+    /// it is durable.
     #[inline]
     pub fn committable_offset(&self) -> Offset {
-        if self.must_flush() { self.flushed } else { self.written_offset() }
+        if self.must_flush() { self.durable_offset() } else { self.written_offset() }
     }
 
     /// Begins a flush of everything that is written. `None` when all of it is on the device, or a flush is out.
@@ -67,6 +76,7 @@ impl Log {
             return None;
         }
         self.flushing = true;
+        let (old_marker, new_marker) = self.restart_journal();
         let active = self.active();
         let active_file = active.file.clone().filter(|_| active.written.size > 0);
         if active.file.is_none() && active.written.size > 0 {
@@ -74,7 +84,30 @@ impl Log {
         }
         let created = unsynced.created;
         let sync_dir = created || unsynced.dir || unsynced.epochs || !unsynced.snapshots.is_empty();
-        Some(FlushJob { upto, dir: self.dir.clone(), active: active_file, written, paths, closed, sync_dir, created })
+        Some(FlushJob {
+            upto,
+            dir: self.dir.clone(),
+            active: active_file,
+            written,
+            paths,
+            closed,
+            sync_dir: sync_dir || old_marker.is_some() || new_marker.is_some(),
+            created,
+            old_marker,
+            new_marker: Cell::new(new_marker),
+        })
+    }
+
+    /// A flush of the segments begins. Returns the journal markers that it has to remove and to create.
+    fn restart_journal(&mut self) -> (Option<Marker>, Option<Marker>) {
+        let (base, size) = (self.active().base, self.active().written.size);
+        let needs_marker = self.flushes_every_write() && size > 0;
+        let Some(journal) = &mut self.journal else { return (None, None) };
+        journal.restart_at(size);
+        match journal.marker {
+            Some(marker) if marker.segment == base => (None, None),
+            old => (old, needs_marker.then(|| Marker::random(base))),
+        }
     }
 
     /// Flushes what recovery kept, where `flush.messages` ask for that: it is shown from now on, and must not vanish
@@ -104,6 +137,9 @@ impl Log {
             return Ok(self.flushed);
         }
         self.flushed = self.flushed.max(job.upto.min(self.written_offset()));
+        if let Some(journal) = &mut self.journal {
+            journal.marker = job.new_marker.get().or(journal.marker.filter(|_| job.old_marker.is_none()));
+        }
         let read = self.hints.reading();
         for segment in self.segments.iter_mut().filter(|segment| job.closed.contains(&segment.base)) {
             segment.synced = true;
@@ -127,12 +163,28 @@ impl FlushJob {
         if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
             let (written, paths, dir) = (self.written.clone(), self.paths.clone(), self.dir.clone());
             let (sync_dir, created) = (self.sync_dir, self.created);
-            runtime::blocking(move || sync_all(&written, &paths, sync_dir.then_some(&*dir), created)).await?;
+            let (old_marker, new_marker) = (self.old_marker, self.new_marker.get());
+            let synced = runtime::blocking(move || {
+                sync_all(&written, &paths, None, false)?;
+                let marker = replace_marker(&dir, old_marker, new_marker)?;
+                sync_all(&[], &[], sync_dir.then_some(&*dir), created).map(|()| marker)
+            });
+            self.new_marker.set(synced.await?);
         }
         match &self.active {
             Some(file) => file.fdatasync().await,
             None => Ok(()),
         }
+    }
+}
+
+/// Returns the marker that was created. Without one the log's flushes just do not use the journal. Blocking.
+fn replace_marker(dir: &Path, old: Option<Marker>, new: Option<Marker>) -> io::Result<Option<Marker>> {
+    old.map_or(Ok(()), |old| fs::remove_file(&old.path(dir)))?;
+    match new.map(|new| new.create(dir)) {
+        Some(Err(error)) if errno::is_lack_of_resources(&error) => Ok(None),
+        Some(Err(error)) => Err(error),
+        Some(Ok(())) | None => Ok(new),
     }
 }
 
@@ -161,7 +213,7 @@ pub(super) fn sync_all(written: &[File], paths: &[PathBuf], dir: Option<&Path>, 
     }
 }
 
-fn sync_if_there(path: &Path) -> io::Result<()> {
+pub(super) fn sync_if_there(path: &Path) -> io::Result<()> {
     match fs::sync_file(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

@@ -43,6 +43,12 @@ impl DirHealth {
         !self.0.told.swap(true, Ordering::AcqRel)
     }
 
+    /// Whether both belong to the same directory.
+    #[inline]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// True once it has failed.
     #[inline]
     pub fn has_failed(&self) -> bool {

@@ -6,6 +6,7 @@
 //! 2. `take_write` hands out everything queued as one [`WriteJob`] (one is in flight per log); the shard awaits
 //!    `job.run()` without holding the log, then gives the job back to `complete_write`: the batches are *written*
 //!    (in the page cache, readable). `begin_flush` / `complete_flush` make them *flushed* (on the device).
+//!    The [`journal`] makes them durable sooner.
 //!
 //! ```text
 //! start <= flushed <= written <= accepted
@@ -39,6 +40,7 @@ pub mod future;
 pub mod health;
 mod hints;
 pub mod index;
+pub mod journal;
 pub mod loss;
 pub mod mend;
 pub mod names;

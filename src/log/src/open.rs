@@ -7,6 +7,7 @@ use super::files::{
     PARTITION_METADATA, is_partition_metadata_lost, restore_partition_metadata, write_partition_metadata,
 };
 use super::health::DirHealth;
+use super::journal::Marker;
 use super::loss::Expected;
 use super::names;
 use super::progress::Progress;
@@ -241,6 +242,10 @@ impl LogDirs {
         let dir = self.place(wanted).and_then(|at| self.dirs().get(at));
         let dir = dir.ok_or_else(|| io::Error::other("its log directory is offline"))?;
         let path = dir.path().join(wanted.name.to_string());
+        if !at_start {
+            // A replica that was offline may still have entries in the journal. At the start there is no journal.
+            Marker::revoke_in(&path, |_| true)?;
+        }
         let mut known = dir.checkpoint(&wanted.name);
         let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
         if known.high_watermark > Offset::ZERO && log.is_new() {

@@ -144,6 +144,7 @@ impl UnrecoveredLog {
             segments,
             start,
             flushed,
+            journal: None,
             accepted_base: active.base,
             accepted: active.written,
             queue: VecDeque::new(),

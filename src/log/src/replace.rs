@@ -8,6 +8,7 @@
 use super::backup::BackupHold;
 use super::core::Log;
 use super::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
+use super::journal::Marker;
 use super::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::fs;
@@ -53,6 +54,8 @@ impl Replacement {
     /// # Errors
     /// Of a rename or an fsync: the partition's directory is then as after a crash, which only a start puts right.
     pub fn swap(&self) -> io::Result<Vec<PathBuf>> {
+        // The flush after a roll removes the segment's marker, but it may not have run yet.
+        Marker::revoke_in(&self.dir, |segment| self.old.iter().any(|old| old.base == segment))?;
         let steps = self.steps();
         steps.iter().try_for_each(Step::perform)?;
         Ok(steps.into_iter().filter_map(|step| step.deletes()).collect())

@@ -4,12 +4,10 @@ use super::close::{Closed, Loose};
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir};
 use super::dirs::LogDirs;
+use super::flush::SYNCS_ONE_BY_ONE_MAX;
 use corelog_base::{Offset, TopicPartition};
 use corelog_ring::parallel;
 use std::io;
-
-/// With more files than this to sync, the whole file system is synced instead: it costs one journal commit.
-const SYNCS_ONE_BY_ONE_MAX: usize = 200;
 
 /// An open log and its high watermark.
 type Open = (Log, Offset);
@@ -62,7 +60,9 @@ fn finish(dir: &LogDir, (log, high_watermark): Open) -> Option<(CheckpointEntry,
 
 fn sync(dir: &LogDir, loose: Vec<Loose>, threads: usize) -> io::Result<()> {
     if loose.iter().map(Loose::count).sum::<usize>() > SYNCS_ONE_BY_ONE_MAX {
-        return dir.sync_file_system();
+        dir.sync_file_system()?;
+    } else {
+        parallel::for_each(threads, loose.iter().collect(), Loose::sync).into_iter().collect::<io::Result<()>>()?;
     }
-    parallel::for_each(threads, loose, |one| one.sync()).into_iter().collect()
+    loose.iter().try_for_each(Loose::remove_journal_marker)
 }

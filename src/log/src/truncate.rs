@@ -55,6 +55,7 @@ impl Log {
             dir: self.dir.clone(),
             config: self.config.clone(),
             segments: self.segments.clone(),
+            journal: self.journal.clone(),
             queue: VecDeque::new(),
             epochs: self.epochs.clone(),
             unsynced: self.unsynced.clone(),
@@ -90,6 +91,7 @@ impl Log {
             self.epochs_unwritten |= self.epochs.truncate_from_end(self.written_offset());
             return Ok(false);
         }
+        self.revoke_journal_marker()?;
         if self.segments.front().is_some_and(|s| s.base > target) {
             self.truncate_fully_and_start_at(target)?;
             return Ok(true);
@@ -134,6 +136,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> io::Result<()> {
         self.assert_no_job("truncated")?;
         self.queue.clear();
+        self.revoke_journal_marker()?;
         // From the newest: a crash in between leaves a log without a hole.
         for segment in std::mem::take(&mut self.segments).iter().rev() {
             delete_segment(&self.dir, segment.base)?;

@@ -98,6 +98,8 @@ pub struct WriteJob {
     file: Option<File>,
     position: u64,
     parts: Vec<Bytes>,
+    /// The same bytes, if the log uses the journal.
+    for_journal: Option<Vec<Bytes>>,
     /// The batches, without their bytes. Usually the log's whole queue, so taking them allocates nothing.
     batches: VecDeque<Queued>,
     /// Transactions aborted in the job's segment.
@@ -164,8 +166,18 @@ impl Log {
             }
             aborted.extend(batch.aborted.take());
         }
-        let mut job =
-            WriteJob { prelude: None, file: None, position: 0, parts, batches, aborted, index_bytes: (0, 0), roll };
+        let for_journal = (self.journal.is_some() && self.flushes_every_write()).then(|| parts.clone());
+        let mut job = WriteJob {
+            prelude: None,
+            file: None,
+            position: 0,
+            parts,
+            for_journal,
+            batches,
+            aborted,
+            index_bytes: (0, 0),
+            roll,
+        };
         job.prelude = self.prepare(&mut job);
         self.writing = true;
         Some(job)
@@ -255,6 +267,13 @@ impl Log {
             self.unsynced.dir = true;
         }
         self.used = true;
+        let uses_journal = self.flushes_every_write() && job.roll.is_none();
+        if let Some(journal) = &mut self.journal {
+            match job.for_journal.filter(|_| uses_journal) {
+                Some(parts) => journal.written(job.position, parts),
+                None => journal.release(),
+            }
+        }
         let active = self.active_mut();
         active.file = job.file;
         if !job.aborted.is_empty() {

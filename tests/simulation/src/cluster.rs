@@ -37,6 +37,8 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("group.consumer.assignment.interval.ms", &["0", "1000"]),
     ("metadata.log.dir", &[LOG_DIRS[0], METADATA_DIR]),
     ("corelog.move.pause.max.ms", &["4", "100", "100"]),
+    // The smallest files are full after 16 commits.
+    ("corelog.flush.journal.bytes", &["0", "1", "1", "1000000"]),
     ("log.index.interval.bytes", &["256", "4096"]),
     ("log.segment.delete.delay.ms", &["500", "60000"]),
     ("log.flush.offset.checkpoint.interval.ms", &["2000", "60000"]),

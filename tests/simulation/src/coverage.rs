@@ -26,6 +26,7 @@ pub const REQUIRED: &[&str] = &[
     "metadata snapshots fetched",
     "offsets committed",
     "partitions assigned to members",
+    "power cuts that left records only in a journal",
     "reassignments completed",
     "records deleted",
     "replicas away for longer than delete.retention.ms",

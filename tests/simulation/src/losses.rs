@@ -1,10 +1,13 @@
 //! What the faults have taken from each disk. This tells a record that was on no surviving disk from one that an
 //! election threw away.
 
+use crate::coverage::count;
 use crate::node::Node;
-use crate::replica_log::{self, Batch};
+use crate::replica_log::{self, Batch, LOG_DIRS};
+use crate::workload::{PARTITIONS, partition_name};
+use corelog::log::journal;
 use corelog::ring::sim::Machine;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A batch's offset and leader epoch, which compaction does not change.
@@ -16,6 +19,10 @@ pub struct Losses {
     /// By partition name.
     batches: RefCell<BTreeMap<String, BTreeSet<BatchId>>>,
     damaged: RefCell<Option<String>>,
+    /// A fault other than a power cut took something.
+    has_lost_files: Cell<bool>,
+    /// The main topic has `flush.messages=1`, so a power cut excuses no loss in it.
+    pub flushes_every_write: Cell<bool>,
 }
 
 fn batch_ids(machine: Machine, name: &str) -> Vec<BatchId> {
@@ -23,8 +30,22 @@ fn batch_ids(machine: Machine, name: &str) -> Vec<BatchId> {
 }
 
 impl Losses {
-    /// Notes what `fault` removes. Recovery drops what follows the first missing batch, so that is lost too.
+    /// Notes what `fault` removes from the segments. Recovery drops what follows the first missing batch, so that is
+    /// lost too.
     pub fn record(&self, machine: Machine, fault: impl FnOnce()) {
+        self.has_lost_files.set(true);
+        self.record_missing(machine, fault);
+    }
+
+    pub fn record_power_cut(&self, machine: Machine, cut: impl FnOnce()) {
+        self.record_missing(machine, cut);
+        let needs_replay = |dir: &&str| journal::find_missing(dir.as_ref()).is_ok_and(|found| found.missing_bytes > 0);
+        if machine.with_disk(|| LOG_DIRS.iter().any(needs_replay)) {
+            count("power cuts that left records only in a journal");
+        }
+    }
+
+    fn record_missing(&self, machine: Machine, fault: impl FnOnce()) {
         let names = replica_log::directories(machine).into_iter().map(|(name, _)| name);
         let before = Vec::from_iter(names.map(|name| (batch_ids(machine, &name), name)));
         fault();
@@ -38,6 +59,7 @@ impl Losses {
     /// A damaged log may be rebuilt, so all of it counts as lost.
     pub fn record_damage(&self, machine: Machine, name: &str) {
         self.batches.borrow_mut().entry(name.to_owned()).or_default().extend(batch_ids(machine, name));
+        self.has_lost_files.set(true);
         self.damaged.replace(Some(name.to_owned()));
     }
 
@@ -59,6 +81,10 @@ pub fn surviving(node: &Node, name: &str) -> Vec<(Batch, i32)> {
 
 /// Whether a batch may have been committed, and is now on no disk of `replicas`. It takes two copies to commit.
 pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str) -> bool {
+    let is_durable = |node: &Node| node.losses.flushes_every_write.get() && !node.losses.has_lost_files.get();
+    if nodes.iter().all(is_durable) && (0..PARTITIONS).any(|partition| partition_name(partition) == name) {
+        return false;
+    }
     let surviving = replicas.iter().flat_map(|node| surviving(node, name));
     let surviving = BTreeSet::from_iter(surviving.map(|(batch, epoch)| (batch.offset, epoch)));
     let lost = nodes.iter().flat_map(|node| node.losses.batches.borrow().get(name).cloned().unwrap_or_default());

@@ -82,7 +82,7 @@ impl Node {
         let overrides: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let (machine, losses) = (Machine::new(address(id)), Rc::<Losses>::default());
         let watched = losses.clone();
-        machine.watch_power_cuts(move |cut| watched.record(machine, cut));
+        machine.watch_power_cuts(move |cut| watched.record_power_cut(machine, cut));
         Self {
             id: BrokerId(id.into()),
             machine,

@@ -6,8 +6,9 @@ use corelog_base::{TimestampMs, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};
 use corelog_log::backup::{LENGTHS, staging_dir};
-use corelog_log::dir::CLEAN_SHUTDOWN;
+use corelog_log::dir::{CLEAN_SHUTDOWN, LOCK};
 use corelog_log::files::DELETED_SUFFIX;
+use corelog_log::journal;
 use corelog_log::names::{self, DirKind};
 use corelog_log_dirs::{all_dirs, random_uuid};
 use corelog_metadata::store;
@@ -20,7 +21,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const STAGING_TIMEOUT: Duration = Duration::from_secs(600);
-const LOCK: &str = ".lock";
 /// Without the clean-shutdown file, controllers know that a restored broker may have lost records.
 const LEFT_OUT: [&str; 5] = [LOCK, ".corelog-reserve", control::NAME_FILE, CLEAN_SHUTDOWN, LENGTHS];
 
@@ -98,6 +98,11 @@ impl Source {
             copy::copy_owner(&dir.join(META_PROPERTIES), &dir.join(LOCK)).map_err(cannot("lock", dir)).map(|()| lock)
         };
         let locks = dirs.iter().map(lock).collect::<Result<_, String>>()?;
+        for dir in &dirs {
+            if let Some(missing) = journal::find_missing(dir).map_err(cannot("read", dir))?.describe_missing() {
+                return Err(format!("In {0}, {missing}. Run `corelog replay-journal {0}` first", dir.display()));
+            }
+        }
         Ok(Self { dirs, time: clock::now().wall, is_staged: false, _locks: locks })
     }
 
@@ -145,6 +150,7 @@ impl Copier {
         fs::create_dir(to).and_then(|_| copy::make_private(to)).map_err(cannot("create", to))?;
         let mut found = list_files(from, |name| matches!(names::parse(name), Some((DirKind::Live, _))))?;
         found.retain(|(path, _)| !LEFT_OUT.contains(&path.as_str()) && !path.ends_with(DELETED_SUFFIX));
+        found.retain(|(path, _)| !journal::is_journal_file(path));
         let (mut files, mut last_segment_in) = (Files::new(), None);
         // Backwards, so that a partition's first segment is its active one.
         for (path, len) in found.iter().rev() {

@@ -15,7 +15,7 @@ pub mod range;
 pub mod round;
 mod source;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod throttle;
 mod times;
 mod transactions;

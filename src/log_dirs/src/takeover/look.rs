@@ -6,6 +6,7 @@ use corelog_config::meta_properties::{AnyMeta, META_PROPERTIES};
 use corelog_log::checkpoint::{OffsetCheckpoint, RECOVERY_POINTS};
 use corelog_log::dir::CLEAN_SHUTDOWN;
 use corelog_log::files::{FileKind, read_partition_metadata};
+use corelog_log::journal;
 use corelog_log::names::{self, DirKind};
 use corelog_record::header::{MAGIC_AT, MAGIC_V2};
 use corelog_ring::file::{File, OpenMode};
@@ -86,6 +87,11 @@ fn look_at(path: &Path, report: &mut Report) -> io::Result<DirLook> {
     let shown = path.display();
     if fs::is_locked(&path.join(".lock"))? {
         report.against(format!("{shown} is in use by a running broker (its .lock is held): stop it first"));
+    } else if let Some(missing) = journal::find_missing(path)?.describe_missing() {
+        report.plan(format!(
+            "in {shown}, {missing}, which will be replayed. Apache Kafka would lose them: run `corelog replay-journal \
+             {shown}` before it starts"
+        ));
     }
     let mut dir = DirLook {
         path: path.to_owned(),

@@ -2,6 +2,7 @@
 
 use super::Partition;
 use corelog_base::{ErrorCode, Instant};
+use corelog_log::journal::{Commit, JournalFlush};
 use std::io;
 use std::rc::Rc;
 
@@ -14,7 +15,7 @@ impl Partition {
     /// Puts all that is written on the device, and goes on as long as `flush.messages` ask for more: everybody who
     /// waits is told after one fdatasync that they share, of which `flushed` is told each time. Where a flush is under way already this returns at once, and
     /// that one is followed by another. True when closed segments were among it: the recovery point is worth a
-    /// checkpoint.
+    /// checkpoint. It leaves further flushes to the journal if it can, so the caller must ask [`Self::must_flush`] again.
     ///
     /// # Errors
     /// The disk's. The log takes no more appends, everybody who waits was told, and the log dir must go offline.
@@ -44,10 +45,25 @@ impl Partition {
             self.state.borrow_mut().log.complete_flush(job, result)?;
             flushed();
             self.stored();
-            if !self.flush_wanted.get() && !self.state.borrow().log.must_flush() {
+            if !self.flush_wanted.get() && self.with_log(|log| !log.must_flush() || log.can_flush_to_journal()) {
                 return Ok(closed);
             }
         }
+    }
+
+    /// Adds what is not durable to `commit`. `None` where the segments have to be flushed instead.
+    pub fn begin_journal_flush(&self, commit: &mut Commit) -> Option<JournalFlush> {
+        let flush = self.state.borrow_mut().log.begin_journal_flush(commit)?;
+        self.flushing.set(true);
+        Some(flush)
+    }
+
+    /// Acknowledges what the commit made durable. True if [`Self::flush_written`] was called meanwhile and is now due.
+    pub fn complete_journal_flush(&self, flush: JournalFlush, is_durable: bool) -> bool {
+        self.state.borrow_mut().log.complete_journal_flush(flush, is_durable);
+        self.flushing.set(false);
+        self.stored();
+        self.flush_wanted.take()
     }
 
     /// True once, until [`Self::flush_timer_fired`]: a flush by `flush.ms` is to be planned, for `due`.

@@ -36,7 +36,10 @@ pub fn partition_name(partition: usize) -> String {
 
 pub async fn create_topic(cluster: &Rc<Cluster>) {
     let mut configs = vec![("segment.ms", pick(&["700", "1500", "5000", "604800000"]))];
-    configs.extend(one_in(6).then_some(("flush.messages", "1")));
+    if one_in(4) {
+        configs.push(("flush.messages", "1"));
+        cluster.nodes.iter().for_each(|node| node.losses.flushes_every_write.set(true));
+    }
     create(cluster, TOPIC, PARTITIONS, &configs).await;
 }
 

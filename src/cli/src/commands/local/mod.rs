@@ -5,6 +5,7 @@ pub mod cluster_setup;
 pub mod doctor;
 pub mod dump_log;
 pub mod env_properties;
+pub mod replay_journal;
 pub mod restart;
 pub mod shell_files;
 pub mod size;

@@ -8,6 +8,7 @@ use corelog_base::{Offset, TopicPartition};
 use corelog_config::meta_properties::{AnyMeta, META_PROPERTIES};
 use corelog_log::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
 use corelog_log::dir::CLEAN_SHUTDOWN;
+use corelog_log::journal::find_missing;
 use corelog_log::names::{self, DirKind};
 use corelog_ring::fs;
 use std::collections::HashMap;
@@ -24,7 +25,25 @@ pub fn verify(dir: &Path, report: &mut Report<'_>) -> Result<(), FileError> {
             dir.display()
         ));
     }
+    if !report.in_use {
+        journal(dir, report);
+    }
     verify_log_dir(dir, report)
+}
+
+fn journal(dir: &Path, report: &mut Report<'_>) {
+    match find_missing(dir).map(|found| found.describe_missing()) {
+        Ok(None) => {}
+        Ok(Some(missing)) => report.finding(
+            dir,
+            format_args!(
+                "{missing}. A start of corelog restores them. Before any other broker or release opens the directory, \
+                 run `corelog replay-journal {}`",
+                dir.display()
+            ),
+        ),
+        Err(error) => report.finding(dir, format_args!("the journal cannot be read: {error}")),
+    }
 }
 
 /// The same for a directory that is not expected to have a clean-shutdown file.

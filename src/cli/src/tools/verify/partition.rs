@@ -8,6 +8,7 @@ use corelog_base::{Offset, TopicPartition};
 use corelog_log::checkpoint::{CLEANED, OffsetCheckpoint};
 use corelog_log::epochs::Epochs;
 use corelog_log::files::{self, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, SWAP_SUFFIX};
+use corelog_log::journal::is_journal_marker;
 use corelog_log::snapshot;
 use corelog_metadata::store::{self, SnapshotId};
 use corelog_ring::fs::{self, DirEntry};
@@ -61,6 +62,7 @@ fn leftovers(dir: &Path, entries: &[DirEntry], segments: &[Offset], report: &mut
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         let path = dir.join(&entry.name);
         let what = match entry.name.as_str() {
+            name if is_journal_marker(name) => continue,
             name if name.ends_with(DELETED_SUFFIX) => "marked for deletion",
             name if name.ends_with(CLEANED_SUFFIX) => "output of an unfinished compaction; the next start removes it",
             name if name.ends_with(SWAP_SUFFIX) => "output of a finished compaction; the next start swaps it in",

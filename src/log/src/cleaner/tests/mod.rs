@@ -1,6 +1,6 @@
 //! Rounds over real directories.
 
-mod support;
+pub(crate) mod support;
 
 mod crash;
 mod legacy;

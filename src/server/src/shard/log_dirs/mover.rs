@@ -187,7 +187,7 @@ impl Move {
         }
         .await;
         match outcome {
-            Ok(old) => self.retire(&shard.shared, partition, old).await,
+            Ok(old) => self.retire(shard, partition, old).await,
             Err(ended) => {
                 give_up(shard, copy, promoted, matches!(ended, Ended::ShardStopped)).await;
                 Err(ended)
@@ -314,10 +314,12 @@ impl Move {
     }
 
     /// The copy serves. Once it is on the device the old log goes.
-    async fn retire(&self, shared: &SharedServices, partition: &Weak<Partition>, old: Log) -> Result<(), Ended> {
+    async fn retire(&self, shard: &Rc<Shard>, partition: &Weak<Partition>, old: Log) -> Result<(), Ended> {
+        let shared = &shard.shared;
         let delay = old.config().file_delete_delay_ms.max(0).unsigned_abs();
         if let Some(partition) = partition.upgrade() {
             partition.clone().flush_written(|| {}).await.map_err(Ended::Target)?;
+            shard.maintenance.flusher.continue_in_journal(shard, &partition);
             set_checkpoint(shared, &partition);
         }
         let dirs = shared.log_dirs.clone();

@@ -81,12 +81,21 @@ impl Flusher {
             wake_cleaner(shard);
         }
         if partition.must_flush() {
-            runtime::spawn(flush(shard.clone(), partition.clone())).detach();
+            if !shard.maintenance.journals.submit(shard, partition) {
+                runtime::spawn(flush(shard.clone(), partition.clone())).detach();
+            }
             self.sweep_acks(shard, partition);
         } else if rolled {
             runtime::spawn_background(flush(shard.clone(), partition.clone())).detach();
         } else {
             plan_flush(shard, partition);
+        }
+    }
+
+    /// After a flush of the segments, which leaves what was written meanwhile to the journal.
+    pub(in crate::shard) fn continue_in_journal(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) {
+        if partition.with_log(|log| log.can_flush_to_journal()) {
+            self.flush_as_asked(shard, partition);
         }
     }
 
@@ -138,19 +147,20 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
     }
 }
 
-async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) {
+pub(in crate::shard) async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) {
     let count = || shard.stats.flushes.set(shard.stats.flushes.get() + 1);
     match partition.clone().flush_written(count).await {
         Ok(true) => shard.maintenance.checkpoints.schedule(&shard, &partition),
         Ok(false) => {}
-        Err(e) => disk_failed(&shard, &partition, &e),
+        Err(e) => return disk_failed(&shard, &partition, &e),
     }
+    shard.maintenance.flusher.continue_in_journal(&shard, &partition);
 }
 
 /// What is written now is flushed in `flush.ms`, if it was not before. A log that is idle has no timer.
 fn plan_flush(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     let after = partition.with_log(|log| {
-        let unflushed = log.flushed_offset() < log.written_offset();
+        let unflushed = log.durable_offset() < log.written_offset();
         Some(log.config().flush_ms).filter(|ms| unflushed && *ms < i64::MAX)
     });
     if let Some(ms) = after {

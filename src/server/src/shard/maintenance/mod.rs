@@ -6,6 +6,7 @@ pub(super) mod disk_full;
 pub(super) mod flush;
 pub(super) mod housekeeping;
 pub(super) mod index_repair;
+pub(super) mod journal;
 pub(super) mod metadata_snapshots;
 pub(super) mod open_files;
 pub(super) mod retention;
@@ -26,6 +27,7 @@ use corelog_base::local::Event;
 #[derive(Default)]
 pub struct Maintenance {
     pub(super) flusher: flush::Flusher,
+    journals: journal::Journals,
     /// Writes the checkpoint files.
     pub checkpoints: housekeeping::Checkpoints,
     /// Keeps the logs within the budget for open files.

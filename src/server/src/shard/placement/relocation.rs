@@ -13,6 +13,7 @@ use crate::partition::{AckResult, DetachedPartition, Partition, PendingAck};
 use crate::shard::failure::{dir_of, take_dir_offline};
 use crate::shard::maintenance::cleaner::wake_cleaner;
 use crate::shard::maintenance::flush::plan_flush_at;
+use crate::shard::maintenance::journal::uses_journal;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::{Sender, join_all};
 use corelog_base::topic::is_internal;
@@ -45,11 +46,12 @@ impl<'a> Pins<'a> {
         Self { shard, in_share_groups: shard.share_queues.partitions() }
     }
 
-    /// Coordinators and share partitions keep state on the core. A log that is flushed before each response is rarely idle.
+    /// Coordinators and share partitions keep state on the core. A log that syncs its own segments for responses is
+    /// rarely idle. Those that use the journal share more syncs when they gather.
     pub(super) fn is_permanent(&self, partition: &Partition) -> bool {
         is_internal(&partition.name.topic)
             || self.in_share_groups.contains(&partition.id)
-            || partition.with_log(|log| log.config().flush_messages < i64::MAX)
+            || partition.with_log(|log| log.config().flush_messages < i64::MAX && !uses_journal(self.shard, log))
     }
 
     /// Also while the core has longer work on it: compaction, a move between log dirs, a repair, or DeleteRecords.

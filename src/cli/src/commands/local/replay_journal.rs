@@ -1,0 +1,51 @@
+//! `corelog replay-journal`.
+
+use super::print_outcome;
+use crate::commands::{Streams, Style, Tool, ToolError};
+use clap::{Args, FromArgMatches};
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_log::dir::{LOCK, LogDirError};
+use corelog_log::journal;
+use corelog_ring::{copy, fs};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+pub const TOOL: Tool = Tool {
+    name: "replay-journal",
+    script: "",
+    about: "After a power failure, restores the records of a stopped node that are only in its journal, so that Apache \
+            Kafka or an older release finds them",
+    style: Style::Plain,
+    arguments: ReplayArguments::augment_args,
+    run: |matches, streams| run(&ReplayArguments::from_arg_matches(matches)?, streams),
+};
+
+#[derive(Debug, Args)]
+struct ReplayArguments {
+    /// A log directory
+    #[arg(value_name = "DIR", required = true)]
+    dirs: Vec<PathBuf>,
+}
+
+fn run(arguments: &ReplayArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    arguments.dirs.iter().try_for_each(|dir| print_outcome(replay(dir).map_err(|error| error.to_string()), streams))
+}
+
+fn replay(dir: &Path) -> Result<String, LogDirError> {
+    let failed = |error: io::Error| match error.kind() {
+        ErrorKind::WouldBlock => LogDirError::Locked(dir.to_owned()),
+        _ => LogDirError::Io(dir.to_owned(), error),
+    };
+    if fs::list_dir(dir, |_| false).map_err(failed)?.iter().all(|entry| entry.name != META_PROPERTIES) {
+        return Err(LogDirError::NotFormatted(dir.to_owned()));
+    }
+    let lock = fs::lock(&dir.join(LOCK)).map_err(failed)?;
+    // The node must be able to open a lock file that root has just created.
+    copy::copy_owner(&dir.join(META_PROPERTIES), &dir.join(LOCK)).map_err(failed)?;
+    let replayed = journal::replay(dir, &lock).map_err(failed)?;
+    let (bytes, segments) = (replayed.missing_bytes, replayed.incomplete_segments.len());
+    Ok(match replayed.files {
+        0 => format!("{} has no journal.", dir.display()),
+        _ => format!("Restored {bytes} bytes to {segments} segments in {}, and removed the journal.", dir.display()),
+    })
+}

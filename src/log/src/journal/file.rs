@@ -1,0 +1,182 @@
+//! One journal file: filled with commits, checkpointed, and filled again.
+
+use super::Marker;
+use super::commit::{BLOCK_BYTES, Commit, CoveredSegment};
+use crate::dirs::LogDirs;
+use crate::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
+use bytes::Bytes;
+use corelog_base::local::join_all;
+use corelog_ring::file::{File, OpenMode, WeakFile};
+use corelog_ring::{errno, fs, runtime};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const PREFIX: &str = ".corelog-journal-";
+/// A file grows by this many zeros. A sync of overwritten blocks needs no update of the file system's own journal.
+const GROWTH_BYTES: u64 = 1 << 20;
+/// Concurrent syncs share the file system's commits. More of them would delay the journal's own.
+const CONCURRENT_SYNCS: usize = 4;
+
+/// Whether a file in a log directory belongs to a journal.
+pub fn is_journal_file(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
+/// Why a commit is not durable.
+#[derive(Debug)]
+pub enum JournalError {
+    /// Space or file descriptors are lacking. The logs can still be flushed one by one.
+    Unavailable(io::Error),
+    /// The log directory has to fail.
+    Failed(io::Error),
+}
+
+impl std::fmt::Display for JournalError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self::Unavailable(error) | Self::Failed(error)) = self;
+        write!(f, "cannot write the journal: {error}")
+    }
+}
+
+impl std::error::Error for JournalError {}
+
+impl From<io::Error> for JournalError {
+    fn from(error: io::Error) -> Self {
+        if errno::is_lack_of_resources(&error) { Self::Unavailable(error) } else { Self::Failed(error) }
+    }
+}
+
+/// Owned by one core. It is created on disk by its first commit.
+#[derive(Debug)]
+pub struct JournalFile {
+    path: PathBuf,
+    file: Option<File>,
+    bytes_max: u64,
+    /// Where the next commit goes.
+    position: u64,
+    /// The length of the file.
+    len: u64,
+    sequence: u64,
+    segments: BTreeMap<Marker, CoveredSegment>,
+}
+
+impl JournalFile {
+    /// File `number` of `core` in a log directory.
+    pub fn new(log_dir: &Path, core: usize, number: usize, bytes_max: u64) -> Self {
+        let path = log_dir.join(format!("{PREFIX}{core}-{number}"));
+        Self { path, file: None, bytes_max, position: 0, len: 0, sequence: 0, segments: BTreeMap::new() }
+    }
+
+    /// True if it has no commit since its last checkpoint.
+    pub fn is_empty(&self) -> bool {
+        self.position == 0
+    }
+
+    /// Whether `commit` fits.
+    pub fn has_room_for(&self, commit: &Commit) -> bool {
+        self.position + commit.padded_len() <= self.bytes_max
+    }
+
+    /// Writes and syncs a commit for which it has room.
+    pub async fn append(&mut self, mut commit: Commit) -> Result<(), JournalError> {
+        let file = self.open().await?;
+        let end = self.position + commit.padded_len();
+        let len = if end > self.len { self.rounded_len(end) } else { self.len };
+        let mut parts = vec![commit.encode(self.sequence)];
+        if len > self.len {
+            parts.push(Bytes::from(vec![0; (len - end) as usize]));
+        }
+        file.write_vectored(parts, self.position).await?;
+        file.fdatasync().await.map_err(JournalError::Failed)?;
+        (self.position, self.len, self.sequence) = (end, len, self.sequence + 1);
+        self.segments.extend(commit.segments);
+        Ok(())
+    }
+
+    fn rounded_len(&self, end: u64) -> u64 {
+        end.next_multiple_of(GROWTH_BYTES).min(self.bytes_max).max(end)
+    }
+
+    async fn open(&mut self) -> io::Result<File> {
+        if let Some(file) = &self.file {
+            return Ok(file.clone());
+        }
+        let path = self.path.clone();
+        let file = runtime::blocking(move || {
+            let file = File::open(&path, OpenMode::Create)?;
+            path.parent().map_or(Ok(()), fs::sync_dir).map(|()| file)
+        });
+        Ok(self.file.insert(file.await?).clone())
+    }
+
+    /// Syncs the segments that have entries in the file, and empties it. It lies in directory `dir` of `dirs`.
+    ///
+    /// # Errors
+    /// The log directory has to fail. The file keeps its entries for the next start.
+    pub async fn checkpoint(&mut self, dirs: &Arc<LogDirs>, dir: usize) -> io::Result<()> {
+        self.sync_segments(dirs, dir).await?;
+        // The kernel reports a failed write-back once, and a flush may have been told.
+        if dirs.dirs()[dir].health().has_failed() {
+            return Err(io::Error::other("the log directory is offline"));
+        }
+        let Some(file) = self.file.clone() else { return Ok(()) };
+        // Copies of deleted records must not stay behind the part of the file that is in use.
+        let len = self.rounded_len(self.position).min(self.len);
+        let is_too_long = len < self.len;
+        let emptied = runtime::blocking(move || {
+            if is_too_long {
+                file.set_len(len)?;
+            }
+            // This only shortens a replay, so it needs no sync.
+            file.write_at(&[0; BLOCK_BYTES], 0)
+        });
+        match emptied.await {
+            Err(error) if !errno::is_disk_full(&error) => return Err(error),
+            _ => {}
+        }
+        (self.position, self.len) = (0, len);
+        self.segments.clear();
+        Ok(())
+    }
+
+    async fn sync_segments(&self, dirs: &Arc<LogDirs>, dir: usize) -> io::Result<()> {
+        if self.segments.len() <= SYNCS_ONE_BY_ONE_MAX {
+            let segments: Vec<_> = self.segments.iter().collect();
+            let chunks = segments.chunks(segments.len().div_ceil(CONCURRENT_SYNCS).max(1));
+            let results = join_all(chunks.map(|chunk| Box::pin(sync_in_turn(chunk))).collect()).await;
+            let mut errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+            if let Some(at) = errors.iter().position(|error| !errno::is_out_of_descriptors(error)) {
+                return Err(errors.swap_remove(at));
+            }
+            if errors.is_empty() {
+                return Ok(());
+            }
+        }
+        let dirs = dirs.clone();
+        runtime::blocking(move || dirs.dirs()[dir].sync_file_system()).await
+    }
+
+    /// Removes an empty file from the disk.
+    pub async fn remove(&mut self) -> io::Result<()> {
+        let Some(file) = self.file.take() else { return Ok(()) };
+        self.len = 0;
+        let path = self.path.clone();
+        // The last close frees the blocks, which may take long.
+        runtime::blocking(move || fs::remove_file(&path).inspect(|()| drop(file))).await
+    }
+}
+
+async fn sync_in_turn(segments: &[(&Marker, &CoveredSegment)]) -> io::Result<()> {
+    for (marker, segment) in segments {
+        match segment.file.as_ref().and_then(WeakFile::upgrade) {
+            Some(file) => file.fdatasync().await?,
+            None => {
+                let path = marker.segment_path(&segment.dir);
+                runtime::blocking(move || sync_if_there(&path)).await?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,219 @@
+//! A core's journals, one per log directory: partitions with `flush.messages=1` share one sync.
+//!
+//! A journal has two files. While commits fill one, a checkpoint syncs the segments that the other covers.
+
+use super::flush::flush;
+use crate::partition::Partition;
+use crate::shard::Shard;
+use crate::shard::failure::dir_failed;
+use corelog_base::Instant;
+use corelog_base::local::Event;
+use corelog_log::Log;
+use corelog_log::dir::LogDir;
+use corelog_log::journal::{Commit, JournalError, JournalFile, JournalFlush};
+use corelog_ring::runtime;
+use futures_lite::future;
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A larger file makes checkpoints rarer, and a replay longer.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const FILE_BYTES_MIN: u64 = 64 << 10;
+/// The kernel has written most pages back by then. A journal that is idle for so long is removed.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
+/// When both files are full for so long, partitions sync their own segments until the checkpoint ends.
+const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(200);
+
+/// Whether the flushes of a log go to the journal where they can.
+pub(in crate::shard) fn uses_journal(shard: &Shard, log: &Log) -> bool {
+    log.flushes_every_write() && shard.shared.config.flush_journal_bytes > 0
+}
+
+/// Holds those that were used.
+#[derive(Default)]
+pub(super) struct Journals(RefCell<Vec<Rc<Journal>>>);
+
+struct Journal {
+    /// The index of its log directory.
+    dir: usize,
+    next_commit: RefCell<Commit>,
+    /// The partitions in that commit.
+    waiting: RefCell<Vec<(Rc<Partition>, JournalFlush)>>,
+    submitted: Event,
+    /// The other file, unless its checkpoint is running.
+    spare: RefCell<Option<JournalFile>>,
+    checkpointed: Event,
+}
+
+/// The task that commits.
+struct Writer {
+    shard: Rc<Shard>,
+    journal: Rc<Journal>,
+    file: JournalFile,
+    /// `None` while the journal has no files.
+    checkpoint_at: Option<Instant>,
+    /// The running checkpoint has taken too long, so no commit waits for it.
+    is_checkpoint_late: bool,
+}
+
+impl Journals {
+    /// Lets the next commit make the partition durable. False where it has to flush its own segments.
+    pub(super) fn submit(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) -> bool {
+        let dirs = shard.shared.log_dirs.dirs();
+        let dir = partition.with_log(|log| {
+            uses_journal(shard, log).then(|| dirs.iter().position(|dir| dir.health().is_same(log.health())))?
+        });
+        let Some(journal) = dir.map(|dir| self.of_dir(shard, dir)) else { return false };
+        let Some(flush) = partition.begin_journal_flush(&mut journal.next_commit.borrow_mut()) else { return false };
+        let mut waiting = journal.waiting.borrow_mut();
+        waiting.push((partition.clone(), flush));
+        if waiting.len() == 1 {
+            journal.submitted.notify();
+        }
+        true
+    }
+
+    fn of_dir(&self, shard: &Rc<Shard>, dir: usize) -> Rc<Journal> {
+        let mut journals = self.0.borrow_mut();
+        if let Some(journal) = journals.iter().find(|journal| journal.dir == dir) {
+            return journal.clone();
+        }
+        let share = shard.shared.config.flush_journal_bytes / (2 * shard.shard_count() as u64);
+        let file_bytes = share.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX);
+        let path = shard.shared.log_dirs.dirs()[dir].path();
+        let [file, spare] = [0, 1].map(|number| JournalFile::new(path, shard.index.0, number, file_bytes));
+        let journal = Rc::new(Journal {
+            dir,
+            next_commit: RefCell::new(Commit::new(file_bytes)),
+            waiting: RefCell::default(),
+            submitted: Event::default(),
+            spare: RefCell::new(Some(spare)),
+            checkpointed: Event::default(),
+        });
+        journals.push(journal.clone());
+        let writer = Writer {
+            shard: shard.clone(),
+            journal: journal.clone(),
+            file,
+            checkpoint_at: None,
+            is_checkpoint_late: false,
+        };
+        runtime::spawn(writer.run()).detach();
+        journal
+    }
+}
+
+impl Journal {
+    fn log_dir<'a>(&self, shard: &'a Shard) -> &'a LogDir {
+        &shard.shared.log_dirs.dirs()[self.dir]
+    }
+
+    fn fail(&self, shard: &Shard, error: &io::Error) {
+        dir_failed(shard, self.log_dir(shard).path(), "journal", error);
+    }
+}
+
+impl Writer {
+    async fn run(mut self) {
+        let journal = self.journal.clone();
+        loop {
+            let submitted = journal.submitted.listen();
+            if self.checkpoint_at.is_some_and(|at| at <= self.shard.now().mono) {
+                self.checkpoint_or_remove().await;
+            } else if !journal.waiting.borrow().is_empty() {
+                // The partitions that are written in this turn join the commit.
+                runtime::let_others_run().await;
+                self.commit().await;
+            } else if let Some(at) = self.checkpoint_at {
+                future::or(submitted, runtime::sleep_until(at)).await;
+            } else {
+                submitted.await;
+            }
+        }
+    }
+
+    async fn commit(&mut self) {
+        let (shard, journal) = (self.shard.clone(), self.journal.clone());
+        let _counted = journal.log_dir(&shard).health().begin_wait();
+        if !self.file.has_room_for(&journal.next_commit.borrow()) {
+            self.wait_for_spare().await;
+            self.switch_files();
+        }
+        let (commit, waiting) = (journal.next_commit.borrow_mut().take(), journal.waiting.take());
+        let is_durable = self.append(commit).await;
+        for (partition, journal_flush) in waiting {
+            if partition.complete_journal_flush(journal_flush, is_durable) {
+                runtime::spawn(flush(shard.clone(), partition)).detach();
+            } else {
+                shard.maintenance.flusher.flush_as_asked(&shard, &partition);
+            }
+        }
+    }
+
+    /// True if the commit is durable.
+    async fn append(&mut self, commit: Commit) -> bool {
+        if !self.file.has_room_for(&commit) || self.has_failed() {
+            return false;
+        }
+        self.checkpoint_at.get_or_insert_with(|| self.shard.now().mono.plus(CHECKPOINT_INTERVAL));
+        match self.file.append(commit).await {
+            Ok(()) => {
+                self.shard.stats.flushes.update(|n| n + 1);
+                return true;
+            }
+            Err(JournalError::Failed(error)) => self.journal.fail(&self.shard, &error),
+            Err(error @ JournalError::Unavailable(_)) => tracing::debug!("{error}; flushing the segments instead"),
+        }
+        false
+    }
+
+    /// The journal of a failed directory stays as it is, for the next start.
+    fn has_failed(&self) -> bool {
+        self.journal.log_dir(&self.shard).health().has_failed()
+    }
+
+    async fn wait_for_spare(&mut self) {
+        let checkpointed = self.journal.checkpointed.listen();
+        if self.journal.spare.borrow().is_none() && !self.is_checkpoint_late {
+            future::or(checkpointed, runtime::sleep(CHECKPOINT_WAIT_MAX)).await;
+            self.is_checkpoint_late = true;
+        }
+    }
+
+    /// Goes on in the spare file, if there is one, and starts the checkpoint of the other.
+    fn switch_files(&mut self) {
+        let Some(spare) = self.journal.spare.take() else { return };
+        let mut used = std::mem::replace(&mut self.file, spare);
+        self.is_checkpoint_late = false;
+        self.checkpoint_at = Some(self.shard.now().mono.plus(CHECKPOINT_INTERVAL));
+        let (shard, journal) = (self.shard.clone(), self.journal.clone());
+        runtime::spawn(async move {
+            match used.checkpoint(&shard.shared.log_dirs, journal.dir).await {
+                Ok(()) => *journal.spare.borrow_mut() = Some(used),
+                Err(error) => journal.fail(&shard, &error),
+            }
+            journal.checkpointed.notify();
+        })
+        .detach();
+    }
+
+    async fn checkpoint_or_remove(&mut self) {
+        self.checkpoint_at = (!self.has_failed()).then(|| self.shard.now().mono.plus(CHECKPOINT_INTERVAL));
+        if self.has_failed() {
+            return;
+        }
+        if !self.file.is_empty() {
+            return self.switch_files();
+        }
+        let Some(mut spare) = self.journal.spare.take() else { return };
+        self.checkpoint_at = None;
+        for file in [&mut self.file, &mut spare] {
+            if let Err(error) = file.remove().await {
+                self.journal.fail(&self.shard, &error);
+            }
+        }
+        *self.journal.spare.borrow_mut() = Some(spare);
+    }
+}
