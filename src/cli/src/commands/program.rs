@@ -69,7 +69,24 @@ pub(super) fn command() -> Command {
 fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     // Describing the options of all tools takes a millisecond, which a plain start of a node saves.
     let plain_start = is_plain_start(words).then(|| Arguments::command().try_get_matches_from(words).ok());
-    plain_start.flatten().map_or_else(|| command().try_get_matches_from(words), Ok)
+    plain_start.flatten().map_or_else(|| command().try_get_matches_from(words), Ok).or_else(|error| {
+        with_two_hyphens(words).map_or(Err(error), |corrected| command().try_get_matches_from(corrected))
+    })
+}
+
+/// Kafka's tools also take a long option with one hyphen, as in `-topic`. `None` if the line has no such option.
+fn with_two_hyphens(words: &[OsString]) -> Option<Vec<OsString>> {
+    let tool = find(words.get(1)?.to_str()?).filter(|tool| tool.style == Style::Kafka)?.command();
+    let is_long_option = |word: &str| {
+        let name = word.strip_prefix('-').and_then(|rest| rest.split('=').next());
+        let mut options = tool.get_arguments().flat_map(|it| it.get_long().into_iter().chain(it.get_all_aliases().unwrap_or_default()));
+        options.any(|option| Some(option) == name)
+    };
+    let correct = |word: &OsString| match word.to_str() {
+        Some(text) if is_long_option(text) => format!("-{text}").into(),
+        _ => word.clone(),
+    };
+    Some(words.iter().map(correct).collect()).filter(|corrected: &Vec<OsString>| corrected != words)
 }
 
 fn is_plain_start(words: &[OsString]) -> bool {
@@ -170,6 +187,15 @@ mod tests {
         assert_eq!(given.value_decoder_class.as_deref(), Some(STRING_DECODER));
         assert_eq!((given.key_decoder_class, given.max_message_size), (None, 5 << 20));
         assert_eq!(dump("dump-log a.log --key-decoder-class x").key_decoder_class.as_deref(), Some("x"));
+    }
+
+    #[test]
+    fn kafkas_tools_take_a_long_option_with_one_hyphen() {
+        let expected = matches("console-producer --bootstrap-server h:1 --topic t").unwrap();
+        for line in ["-bootstrap-server h:1 -topic t", "--bootstrap-server h:1 -topic=t"] {
+            assert_eq!(matches(&format!("console-producer {line}")).unwrap(), expected, "{line}");
+        }
+        assert!(matches("console-producer --bootstrap-server h:1 -topics t").is_err());
     }
 
     #[test]
