@@ -67,6 +67,7 @@ pub fn format_if_told(config: &Config) -> Result<Formatted, String> {
     if !outcome.success {
         return Err(format!("Cannot format the node: {}", outcome.text));
     }
+    outcome.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     outcome.text.lines().for_each(|line| tracing::info!("{line}"));
     Ok(next)
 }
