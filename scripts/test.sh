@@ -50,6 +50,7 @@ packages() { # Debian packages of the commands that are missing
   [ -x /usr/sbin/debootstrap ] || want+=(debootstrap)
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run
+  has systemd-nspawn || [ "$(id -u)" -ne 0 ] || want+=(systemd-container)
   has python3 || want+=(python3)
   [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && has kinit || want+=(krb5-kdc krb5-admin-server krb5-user)
   compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null || want+=(libsasl2-modules-gssapi-mit) # Kerberos for kcat
