@@ -128,9 +128,14 @@ def test_internal_topics_and_leaders_under_a_java_controller(make_cluster):
     assert "__consumer_offsets has 1" in found["internal_topic_replicas"]["message"]
     assert "--generate --balance" in found["preferred_leaders_uneven"]["advice"]
     follow(found["internal_topic_replicas"], node)
+    wait_for(lambda: not cluster.reassignments(), "the replicas are added")
+    follow(found["preferred_leaders_uneven"], node)
+    warns(node, always)
 
-    for partition in range(24):
-        cluster.reassign("t", [1 + (partition + n) % 3 for n in range(3)], partition, wait=False)
+    # Still even, but no partition is led by its preferred replica.
+    for partition in cluster.ask(3, 12, Topics=[{"Name": "t"}], AllowAutoTopicCreation=False)["Topics"][0]["Partitions"]:
+        replicas = [1 + (partition["LeaderId"] + n) % 3 for n in range(3)]
+        cluster.reassign("t", replicas, partition["PartitionIndex"], wait=False)
     follow(warns(node, always, "leaders_not_preferred")["leaders_not_preferred"], node)
     warns(node, always)
 
