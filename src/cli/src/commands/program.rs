@@ -79,7 +79,9 @@ fn with_two_hyphens(words: &[OsString]) -> Option<Vec<OsString>> {
     let tool = find(words.get(1)?.to_str()?).filter(|tool| tool.style == Style::Kafka)?.command();
     let is_long_option = |word: &str| {
         let name = word.strip_prefix('-').and_then(|rest| rest.split('=').next());
-        let mut options = tool.get_arguments().flat_map(|it| it.get_long().into_iter().chain(it.get_all_aliases().unwrap_or_default()));
+        let mut options = tool
+            .get_arguments()
+            .flat_map(|it| it.get_long().into_iter().chain(it.get_all_aliases().unwrap_or_default()));
         options.any(|option| Some(option) == name)
     };
     let correct = |word: &OsString| match word.to_str() {
