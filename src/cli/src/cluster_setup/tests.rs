@@ -140,7 +140,7 @@ fn secrets_are_private_unprinted_and_only_where_they_are_needed() {
     let printed = commands.map(|line| setup.run(line).unwrap()).concat();
     let files = setup.files();
     let holders = |file: &str, before: &str| {
-        let secret = &files[&setup.path(file)].split_once(before).unwrap().1[..];
+        let secret = files[&setup.path(file)].split_once(before).unwrap().1;
         let secret = &secret[..secret.len().min(100)].split("\nssl").next().unwrap();
         assert!(secret.len() >= 48 && !printed.contains(secret));
         let holders = files.iter().filter(|(_, text)| text.contains(secret));

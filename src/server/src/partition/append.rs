@@ -91,6 +91,7 @@ impl Partition {
     }
 
     /// What stands against an append whatever its records are.
+    #[expect(clippy::result_large_err, reason = "the caller returns this outcome by value anyway")]
     pub(super) fn may_append_ask(&self, ask: &AppendAsk) -> Result<(), AppendOutcome> {
         let state = self.state.borrow();
         if let Err(error) = self.may_append(&state, ask.acks) {

@@ -8,6 +8,8 @@ use corelog_server::monitor::{CoreFacts, ListenerCounts};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+type ConnectionEvent = (&'static str, &'static str, &'static str, fn(&ListenerCounts) -> u64);
+
 pub const SOCKET_SERVER: MBeanType = MBeanType("kafka.server", "socket-server-metrics");
 
 /// Client libraries with series of their own: clients choose their names.
@@ -29,7 +31,7 @@ pub fn write(cores: &[CoreFacts], recent: &mut Recent, out: &mut Text) {
         return;
     }
     open.write_jmx(out, "Open connections.", |family| by_core(cores, family, |_, it| Some(it.open)));
-    let events: [(&str, &str, &str, fn(&ListenerCounts) -> u64); 2] = [
+    let events: [ConnectionEvent; 2] = [
         ("connection-creation-total", "connection-creation-rate", "Accepted connections", |it| it.created),
         ("connection-close-total", "connection-close-rate", "Closed connections", |it| it.closed),
     ];

@@ -3,8 +3,8 @@
 //! kafka_exporter has each series once in a cluster, and dashboards add them up. So each has one reporter here: the leader of the
 //! partition, or of the topic's first partition, and otherwise the unfenced broker with the lowest id.
 
-use super::Snapshot;
 use super::topics::{OTHERS, PARTITIONS_MAX, TOPICS_MAX, write_summable};
+use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Kind, Text};
 use corelog_base::BrokerId;
 use corelog_config::Role;
@@ -73,7 +73,7 @@ fn select<'a>(reported: &[Partition<'a>]) -> (Vec<Partition<'a>>, Vec<Partition<
 
 fn partitions(reported: &[Partition], out: &mut Text) {
     let (shown, left_out) = select(reported);
-    let summable: [(&str, &str, fn(&PartitionRegistration) -> usize); 3] = [
+    let summable: [FamilyOf<PartitionRegistration, usize>; 3] = [
         ("kafka_topic_partition_replicas", "Replicas of the partition.", |it| it.replicas.len()),
         ("kafka_topic_partition_in_sync_replica", "In-sync replicas of the partition.", |it| it.isr.len()),
         ("kafka_topic_partition_under_replicated_partition", "1 if a replica is not in sync, else 0.", |it| {
@@ -83,7 +83,7 @@ fn partitions(reported: &[Partition], out: &mut Text) {
     for (name, help, value) in summable {
         write_summable(out, (name, help), (&shown, &left_out), |(topic, index, it)| (topic, index, value(it) as u64));
     }
-    let others: [(&str, &str, fn(&PartitionRegistration) -> i32); 2] = [
+    let others: [FamilyOf<PartitionRegistration, i32>; 2] = [
         ("kafka_topic_partition_leader", "Node id of the partition's leader; -1 if it has none.", |it| it.leader.0),
         ("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads, else 0.", |it| {
             it.has_preferred_leader().into()

@@ -47,6 +47,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A metric family's name and help text, and how to read its value from a `T`.
+type FamilyOf<T, V> = (&'static str, &'static str, fn(&T) -> V);
+
 /// One log directory.
 pub(super) struct DirFacts {
     path: String,

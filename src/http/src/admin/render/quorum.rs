@@ -9,6 +9,8 @@ use corelog_base::histogram::Distribution;
 use corelog_cluster::raft::QuorumStatus;
 use corelog_server::monitor::{ControllerFacts, DecisionFacts};
 
+type DecisionPhase = (&'static str, &'static str, fn(&DecisionFacts) -> &Distribution);
+
 pub const RAFT: MBeanType = MBeanType("kafka.server", "raft-metrics");
 const RAFT_CHANNEL: MBeanType = MBeanType("kafka.server", "raft-channel-metrics");
 
@@ -127,7 +129,7 @@ fn recent_values(quorum: &QuorumStatus, recent: &mut Recent, out: &mut Text) {
 
 /// corelog's controller has no event queue: a decision waits for the controller's core like any task.
 fn decisions(decisions: Option<&DecisionFacts>, recent: &mut Recent, out: &mut Text) {
-    let phases: [(&str, &str, fn(&DecisionFacts) -> &Distribution); 2] = [
+    let phases: [DecisionPhase; 2] = [
         ("EventQueueTimeMs", "Time that a decision of the active controller waits for its core.", |it| &it.queue_time),
         ("EventQueueProcessingTimeMs", "Time that a decision takes, without its commit.", |it| &it.processing_time),
     ];

@@ -1,18 +1,20 @@
 //! Replication. As in Kafka, only its leader counts a partition as under-replicated, so sums over brokers are right.
 
-use super::Snapshot;
 use super::mbean::{MBean, MBeanType};
 use super::recent::Recent;
 use super::topics::{BROKER_TOPIC_METRICS, write_summable};
+use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Kind, Text};
 use corelog_server::monitor::{PartitionFacts, ReplicationFacts, ReplicationStats};
 use std::collections::HashMap;
+
+type Meter = (MBean, &'static str, fn(&ReplicationStats) -> u64);
 
 const REPLICA_MANAGER: MBeanType = MBeanType("kafka.server", "ReplicaManager");
 const FETCHER_MANAGER: MBeanType = MBeanType("kafka.server", "ReplicaFetcherManager");
 
 /// What each core counts.
-const METERS: [(MBean, &str, fn(&ReplicationStats) -> u64); 5] = [
+const METERS: [Meter; 5] = [
     (REPLICA_MANAGER.meter("IsrShrinksPerSec"), "ISR shrinks by this leader.", |s| s.isr_shrinks.get()),
     (REPLICA_MANAGER.meter("IsrExpandsPerSec"), "ISR expansions by this leader.", |s| s.isr_expands.get()),
     (REPLICA_MANAGER.meter("FailedIsrUpdatesPerSec"), "ISR updates that failed.", |s| s.failed_isr_updates.get()),
@@ -67,7 +69,7 @@ pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: usize, 
 }
 
 fn by_partition(listed: (&[Replica], &[Replica]), out: &mut Text) {
-    let families: [(&str, &str, fn(&ReplicationFacts) -> usize); 4] = [
+    let families: [FamilyOf<ReplicationFacts, usize>; 4] = [
         ("replicascount", "Replicas of the partition; 0 on a follower.", |it| it.replicas),
         ("insyncreplicascount", "In-sync replicas; 0 on a follower.", |it| it.in_sync),
         ("underreplicated", "1 if this broker leads the partition and it is under-replicated.", |it| {

@@ -1,13 +1,15 @@
 //! Traffic by topic, and partitions: sizes and offsets.
 
-use super::Snapshot;
 use super::mbean::MBeanType;
 use super::recent::Recent;
+use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
 use corelog_base::Uuid;
 use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+
+type TopicFamily = (&'static str, &'static str, u64, fn(&TopicSum) -> u64);
 
 /// Topics with lines of their own; the others are summed.
 pub const TOPICS_MAX: usize = 1000;
@@ -86,7 +88,7 @@ fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Ar
 fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) {
     let (topics, summed) = by_topic(snapshot, partitions);
     let all = |value: fn(&CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
-    let families: [(&str, &str, u64, fn(&TopicSum) -> u64); 6] = [
+    let families: [TopicFamily; 6] = [
         ("BytesInPerSec", "Bytes received from producers", all(|c| c.bytes_in), |t| t.produced.bytes),
         ("MessagesInPerSec", "Records received from producers", all(|c| c.records_in), |t| t.produced.records),
         ("TotalProduceRequestsPerSec", "Produce requests, counted per partition", all(|c| c.produces), |t| {
@@ -163,7 +165,7 @@ pub fn write_summable<'a, P: Copy>(
 }
 
 fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], left_out: &[&PartitionFacts], out: &mut Text) {
-    let summable: [(&str, &str, fn(&PartitionFacts) -> u64); 3] = [
+    let summable: [FamilyOf<PartitionFacts, u64>; 3] = [
         ("kafka_log_log_size", "Size of the partition's log, in bytes.", |p| p.size_bytes),
         ("kafka_log_log_numlogsegments", "Segments in the partition's log.", |p| p.segments as u64),
         ("kafka_cluster_partition_underminisr", "1 if the ISR is smaller than min.insync.replicas.", |p| {
@@ -173,7 +175,7 @@ fn by_partition(snapshot: &Snapshot, shown: &[&PartitionFacts], left_out: &[&Par
     for (name, help, value) in summable {
         write_summable(out, (name, help), (shown, left_out), |p| (&p.name.topic, p.name.partition, value(p)));
     }
-    let families: [(&str, &str, fn(&PartitionFacts) -> i64); 4] = [
+    let families: [FamilyOf<PartitionFacts, i64>; 4] = [
         ("kafka_log_log_logstartoffset", "Log start offset of the partition.", |p| p.start.0),
         ("kafka_log_log_logendoffset", "Log end offset of the partition.", |p| p.end.0),
         ("kafka_topic_partition_oldest_offset", "Log start offset of the partition.", |p| p.start.0),
