@@ -147,8 +147,6 @@ def test_no_button_offers_what_is_useless_or_destroys_groups(page, console):
     page.open(console.url("broker-config", q="log.retention.ms")).sees("log.retention.ms", "Edit", within="tr")
     page.open(console.url("topic", name="__consumer_offsets")).sees("Internal", "Partition 0")
     assert not {"Delete topic", "Add partitions"} & set(page.texts("button"))
-    for change in ("delete-topic", "add-partitions"):
-        assert console.status(change, {"name": "__consumer_offsets", "partitions": "9"}) == 400
 
 
 def test_what_is_empty_missing_or_invalid_is_explained(page, console):

@@ -19,7 +19,7 @@ pub const TOOL: Tool = Tool {
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
 };
 
-/// The default `request.timeout.ms` of Kafka's tool. The bootstrap servers are retried for as long.
+/// The default `request.timeout.ms` of Kafka's tool.
 const TIMEOUT_MS: &str = "5000";
 
 /// APIs of brokers and controllers among themselves, which no client misses.
@@ -33,8 +33,7 @@ struct Arguments {
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let mut properties = arguments.connect.properties()?;
-    let timeout_ms = properties.entry("request.timeout.ms".into()).or_insert_with(|| TIMEOUT_MS.into()).clone();
-    properties.entry("default.api.timeout.ms".into()).or_insert(timeout_ms);
+    properties.entry("request.timeout.ms".into()).or_insert_with(|| TIMEOUT_MS.into());
     let mut cluster = arguments.connect.cluster_with("admin-1", &properties)?;
     let metadata = cluster.call(|cluster| match cluster.metadata(Some(&[]))? {
         metadata if metadata.brokers.is_empty() => Err(ClientError::Network("no broker is ready yet".into())),

@@ -66,10 +66,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let wanted = wanted(arguments)?;
     let mut connect = arguments.connect.clone();
     connect.command_config = connect.command_config.or(arguments.admin_config.clone());
-    let mut properties = connect.properties()?;
-    // Kafka's tool gives up sooner than its others.
-    properties.entry("default.api.timeout.ms".into()).or_insert_with(|| "30000".into());
-    let mut cluster = connect.cluster_with("adminclient-1", &properties)?;
+    let mut cluster = connect.cluster("adminclient-1")?;
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for at in wanted.iter().flatten() {
         topics.entry(&at.topic).or_default().push(at.partition);

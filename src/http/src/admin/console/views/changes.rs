@@ -2,7 +2,6 @@
 
 use super::configs::Resource;
 use super::{Caller, Error, Result};
-use corelog_base::topic::is_internal;
 use corelog_protocol::Str;
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -43,10 +42,6 @@ pub(super) async fn apply(caller: &Caller<'_>, endpoint: &str, body: &[u8]) -> R
         Form(serde_json::from_slice(body).map_err(|_| Error::invalid("The body must be a JSON object of strings."))?);
     let name = Str::from(form.get::<String>("name")?);
     let (action, result) = match endpoint {
-        // Either loses the state of groups or transactions, which is found by the number of partitions.
-        "delete-topic" | "add-partitions" if is_internal(&name) => {
-            return Err(Error::invalid("The console does not delete internal topics or add partitions to them."));
-        }
         "create-topic" => {
             let (num_partitions, replication_factor) = (form.count("partitions")?, form.count("replicas")?);
             let topics = vec![CreatableTopic { name, num_partitions, replication_factor, ..Default::default() }];
