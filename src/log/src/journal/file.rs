@@ -81,9 +81,10 @@ impl JournalFile {
 
     /// Writes and syncs a commit for which it has room.
     pub async fn append(&mut self, mut commit: Commit) -> Result<(), JournalError> {
+        assert!(self.has_room_for(&commit));
         let file = self.open().await?;
         let end = self.position + commit.padded_len();
-        let len = if end > self.len { self.rounded_len(end) } else { self.len };
+        let len = if end > self.len { end.next_multiple_of(GROWTH_BYTES).min(self.bytes_max) } else { self.len };
         let mut parts = vec![commit.encode(self.sequence)];
         if len > self.len {
             parts.push(Bytes::from(vec![0; (len - end) as usize]));
@@ -93,10 +94,6 @@ impl JournalFile {
         (self.position, self.len, self.sequence) = (end, len, self.sequence + 1);
         self.segments.extend(commit.segments);
         Ok(())
-    }
-
-    fn rounded_len(&self, end: u64) -> u64 {
-        end.next_multiple_of(GROWTH_BYTES).min(self.bytes_max).max(end)
     }
 
     async fn open(&mut self) -> io::Result<File> {
@@ -123,7 +120,7 @@ impl JournalFile {
         }
         let Some(file) = self.file.clone() else { return Ok(()) };
         // Copies of deleted records must not stay behind the part of the file that is in use.
-        let len = self.rounded_len(self.position).min(self.len);
+        let len = self.position;
         let is_too_long = len < self.len;
         let emptied = runtime::blocking(move || {
             if is_too_long {

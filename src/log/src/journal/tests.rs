@@ -246,6 +246,8 @@ fn a_checkpoint_empties_the_file_only_if_the_segments_were_synced() {
         assert!(rig.file.is_empty() && rig.produce(batch(1, 100, 0)));
         cut(&rig.segment(), 0);
         assert_eq!(find_missing(rig.dir.path()).unwrap().missing_bytes, rig.synced.1 / 4);
+        wait(rig.file.checkpoint(&dirs, 0)).unwrap();
+        assert_eq!(std::fs::read(rig.journal()).unwrap(), [0; BLOCK_BYTES], "no older record stays in the file");
     }
 }
 
