@@ -49,7 +49,7 @@ fn what_it_must_not_start_with_is_refused_and_nothing_is_created() {
         ("corelog.fetch.path=teleport", &["corelog.fetch.path", "teleport", "sendfile"]),
         ("listeners=PLAINTEXT://127.0.0.1:99999", &["listeners", "99999", "65535"]),
         ("authorizer.class.name=org.example.A", &["authorizer.class.name", "access control"]),
-        ("super.users=User:a", &["super.users", "access control"]),
+        ("authorizer.class.name=kafka.security.authorizer.AclAuthorizer", &["ZooKeeper", "StandardAuthorizer"]),
         ("process.roles=broker", &["process.roles", "controller.quorum.bootstrap.servers"]),
         ("controller.quorum.voters=2@b:9093", &["controller.quorum.voters", "one of the voters"]),
     ];

@@ -146,7 +146,7 @@ def refused(*argv, cwd):
         (["process.roles=broker"], ["process.roles"]),
         (["zookeeper.connect=localhost:2181"], ["zookeeper.connect"]),
         (["authorizer.class.name=com.example.Authorizer"], ["authorizer.class.name"]),
-        (["super.users=User:admin"], ["super.users"]),
+        (["authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer"], ["StandardAuthorizer"]),
         (["listeners=SASL_PLAINTEXT://127.0.0.1:0"], ["SASL"]),
         (["listeners=SSL://127.0.0.1:0"], ["SSL"]),
         (["create.topic.policy.class.name=com.example.Policy"], ["create.topic.policy.class.name"]),
