@@ -16,16 +16,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 #[test]
-fn what_waits_for_its_device_stays_until_it_waits_no_more() {
+fn partitions_that_sync_their_own_segments_stay_and_those_that_use_the_journal_move() {
     let _alone = alone();
     let Some(broker) = Broker::of_two_cores(TOPIC, PARTITIONS as i32) else { return };
     let mut producer = Producer::new(&broker);
-    configure(&mut producer.wire, TOPIC, "flush.messages", Some("1"));
+    configure(&mut producer.wire, TOPIC, "flush.messages", Some("2"));
     none_moves(&broker, || producer.burst(AT_ONCE, 10));
-    configure(&mut producer.wire, TOPIC, "flush.messages", None);
-    move_all(&broker, &mut producer);
-    // Bound again where it is, it serves as before.
     configure(&mut producer.wire, TOPIC, "flush.messages", Some("1"));
+    move_all(&broker, &mut producer);
+    producer.burst(AT_ONCE, 10);
+    // Bound again where it is, it serves as before.
+    configure(&mut producer.wire, TOPIC, "flush.messages", Some("2"));
     producer.burst(AT_ONCE, 10);
 }
 
