@@ -66,6 +66,10 @@ class LoopFs:
 
     def unmount(self):
         run(["umount", self.path])
+        # A mount namespace that another test created meanwhile still has the file system, and the next mount would get
+        # it back as it is, also after a power cut. Removing the mount point detaches it there too.
+        self.path.rmdir()
+        self.path.mkdir()
 
     def cut_power(self):
         """From here on nothing reaches the disk; what was not synced is gone after the next mount."""
