@@ -143,7 +143,7 @@ fn a_replay_does_not_overwrite_a_segment_that_was_compacted_before_the_flush_aft
     clean(&mut rig.log, None, NOW_MS);
     assert_eq!(all(&mut rig.log), [(5, 5)]);
     let compacted = std::fs::read(rig.segment()).unwrap();
-    rig.restart();
+    assert_eq!(rig.restart().missing_bytes, 0);
     assert_eq!(std::fs::read(FileKind::Log.path(rig.log.dir(), Offset(0))).unwrap(), compacted);
 }
 
