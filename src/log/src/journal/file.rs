@@ -21,7 +21,9 @@ const CONCURRENT_SYNCS: usize = 4;
 
 /// Whether a file in a log directory belongs to a journal.
 pub fn is_journal_file(name: &str) -> bool {
-    name.starts_with(PREFIX)
+    let is_number = |text: &str| text.parse::<usize>().is_ok();
+    let numbers = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.'));
+    numbers.is_some_and(|(core, number)| is_number(core) && is_number(number))
 }
 
 /// Why a commit is not durable.
@@ -65,7 +67,8 @@ pub struct JournalFile {
 impl JournalFile {
     /// File `number` of `core` in a log directory.
     pub fn new(log_dir: &Path, core: usize, number: usize, bytes_max: u64) -> Self {
-        let path = log_dir.join(format!("{PREFIX}{core}-{number}"));
+        // With a hyphen before the number, a partition's directory could have this name.
+        let path = log_dir.join(format!("{PREFIX}{core}.{number}"));
         Self { path, file: None, bytes_max, position: 0, len: 0, sequence: 0, segments: BTreeMap::new() }
     }
 

@@ -80,7 +80,7 @@ impl Rig {
     }
 
     fn journal(&self) -> PathBuf {
-        self.dir.path().join(".corelog-journal-0-0")
+        self.dir.path().join(".corelog-journal-0.0")
     }
 
     fn markers(&self) -> usize {
@@ -199,6 +199,16 @@ fn writes_during_a_commit_go_into_the_next_unless_it_failed() {
         rig.log.complete_journal_flush(first, is_durable);
         assert_eq!(rig.log.committable_offset(), Offset(1 + i64::from(is_durable)));
         assert_eq!(rig.log.can_flush_to_journal(), is_durable, "the journal must have no gap");
+    }
+}
+
+#[test]
+fn no_partition_has_the_name_of_a_journal_file() {
+    let rig = Rig::with_commits(1);
+    let files: Vec<_> = names(rig.dir.path()).into_iter().filter(|name| is_journal_file(name)).collect();
+    assert!(files.len() == 1 && crate::names::parse(&files[0]).is_none());
+    for of_a_topic in [".corelog-journal-0-0", ".corelog-journal-0.0-0", ".corelog-journal-0.0-0/partition.metadata"] {
+        assert!(!is_journal_file(of_a_topic), "{of_a_topic}");
     }
 }
 
