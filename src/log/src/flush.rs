@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// With more files than this to sync, the whole file system is synced instead: it costs one journal commit.
+/// With more files than this to sync, one `syncfs` is cheaper.
 pub(super) const SYNCS_ONE_BY_ONE_MAX: usize = 200;
 
 /// One flush: everything that was written when it began. Owns what it needs.
