@@ -1,0 +1,113 @@
+//! The intended structure, as tables.
+
+pub const LINES_MAX: usize = 800;
+pub const CRATE_PERCENT_MAX: usize = 30;
+/// The package at the top of the repository: `src/main.rs`, `src/lib.rs` and `src/broker`.
+pub const ROOT_CRATE: &str = "corelog";
+
+/// What only `ring` may name, outside of tests: system calls, clocks, threads and the runtime.
+pub const ONLY_IN_RING: &[&str] = &[
+    "std::fs",
+    "libc::",
+    "nix::",
+    "io_uring::",
+    "glommio::",
+    "core_affinity::",
+    "Instant::now",
+    "SystemTime::now",
+    "UNIX_EPOCH",
+    "thread::spawn",
+    "thread::sleep",
+    "process::Command",
+    "TcpStream",
+    "TcpListener",
+    "UdpSocket",
+    "ToSocketAddrs",
+    "OpenOptions",
+];
+
+/// The modules of a crate, from the bottom up. `*` stands for all that are not named.
+pub const MODULES: &[(&str, &[&str])] = &[
+    ("base", &["*", "pattern"]),
+    ("security", &["*", "quota", "audit", "transport"]),
+    ("cluster", &["peer", "raft", "replication", "controller", "health"]),
+    ("coordinator", &["share_partition", "*"]),
+    ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
+    ("http", &["http_server", "admin"]),
+    (
+        "cli",
+        &[
+            "arguments",
+            "doctor",
+            "client",
+            "storage",
+            "cluster_setup",
+            "takeover",
+            "tools",
+            "backup",
+            "container",
+            "config_file",
+            "control",
+            "service",
+            "commands",
+        ],
+    ),
+];
+
+/// The folders of a crate or module, from the bottom up.
+pub const FOLDERS: &[(&str, &[&str])] = &[
+    (
+        "server/api",
+        &[
+            "controller",
+            "topics",
+            "configs",
+            "cluster",
+            "security",
+            "transactions",
+            "data",
+            "share",
+            "groups",
+            "quorum",
+            "authorization",
+            "audit",
+        ],
+    ),
+    ("cluster/controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
+    ("coordinator", &["share_partition", "share", "transaction", "group"]),
+    ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
+    ("metadata", &["image", "store"]),
+    (
+        "server/shard",
+        &[
+            "fetch_session",
+            "security",
+            "cluster",
+            "maintenance",
+            "log_dirs",
+            "placement",
+            "replication",
+            "coordination",
+            "share",
+            "repair",
+        ],
+    ),
+];
+
+/// The files of `src/server/src/shard` that may give `Shard` methods, and how many methods it may have in all.
+pub const SHARD_FILES: &[&str] =
+    &["calls.rs", "failure.rs", "image.rs", "mod.rs", "partitions.rs", "settings.rs", "stop.rs"];
+pub const SHARD_METHODS_MAX: usize = 49;
+
+/// Crates and modules that take time and randomness as arguments, and do no I/O.
+pub const PURE: &[&str] = &[
+    "record",
+    "protocol",
+    "base/pattern",
+    "security/quota",
+    "cluster/replication",
+    "cluster/controller",
+    "cluster/health",
+    "coordinator/share_partition",
+    "server/telemetry",
+];
