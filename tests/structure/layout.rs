@@ -84,7 +84,7 @@ pub const FOLDERS: &[(&str, &[&str])] = &[
             "security",
             "cluster",
             "maintenance",
-            "log_dirs",
+            "log_dir_moves",
             "placement",
             "replication",
             "coordination",

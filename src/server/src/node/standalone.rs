@@ -2,7 +2,7 @@
 
 use super::startup::{self, Startup};
 use super::{Failure, stop};
-use crate::shard::log_dirs::cordon_at_start;
+use crate::shard::log_dir_moves::cordon_at_start;
 use crate::shard::maintenance::sweep_delegation_tokens;
 use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;

@@ -18,7 +18,7 @@ pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
 mod listener_stats;
-pub mod log_dirs;
+pub mod log_dir_moves;
 pub mod maintenance;
 mod opening;
 mod partitions;
@@ -44,8 +44,8 @@ pub use control::{ControllerFacts, DecisionFacts, local_controller_facts, take_c
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
 pub use listener_stats::{ClientSoftware, ListenerCounts};
-pub use log_dirs::move_limits::MoveLimits;
-pub use log_dirs::usage::LogInDir;
+pub use log_dir_moves::move_limits::MoveLimits;
+pub use log_dir_moves::usage::LogInDir;
 pub use maintenance::open_files::budget as open_files_budget;
 pub use opening::wanted_logs;
 pub use partitions::prefetch_partitions;
@@ -105,7 +105,7 @@ pub(crate) struct Shard {
     /// Which cores own the partitions, and their moves.
     pub placement: placement::Placement,
     /// Moves of logs between directories.
-    pub log_dir_mover: log_dirs::mover::Mover,
+    pub log_dir_mover: log_dir_moves::mover::Mover,
     /// Flushing, compaction, checkpoints and open files.
     pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
@@ -159,7 +159,7 @@ impl Shard {
             shared,
             stats: ShardStats::default(),
             placement: placement::Placement::new(peers.len()),
-            log_dir_mover: log_dirs::mover::Mover::default(),
+            log_dir_mover: log_dir_moves::mover::Mover::default(),
             peers,
             calls: calls::Calls::default(),
             cluster: cluster::Cluster::default(),

@@ -4,7 +4,7 @@ use super::Job;
 use super::repair::ReplicaFaults;
 use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
-use crate::shard::log_dirs::move_limits::MoveLimits;
+use crate::shard::log_dir_moves::move_limits::MoveLimits;
 use corelog_base::pattern::re2::Re2Cache;
 use corelog_base::request_budget::RequestBudget;
 use corelog_base::state_budget::StateBudget;

@@ -1,6 +1,6 @@
 //! The effective broker, topic and log configurations.
 
-use super::log_dirs::cordon::cordon_log_dirs;
+use super::log_dir_moves::cordon::cordon_log_dirs;
 use super::security::certificates::configure_tls;
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};

@@ -6,7 +6,7 @@ use crate::api::by_topic::merge_topics;
 use crate::api::reply::Close;
 use crate::router::{self, Item};
 use crate::shard::Shard;
-use crate::shard::log_dirs::is_cordoned;
+use crate::shard::log_dir_moves::is_cordoned;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_log::names;
 use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;

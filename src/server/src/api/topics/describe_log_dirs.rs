@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::shard::log_dirs::{is_cordoned, logs_in_dirs};
+use crate::shard::log_dir_moves::{is_cordoned, logs_in_dirs};
 use crate::shard::{LogInDir, ShardIndex};
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;

@@ -17,7 +17,7 @@ mod shutdown;
 use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
-use crate::shard::log_dirs::cordon_at_start;
+use crate::shard::log_dir_moves::cordon_at_start;
 use crate::shard::{Ending, Shard, ShardIndex, repair};
 use corelog_base::Uuid;
 use corelog_base::local::Event;

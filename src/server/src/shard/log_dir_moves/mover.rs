@@ -3,13 +3,13 @@
 //! A background task on the owner copies what is written, batch by batch, into a log in a `-future` directory of the
 //! target. When little is left the copy is made durable and gets the partition's name; then writes are held (accepted
 //! batches wait) for the last bytes, and the copy takes the log's place in one step. The old directory is renamed to be
-//! deleted only when the copy is on the device. How many logs move at once, and how fast, is [`crate::shard::log_dirs::move_limits`]'; the
+//! deleted only when the copy is on the device. How many logs move at once, and how fast, is [`crate::shard::log_dir_moves::move_limits`]'; the
 //! owner's requests go first.
 
 use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
 use crate::shard::failure::dir_failed;
-use crate::shard::log_dirs::move_limits::MoveLimits;
+use crate::shard::log_dir_moves::move_limits::MoveLimits;
 use crate::shard::maintenance::housekeeping::set_checkpoint;
 use crate::shard::{Shard, ShardIndex, SharedServices};
 use corelog_base::local::Event;
