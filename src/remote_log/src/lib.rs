@@ -1,0 +1,1 @@
+//! What is known of tiered segments, and which to copy, read and delete.

@@ -1,0 +1,1 @@
+//! Tiered segments as objects: their format, the stores and the cache.
