@@ -66,6 +66,13 @@ impl Replica {
         self.standing != Standing::Other
     }
 
+    fn may_be_complete(&self) -> bool {
+        match self.log {
+            Log::NeverReported => self.was_complete(),
+            _ => self.has_records() && (self.was_complete() || self.failed_in_outage == Some(true)),
+        }
+    }
+
     fn has_records(&self) -> bool {
         matches!(self.log, Log::Reported(end) if end.offset > Offset::ZERO)
     }
@@ -137,6 +144,7 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
     // Until those that were complete have reported, the others' logs may turn out not to matter.
     let all_complete_answered =
         || all.iter().all(|other| !other.was_complete() || matches!(other.log, Log::Reported(_) | Log::Unreadable));
+    let is_any_complete_left = || all.iter().any(Replica::may_be_complete);
     match replica.log {
         Log::Reported(_) | Log::NeverReported if replica.can_lead => Duration::ZERO,
         Log::Reported(end) => {
@@ -152,6 +160,9 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
         Log::Asked | Log::Starting if replica.failed_in_outage == Some(true) => FOREVER,
         Log::Asked | Log::Starting => timeouts.recovery,
         Log::Away if replica.failed_in_outage != Some(false) => timeouts.recovery,
+        // All logs that are left were behind, and the first to return need not be the longest.
+        Log::Away if !is_any_complete_left() => timeouts.recovery,
+        Log::Unreadable if replica.failed_in_outage != Some(false) || !is_any_complete_left() => timeouts.unreadable,
         Log::Away | Log::Unreadable | Log::NeverReported => Duration::ZERO,
     }
 }

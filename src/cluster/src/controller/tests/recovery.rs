@@ -225,6 +225,40 @@ fn a_replica_that_failed_before_the_outage_is_awaited_only_by_empty_logs() {
 }
 
 #[test]
+fn where_the_last_isr_has_lost_its_logs_every_replica_is_awaited_until_the_timeout() {
+    for returns in [true, false] {
+        let mut brokers = Brokers::new(WITHOUT_ELR, &[]);
+        (1..=3).for_each(|id| brokers.crash(&[id]));
+        brokers.start(3, EMPTY);
+        brokers.start(1, SHORT);
+        brokers.pass(TIMEOUT_SECONDS - 5);
+        assert_eq!(brokers.leader(), -1);
+        if returns {
+            brokers.start(2, FULL);
+        }
+        brokers.pass(10);
+        assert_eq!(brokers.leader(), if returns { 2 } else { 1 });
+    }
+}
+
+#[test]
+fn a_replica_that_was_fenced_first_in_the_outage_gets_time_to_open_its_log() {
+    for opens in [true, false] {
+        let mut brokers = Brokers::after_outage(WITH_ELR);
+        brokers.start(2, SHORT);
+        brokers.start(3, SHORT);
+        brokers.start(1, UNREADABLE);
+        brokers.pass(3);
+        assert_eq!(brokers.leader(), -1);
+        if opens {
+            brokers.running.insert(1, FULL);
+        }
+        brokers.pass(11);
+        assert_eq!(brokers.leader(), if opens { 1 } else { 2 });
+    }
+}
+
+#[test]
 fn a_broker_that_recovers_its_logs_is_awaited_beyond_the_timeout() {
     let mut brokers = Brokers::after_outage(WITH_ELR);
     brokers.register(1, |_| {});
