@@ -2,7 +2,7 @@
 //! log to take the change that frees more. A file in the log directory holds it; Apache Kafka passes it over.
 
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::fs;
+use corelog_ring::{errno, fs};
 use std::io;
 use std::path::Path;
 
@@ -82,10 +82,18 @@ pub fn release(dir: &Path) -> io::Result<()> {
     fs::remove_file(&dir.join(RESERVE))
 }
 
+/// Runs `step`, and once more without the reserve if it finds the disk full. Blocking.
+pub(crate) fn release_if_needed<T>(dir: &Path, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    match step() {
+        Err(error) if errno::is_disk_full(&error) => release(dir).and_then(|()| step()),
+        outcome => outcome,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corelog_ring::{errno, fault};
+    use corelog_ring::fault;
     use std::os::unix::fs::MetadataExt;
 
     #[test]
@@ -98,6 +106,17 @@ mod tests {
             assert!(!errno::is_disk_full(&error), "{error}");
             assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "it is given up");
             hold_proved(dir.path()).unwrap();
+        }
+    }
+
+    #[test]
+    fn only_a_full_disk_costs_the_reserve() {
+        for (code, is_released) in [(libc::ENOSPC, true), (libc::EDQUOT, true), (libc::EIO, false)] {
+            let dir = tempfile::tempdir().unwrap();
+            hold(dir.path()).unwrap();
+            let is_held = || dir.path().join(RESERVE).exists();
+            let step = || if is_held() { Err(io::Error::from_raw_os_error(code)) } else { Ok(()) };
+            assert_eq!((release_if_needed(dir.path(), step).is_ok(), !is_held()), (is_released, is_released));
         }
     }
 

@@ -143,6 +143,9 @@ impl Node {
                 Err(failure) if failure.0.contains("has registered with node.id") => {
                     process.allowed_exit.set(Some("exits after a delayed registration"));
                 }
+                Err(failure) if failure.0.contains("while replaying the journal") => {
+                    process.allowed_exit.set(Some("exits without space to replay the journal"));
+                }
                 Err(failure) if process.may_exit.get() => tracing::info!("node {id} exited: {failure}"),
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }

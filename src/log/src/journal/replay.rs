@@ -3,9 +3,10 @@
 use super::commit::{BLOCK_BYTES, COMMIT_BYTES_MAX, Entry, HEADER_BYTES, Header, VERSION};
 use super::{Marker, is_journal_file};
 use crate::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
+use crate::reserve;
 use corelog_base::topic::validate_topic_name;
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::fs;
+use corelog_ring::{errno, fs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -43,11 +44,11 @@ pub fn find_missing(log_dir: &Path) -> io::Result<Replayed> {
 /// point and run again. `lock` is the directory's.
 ///
 /// # Errors
-/// `InvalidData` for the journal of a later release.
+/// `InvalidData` for the journal of a later release, and `StorageFull` if even the reserve is too little space.
 pub fn replay(log_dir: &Path, lock: &fs::Lock) -> io::Result<Replayed> {
     let files = journal_files(log_dir)?;
     let mut replay = Replay::new(log_dir, OpenMode::ReadWrite);
-    replay.read(&files)?;
+    reserve::release_if_needed(log_dir, || replay.read(&files)).map_err(explain_full_disk)?;
     if replay.segments.len() > SYNCS_ONE_BY_ONE_MAX {
         lock.sync_file_system()?;
     } else {
@@ -55,6 +56,14 @@ pub fn replay(log_dir: &Path, lock: &fs::Lock) -> io::Result<Replayed> {
     }
     remove(log_dir, &files)?;
     Ok(replay.result)
+}
+
+fn explain_full_disk(error: io::Error) -> io::Error {
+    if !errno::is_disk_full(&error) {
+        return error;
+    }
+    let advice = format!("{error} while replaying the journal, which is kept; free some space and try again");
+    io::Error::new(io::ErrorKind::StorageFull, advice)
 }
 
 /// Removes the journal at a clean shutdown. A replica that went offline was not synced with the open logs.
