@@ -10,7 +10,7 @@ use super::names::{self, DirKind};
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
-use corelog_ring::fs;
+use corelog_ring::{copy, fs};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -152,6 +152,13 @@ pub fn format(path: &Path, meta: &MetaProperties) -> Result<(), LogDirError> {
         DirState::Empty | DirState::Unformatted => {}
     }
     fs::write_atomic(&path.join(META_PROPERTIES), meta.text().as_bytes()).map_err(io)
+}
+
+/// Locks a formatted directory for a command. The node must be able to open a lock file that root has just created.
+pub fn lock_for_command(path: &Path) -> io::Result<fs::Lock> {
+    let lock = fs::lock(&path.join(LOCK))?;
+    copy::copy_owner(&path.join(META_PROPERTIES), &path.join(LOCK))?;
+    Ok(lock)
 }
 
 impl LogDir {

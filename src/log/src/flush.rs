@@ -165,9 +165,12 @@ impl FlushJob {
             let (sync_dir, created) = (self.sync_dir, self.created);
             let (old_marker, new_marker) = (self.old_marker, self.new_marker.get());
             let synced = runtime::blocking(move || {
-                sync_all(&written, &paths, None, false)?;
+                sync_files(&written, &paths)?;
                 let marker = replace_marker(&dir, old_marker, new_marker)?;
-                sync_all(&[], &[], sync_dir.then_some(&*dir), created).map(|()| marker)
+                if sync_dir {
+                    sync_partition_dir(&dir, created)?;
+                }
+                io::Result::Ok(marker)
             });
             self.new_marker.set(synced.await?);
         }
@@ -198,11 +201,16 @@ pub(super) fn unsynced_paths(segment: &Segment, dir: &Path) -> impl Iterator<Ite
 /// Syncs files, open ones and others, and the directory they are in; where that was `created`, its `partition.metadata`
 /// and its parent too. A file that is gone was deleted by retention meanwhile. Blocking.
 pub(super) fn sync_all(written: &[File], paths: &[PathBuf], dir: Option<&Path>, created: bool) -> io::Result<()> {
+    sync_files(written, paths)?;
+    dir.map_or(Ok(()), |dir| sync_partition_dir(dir, created))
+}
+
+fn sync_files(written: &[File], paths: &[PathBuf]) -> io::Result<()> {
     written.iter().try_for_each(File::sync_data)?;
-    for path in paths {
-        sync_if_there(path)?;
-    }
-    let Some(dir) = dir else { return Ok(()) };
+    paths.iter().try_for_each(|path| sync_if_there(path))
+}
+
+fn sync_partition_dir(dir: &Path, created: bool) -> io::Result<()> {
     if created {
         sync_if_there(&dir.join(PARTITION_METADATA))?;
     }

@@ -6,7 +6,7 @@ use corelog_base::{TimestampMs, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};
 use corelog_log::backup::{LENGTHS, staging_dir};
-use corelog_log::dir::{CLEAN_SHUTDOWN, LOCK};
+use corelog_log::dir::{CLEAN_SHUTDOWN, LOCK, lock_for_command};
 use corelog_log::files::DELETED_SUFFIX;
 use corelog_log::journal;
 use corelog_log::names::{self, DirKind};
@@ -92,11 +92,7 @@ impl Source {
             let dirs = dirs.iter().map(|dir| staging_dir(dir, id)).collect();
             return Ok(Self { dirs, time, is_staged: true, _locks: Vec::new() });
         }
-        let lock = |dir: &PathBuf| {
-            let lock = fs::lock(&dir.join(LOCK)).map_err(cannot("lock", dir))?;
-            // The node must be able to open a lock file that root has just created.
-            copy::copy_owner(&dir.join(META_PROPERTIES), &dir.join(LOCK)).map_err(cannot("lock", dir)).map(|()| lock)
-        };
+        let lock = |dir: &PathBuf| lock_for_command(dir).map_err(cannot("lock", dir));
         let locks = dirs.iter().map(lock).collect::<Result<_, String>>()?;
         for dir in &dirs {
             if let Some(missing) = journal::find_missing(dir).map_err(cannot("read", dir))?.describe_missing() {

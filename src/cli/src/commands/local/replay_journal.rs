@@ -4,9 +4,9 @@ use super::print_outcome;
 use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_log::dir::{LOCK, LogDirError};
+use corelog_log::dir::{LogDirError, lock_for_command};
 use corelog_log::journal;
-use corelog_ring::{copy, fs};
+use corelog_ring::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -39,9 +39,7 @@ fn replay(dir: &Path) -> Result<String, LogDirError> {
     if fs::list_dir(dir, |_| false).map_err(failed)?.iter().all(|entry| entry.name != META_PROPERTIES) {
         return Err(LogDirError::NotFormatted(dir.to_owned()));
     }
-    let lock = fs::lock(&dir.join(LOCK)).map_err(failed)?;
-    // The node must be able to open a lock file that root has just created.
-    copy::copy_owner(&dir.join(META_PROPERTIES), &dir.join(LOCK)).map_err(failed)?;
+    let lock = lock_for_command(dir).map_err(failed)?;
     let replayed = journal::replay(dir, &lock).map_err(failed)?;
     let (bytes, segments) = (replayed.missing_bytes, replayed.incomplete_segments.len());
     Ok(match replayed.files {
