@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 /// The page cache drops only whole folios, which have up to this size.
-const FOLIO_BYTES_MAX: u64 = 2 << 20;
+pub(super) const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
 impl File {
     /// Reads `len` bytes from `pos`, fewer only at the end of the file; see the module.

@@ -51,6 +51,13 @@ impl File {
         // SAFETY: takes plain numbers; it is advice, and what became of it does not matter.
         unsafe { libc::posix_fadvise(self.fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
     }
+
+    /// Drops the clean folios that lie within `range`, which must not be empty. Blocking.
+    pub(crate) fn forget_cached_range(&self, range: std::ops::Range<u64>) {
+        let (start, len) = (range.start as libc::off_t, (range.end - range.start) as libc::off_t);
+        // SAFETY: takes plain numbers.
+        unsafe { libc::posix_fadvise(self.fd(), start, len, libc::POSIX_FADV_DONTNEED) };
+    }
 }
 
 #[cfg(test)]

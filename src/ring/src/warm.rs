@@ -1,9 +1,10 @@
 //! Reads cold parts of a file into the page cache, off the core and without a copy, so that they can be sent from there.
 //!
-//! That is done where it displaces little: for the holes of a cached file, and while memory is free. Other cold ranges pass
-//! through ([`super::cold`]).
+//! The pages stay where they displace little: in the holes of a cached file, and while memory is free. Others are dropped behind
+//! the reader ([`super::catch_up`]). With too many such readers, cold ranges pass through ([`super::cold`]).
 
 use super::ahead::CHUNK_BYTES;
+use super::catch_up::{CATCH_UP_CACHE, CatchUpCache};
 use super::file::File;
 use super::process::limits;
 use super::{errno, pool};
@@ -28,18 +29,26 @@ fn sink() -> Option<&'static std::fs::File> {
 impl File {
     /// True if the chunk from `pos` on is in the page cache now. False where it should pass through, or cannot be read.
     pub(crate) async fn warm(&self, pos: u64) -> bool {
-        self.warm_if(pos, || limits::free_memory_bytes() >= limits::memory_bytes() / FREE_PART_MIN).await
+        let has_free_memory = limits::free_memory_bytes() >= limits::memory_bytes() / FREE_PART_MIN;
+        self.warm_within(pos, (!has_free_memory).then(|| &*CATCH_UP_CACHE)).await
     }
 
-    async fn warm_if(&self, pos: u64, has_free_memory: impl Fn() -> bool) -> bool {
+    /// Without a `bound` the pages stay.
+    async fn warm_within(&self, pos: u64, bound: Option<&'static CatchUpCache>) -> bool {
         self.probe_ahead(pos);
-        let Some(sink) = sink().filter(|_| has_free_memory() || self.is_hole(pos)) else { return false };
+        let Some(sink) = sink() else { return false };
         let (start, file) = (pos - pos % CHUNK_BYTES as u64, self.clone());
         let next = start + AWAITED_BYTES;
+        let ahead = self.cold_chunks().run_around(next, next..next + AHEAD_BYTES);
+        // Behind a reader, its own run makes the file look mostly cached.
+        let bound = bound.filter(|cache| cache.has_run_at(self, start) || !self.is_hole(pos));
+        if bound.is_some_and(|cache| !cache.admit(self, start..ahead.end.max(next))) {
+            return false;
+        }
         if pool::blocking_for_reads(move || file.load(start..next, sink)).await.is_err() {
             return false;
         }
-        let (ahead, file) = (self.cold_chunks().run_around(next, next..next + AHEAD_BYTES), self.clone());
+        let file = self.clone();
         if !ahead.is_empty() {
             // Whoever gets there reports a failure.
             drop(pool::blocking_for_reads(move || file.load(ahead, sink)));
@@ -68,15 +77,37 @@ impl File {
 mod tests {
     use super::*;
     use crate::cold::tests::{cold_file, retry_after_reclaim};
-    use crate::runtime::on_each_backend;
+    use crate::residency::pages_of;
+    use crate::runtime::{self, on_each_backend};
+    use std::time::Duration;
 
     const MIB: u64 = 1 << 20;
+    const NEVER: Duration = Duration::from_secs(3600);
+
+    fn bound(bytes: u64, idle_max: Duration) -> Option<&'static CatchUpCache> {
+        Some(Box::leak(Box::new(CatchUpCache::new(bytes, idle_max))))
+    }
+
+    /// Another thread drops the pages.
+    async fn wait_until(what: &str, is_true: impl Fn() -> bool) {
+        for _ in 0..6000 {
+            if is_true() {
+                return;
+            }
+            runtime::sleep(Duration::from_millis(5)).await;
+        }
+        panic!("never: {what}");
+    }
+
+    fn is_mostly_dropped(file: &File, len: u64) -> bool {
+        file.resident_pages(0, len as usize).unwrap() < pages_of(0, len as usize) / 2
+    }
 
     /// As a sender goes through the file. Returns how many chunks could not be sent from the page cache.
-    async fn chunks_passed_through(file: &File, len: u64, has_free_memory: bool) -> usize {
+    async fn chunks_passed_through(file: &File, len: u64, bound: Option<&'static CatchUpCache>) -> usize {
         let mut passed = 0;
         for pos in (0..len).step_by(CHUNK_BYTES) {
-            if !file.is_hot(pos, CHUNK_BYTES) && !file.warm_if(pos, || has_free_memory).await {
+            if !file.is_hot(pos, CHUNK_BYTES) && !file.warm_within(pos, bound).await {
                 file.read_cold(pos, CHUNK_BYTES).await.unwrap();
                 passed += 1;
             }
@@ -97,21 +128,46 @@ mod tests {
                 }
                 file.probe_ahead(2 * MIB);
                 assert!(file.is_hot(10 * MIB, CHUNK_BYTES), "between two holes");
-                assert_eq!(chunks_passed_through(&file, 24 * MIB, false).await, 0);
+                assert_eq!(chunks_passed_through(&file, 24 * MIB, bound(0, NEVER)).await, 0);
                 assert!((0..24 * MIB).step_by(CHUNK_BYTES).all(|pos| file.is_hot(pos, CHUNK_BYTES)));
             });
         });
     }
 
     #[test]
-    fn a_cold_file_is_cached_only_while_memory_is_free() {
+    fn a_cold_file_is_cached_only_where_there_is_room() {
         retry_after_reclaim(|| {
             on_each_backend(async || {
                 let (_dir, file, _) = cold_file(8 << 20);
-                assert_eq!(chunks_passed_through(&file, 8 * MIB, false).await, (8 << 20) / CHUNK_BYTES);
-                assert_eq!(chunks_passed_through(&file, 8 * MIB, true).await, 0);
+                assert_eq!(chunks_passed_through(&file, 8 * MIB, bound(0, NEVER)).await, (8 << 20) / CHUNK_BYTES);
+                assert_eq!(chunks_passed_through(&file, 8 * MIB, None).await, 0);
                 assert!((0..8 * MIB).step_by(CHUNK_BYTES).all(|pos| file.is_hot(pos, CHUNK_BYTES)));
             });
+        });
+    }
+
+    #[test]
+    fn while_memory_is_short_pages_are_dropped_behind_the_reader_and_a_close_follower_finds_them() {
+        retry_after_reclaim(|| {
+            on_each_backend(async || {
+                let ((_dir, file, _), bound) = (cold_file(40 << 20), bound(8 * MIB, NEVER));
+                assert_eq!(chunks_passed_through(&file, 40 * MIB, bound).await, 0);
+                wait_until("the beginning is dropped", || is_mostly_dropped(&file, 28 * MIB)).await;
+                assert!((38 * MIB..40 * MIB).step_by(CHUNK_BYTES).all(|pos| file.is_hot(pos, CHUNK_BYTES)));
+                let (_dir, other, _) = cold_file(4 << 20);
+                assert!(!other.warm_within(0, bound).await, "there is room for one reader");
+            });
+        });
+    }
+
+    #[test]
+    fn the_run_of_a_reader_that_has_left_releases_its_file() {
+        on_each_backend(async || {
+            let (_dir, file, _) = cold_file(4 << 20);
+            assert!(file.warm_within(0, bound(8 * MIB, Duration::from_millis(20))).await);
+            let weak = file.downgrade();
+            drop(file);
+            wait_until("the file is closed", || weak.upgrade().is_none()).await;
         });
     }
 }
