@@ -89,7 +89,7 @@ impl FetchAllowance {
 pub(super) fn begin(ctx: &RequestContext, frame_bytes: usize) -> Option<Arc<Bucket>> {
     ctx.shard.shared.quotas.version()?;
     match ctx.api_key {
-        ApiKey::Produce => ctx.charge(QuotaType::Produce, || frame_bytes),
+        ApiKey::Produce => ctx.charge(QuotaType::Produce, || (frame_bytes, ctx.now.mono)),
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::WriteTxnMarkers => return None,
         ApiKey::ApiVersions if ctx.precedes_login() => return None,
         _ => {}
@@ -109,6 +109,11 @@ impl RequestContext {
     }
 
     fn bucket(&self, quota_type: QuotaType) -> Option<Arc<Bucket>> {
+        self.with_bucket(quota_type, Arc::clone)
+    }
+
+    /// Without a clone: all cores would write to the bucket's reference count.
+    fn with_bucket<T>(&self, quota_type: QuotaType, apply: impl FnOnce(&Arc<Bucket>) -> T) -> Option<T> {
         let quotas = &self.shard.shared.quotas;
         let version = quotas.version()?;
         let (principal, client_id) = (self.connection.principal.borrow(), self.client_id());
@@ -120,15 +125,16 @@ impl RequestContext {
             client_id: client_id.into(),
             buckets: quotas.of_client(principal.name(), client_id, self.now.mono),
         });
-        resolved.buckets.get(quota_type).cloned()
+        resolved.buckets.get(quota_type).map(apply)
     }
 
-    fn charge(&self, quota_type: QuotaType, bytes: impl FnOnce() -> usize) {
-        if let Some(bucket) = self.bucket(quota_type) {
-            let now = clock::mono();
-            bucket.charge(bytes() as u64, now);
-            self.connection.throttle.pause_for(&bucket, now);
-        }
+    fn charge(&self, quota_type: QuotaType, bytes_and_time: impl FnOnce() -> (usize, Instant)) {
+        self.with_bucket(quota_type, |bucket| {
+            let (bytes, now) = bytes_and_time();
+            if !bucket.charge(bytes as u64, now).is_zero() {
+                self.connection.throttle.pause_for(bucket, now);
+            }
+        });
     }
 
     /// How much this fetch may return. A connection that has served its pause gets records even if others have run up
@@ -163,7 +169,7 @@ impl RequestContext {
         let throttle = &self.connection.throttle;
         match self.api_key {
             ApiKey::Fetch | ApiKey::ShareFetch => {
-                self.charge(QuotaType::Fetch, || response.size(self.api_version).unwrap_or(0));
+                self.charge(QuotaType::Fetch, || (response.size(self.api_version).unwrap_or(0), clock::mono()));
             }
             ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions => {
                 let mut refused = false;
@@ -172,7 +178,9 @@ impl RequestContext {
             }
             _ => {}
         }
-        if let Some(bucket) = self.shard.request_time.bucket() {
+        // Debt only shrinks with time, so the clock is read only if there is some as of the request's start.
+        if let Some(bucket) = self.shard.request_time.bucket_if(|bucket| !bucket.throttle_time(self.now.mono).is_zero())
+        {
             throttle.pause_for(&bucket, clock::mono());
         }
         if let Some(left) = throttle.remaining() {

@@ -55,6 +55,11 @@ impl RequestTime {
     pub fn bucket(&self) -> Option<Arc<Bucket>> {
         self.bucket.borrow().clone()
     }
+
+    /// [`Self::bucket`], if it meets `condition`.
+    pub fn bucket_if(&self, condition: impl FnOnce(&Bucket) -> bool) -> Option<Arc<Bucket>> {
+        self.bucket.borrow().as_ref().filter(|bucket| condition(bucket)).cloned()
+    }
 }
 
 /// Puts the quotas of the next image in force. One core does it for all.
