@@ -13,8 +13,11 @@ pub const POOLED_BYTES_MIN: usize = 32 << 10;
 const POOLED_BYTES_MAX: usize = 4 << 20;
 
 /// A buffer being filled. Its memory returns to the pool when it, or the [`Bytes`] made of it, is dropped.
+#[derive(Default)]
 pub struct Buffer {
     memory: Vec<u8>,
+    /// So much of the capacity was written at some time, also by earlier users of a pooled buffer.
+    initialized: usize,
     /// The pool of the shard that allocated it.
     pool: Option<Arc<BufferPool>>,
     /// The budget its bytes are charged to, if any.
@@ -25,11 +28,13 @@ impl Buffer {
     /// An empty buffer with room for at least `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         if !(POOLED_BYTES_MIN..=POOLED_BYTES_MAX).contains(&capacity) {
-            return Self { memory: Vec::with_capacity(capacity), pool: None, charge: None };
+            return Self { memory: Vec::with_capacity(capacity), initialized: 0, pool: None, charge: None };
         }
         let (size, pool) = (size_class(capacity), Core::try_with(|core| core.buffer_pool.clone()));
-        let memory = pool.as_ref().map_or_else(|| Vec::with_capacity(size), |pool| pool.take(size));
-        Self { memory, pool, charge: None }
+        let mut memory = pool.as_ref().map_or_else(|| Vec::with_capacity(size), |pool| pool.take(size));
+        let initialized = memory.len();
+        memory.clear();
+        Self { memory, initialized, pool, charge: None }
     }
 
     /// Bytes filled.
@@ -47,6 +52,36 @@ impl Buffer {
     pub fn extend(&mut self, bytes: &[u8]) {
         self.memory.extend_from_slice(bytes);
         self.charge_more(bytes.len());
+    }
+
+    /// How many more bytes fit without growing.
+    #[inline]
+    pub fn spare_bytes(&self) -> usize {
+        self.memory.capacity() - self.memory.len()
+    }
+
+    /// The next `len` bytes behind what is filled, for the caller to write before [`Self::advance`]. They hold whatever
+    /// was there: only memory that was never written is zeroed.
+    #[inline]
+    pub fn room(&mut self, len: usize) -> &mut [u8] {
+        self.memory.reserve(len);
+        let filled = self.memory.len();
+        let room = &mut self.memory.spare_capacity_mut()[..len];
+        let written = self.initialized.saturating_sub(filled).min(len);
+        self.initialized = self.initialized.max(filled + len);
+        // SAFETY: the first `written` bytes were initialized before, and a reallocation keeps them. The rest is zeroed here.
+        unsafe {
+            room.as_mut_ptr().add(written).write_bytes(0, len - written);
+            std::slice::from_raw_parts_mut(room.as_mut_ptr().cast(), len)
+        }
+    }
+
+    /// Counts the first `len` bytes of [`Self::room`] as filled.
+    #[inline]
+    pub fn advance(&mut self, len: usize) {
+        self.room(len);
+        // SAFETY: `room` has reserved and initialized these bytes.
+        unsafe { self.filled(len) };
     }
 
     /// Keeps the first `len` bytes.
@@ -97,14 +132,14 @@ impl Buffer {
         self.charge_more(more);
     }
 
+    /// What was filled, without a copy. Its memory does not return to the pool.
+    pub fn into_vec(mut self) -> Vec<u8> {
+        std::mem::take(&mut self.memory)
+    }
+
     /// What was filled, without a copy.
     pub fn freeze(self) -> Bytes {
-        if self.charge.is_some() || self.pool.is_some() {
-            Bytes::from_owner(self)
-        } else {
-            let mut this = self;
-            Bytes::from(std::mem::take(&mut this.memory))
-        }
+        if self.charge.is_some() || self.pool.is_some() { Bytes::from_owner(self) } else { self.into_vec().into() }
     }
 }
 
@@ -114,9 +149,17 @@ impl AsRef<[u8]> for Buffer {
     }
 }
 
+impl AsMut<[u8]> for Buffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        &mut self.memory
+    }
+}
+
 impl Drop for Buffer {
     fn drop(&mut self) {
         if let Some(pool) = self.pool.take().filter(|_| is_pooled(self.memory.capacity())) {
+            // SAFETY: these bytes lie within the capacity, and were written.
+            unsafe { self.memory.set_len(self.initialized.max(self.memory.len())) };
             pool.give_back(std::mem::take(&mut self.memory));
         }
     }
@@ -153,6 +196,21 @@ mod tests {
             buffer.extend(&vec![7; size]);
             assert_eq!(buffer.freeze(), vec![7; size]);
         }
+    }
+
+    #[test]
+    fn room_is_zeroed_only_where_it_was_never_written() {
+        crate::runtime::block_on_test(async {
+            let mut first = Buffer::with_capacity(POOLED_BYTES_MIN);
+            first.room(3).copy_from_slice(b"abc");
+            first.advance(2);
+            assert_eq!(first.as_ref(), b"ab");
+            drop(first);
+            let mut second = Buffer::with_capacity(POOLED_BYTES_MIN);
+            assert!(second.is_empty());
+            assert_eq!(second.room(5), b"abc\0\0");
+            assert_eq!(second.room(2 * POOLED_BYTES_MIN)[3..], [0; 2 * POOLED_BYTES_MIN - 3]);
+        });
     }
 
     #[test]

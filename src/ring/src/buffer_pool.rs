@@ -31,7 +31,7 @@ impl BufferPool {
         pool
     }
 
-    /// An empty buffer with exactly this capacity.
+    /// A buffer with exactly this capacity. Its length is the part that an earlier user has initialized.
     pub fn take(&self, capacity: usize) -> Vec<u8> {
         let mut state = lock(&self.state);
         state.taken += 1;
@@ -44,8 +44,7 @@ impl BufferPool {
     }
 
     /// Keeps `memory` for the next use, if there is room.
-    pub fn give_back(&self, mut memory: Vec<u8>) {
-        memory.clear();
+    pub fn give_back(&self, memory: Vec<u8>) {
         let mut state = lock(&self.state);
         if state.taken > 0 && state.idle_bytes + memory.capacity() <= self.idle_bytes_max {
             state.idle_bytes += memory.capacity();
@@ -73,6 +72,7 @@ impl BufferPool {
 fn free_pages(mut memory: Vec<u8>) {
     /// A multiple of every page size.
     const PAGE_BYTES: usize = 64 << 10;
+    memory.clear();
     let skipped = memory.as_ptr().align_offset(PAGE_BYTES);
     let Some(pages) = memory.spare_capacity_mut().get_mut(skipped..) else { return };
     // SAFETY: these whole pages lie within the spare capacity, whose content does not matter.

@@ -1,6 +1,7 @@
 //! Large frames: received into one buffer of the frame's size, without a detour through provided buffers.
 
 use super::budget::Ticket;
+use super::chunk::{Chunk, ChunkMemory};
 use super::stream::Stream;
 use crate::buffer::Buffer;
 use crate::errno;
@@ -27,8 +28,13 @@ const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
 /// An encrypted frame is received in pieces of this size, which stay in the CPU's cache until they are decrypted ...
 const ENCRYPTED_PIECE_BYTES_MAX: usize = 256 << 10;
-/// ... while at least this much of it is owed. For less, stopping the multishot receive costs more than it saves.
-const ENCRYPTED_PIECE_BYTES_MIN: usize = 64 << 10;
+/// ... if it is at least this large. For less, stopping the multishot receive costs more than it saves.
+const ENCRYPTED_IN_PIECES_BYTES_MIN: usize = 80 << 10;
+
+/// What a receive takes after a large frame: the size, the header and the first fields of the next one ...
+const HEAD_BYTES: u32 = 4096;
+/// ... or its first TLS record.
+const ENCRYPTED_HEAD_BYTES: u32 = (16 << 10) + 64;
 
 /// A large frame whose bytes the caller puts in, because they arrive encrypted. Charged to the core's budget like one
 /// of [`Stream::recv_exact`].
@@ -54,20 +60,34 @@ impl LargeFrame {
         self.len - self.buffer.len()
     }
 
+    /// Its buffer, with room for `more` bytes or for all that are missing. The caller puts in no more than are missing.
+    pub fn buffer_for(&mut self, more: usize) -> io::Result<&mut Buffer> {
+        let more = more.min(self.missing());
+        let doubled = self.buffer.len().clamp(more, self.missing());
+        if self.buffer.spare_bytes() < more && !self.buffer.make_room_for(doubled) {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        Ok(&mut self.buffer)
+    }
+
     /// Takes as many of `bytes` as are missing, and says how many.
     pub fn fill(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(self.missing());
-        let doubled = self.buffer.len().clamp(taken, self.missing());
-        if self.buffer.spare().1 < taken && !self.buffer.make_room_for(doubled) {
-            return Err(io::ErrorKind::OutOfMemory.into());
-        }
-        self.buffer.extend(&bytes[..taken]);
+        self.buffer_for(taken)?.extend(&bytes[..taken]);
         Ok(taken)
     }
 
-    /// What was put in.
-    pub fn finish(self) -> Bytes {
+    /// What was put in. `stream` goes back to receiving whatever comes.
+    pub fn finish(self, stream: &Stream) -> Bytes {
+        if self.arrives_in_pieces(stream) {
+            stream.socket().readable_from(1);
+            stream.receive().enter_large_mode(ENCRYPTED_HEAD_BYTES);
+        }
         self.buffer.freeze()
+    }
+
+    fn arrives_in_pieces(&self, stream: &Stream) -> bool {
+        self.len >= ENCRYPTED_IN_PIECES_BYTES_MIN && stream.simulated().is_none()
     }
 }
 
@@ -77,38 +97,38 @@ impl Stream {
     ///
     /// # Errors
     /// As [`Self::recv_exact`].
-    pub async fn recv_for(&self, frame: &LargeFrame, owed: usize) -> io::Result<Bytes> {
-        if owed >= ENCRYPTED_PIECE_BYTES_MIN && self.simulated().is_none() {
-            return self.recv_piece(frame, owed).await;
+    pub async fn recv_for(&self, frame: &LargeFrame, owed: usize) -> io::Result<Chunk> {
+        if frame.arrives_in_pieces(self) {
+            return self.recv_piece(frame, owed.max(1)).await;
         }
         if poll_fn(|cx| Poll::Ready(frame.ticket.poll_piece(cx).is_pending())).await {
             // A frame that waits must not hold the ring's buffers: the one that may go on needs them.
             self.receive().disarm().await;
-            if let Some(chunk) = self.try_recv() {
+            if let Some(chunk) = self.receive().take_chunk() {
                 return Ok(chunk);
             }
             poll_fn(|cx| frame.ticket.poll_piece(cx)).await;
         }
-        let chunk = match self.try_recv() {
+        let chunk = match self.receive().take_chunk() {
             Some(chunk) => chunk,
-            None => self.unless_stalled(self.recv(), &frame.ticket).await??,
+            None => self.unless_stalled(self.recv_chunk(), &frame.ticket).await??,
         };
         if chunk.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(chunk) }
     }
 
-    async fn recv_piece(&self, frame: &LargeFrame, owed: usize) -> io::Result<Bytes> {
+    async fn recv_piece(&self, frame: &LargeFrame, owed: usize) -> io::Result<Chunk> {
         self.receive().disarm().await;
-        if let Some(chunk) = self.try_recv() {
+        if let Some(chunk) = self.receive().take_chunk() {
             return Ok(chunk);
         }
-        let want = poll_fn(|cx| frame.ticket.poll_piece(cx)).await.min(ENCRYPTED_PIECE_BYTES_MAX);
-        let (core, mut piece) = (Core::with(Clone::clone), Buffer::with_capacity(want));
+        let room = poll_fn(|cx| frame.ticket.poll_piece(cx)).await.min(ENCRYPTED_PIECE_BYTES_MAX);
+        // A full record is 29 bytes longer than its plaintext at most. So the frame's last piece has little of the next frame.
+        let want = room.min(owed + owed / 512 + 64);
+        let (core, mut piece) = (Core::with(Clone::clone), Buffer::with_capacity(room));
         while piece.is_empty() {
-            // Not beyond the frame: the rest would keep this buffer while the connection is paused.
-            piece = self.recv_into(&core, &frame.ticket, piece, want.min(frame.missing()), want.min(owed)).await?;
+            piece = self.recv_into(&core, &frame.ticket, piece, want, room.min(owed)).await?;
         }
-        self.socket().readable_from(1);
-        Ok(piece.freeze())
+        Ok(Chunk(ChunkMemory::Pooled(Box::new(piece))))
     }
 
     /// A frame of `len` bytes in one buffer. `already` is what of it has been received so far, in order; the rest
@@ -129,13 +149,13 @@ impl Stream {
         let core = Core::with(Clone::clone);
         let LargeFrame { mut buffer, ticket, .. } = LargeFrame::new(self, len);
         self.receive().disarm().await;
-        self.receive().enter_large_mode();
+        self.receive().enter_large_mode(HEAD_BYTES);
         for chunk in already {
             self.take_from(&mut buffer, chunk, len);
         }
         while buffer.len() < len {
             let Some(chunk) = self.receive().take_chunk() else { break };
-            self.take_from(&mut buffer, chunk, len);
+            self.take_from(&mut buffer, chunk.freeze(), len);
         }
         while buffer.len() < len {
             let piece = poll_fn(|cx| ticket.poll_piece(cx)).await;

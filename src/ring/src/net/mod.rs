@@ -1,7 +1,9 @@
 //! TCP: listeners shared by the cores, and streams that stay on the core that accepted them.
 
 mod budget;
+mod chunk;
 mod connect;
+mod kernel_tls;
 mod large;
 mod listener;
 mod receive;
@@ -15,9 +17,12 @@ mod test_support;
 mod tests;
 
 pub(crate) use budget::{Budget, Charge};
+pub(crate) use chunk::ChunkMemory;
 pub(crate) use receive::Receive;
 
+pub use chunk::Chunk;
 pub use connect::connect;
+pub use kernel_tls::{Cipher, KernelTls, SendKey};
 pub use large::LargeFrame;
 pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve, try_reserve};
 pub use stream::{Detached, Stream};

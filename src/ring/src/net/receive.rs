@@ -4,6 +4,7 @@
 //! frame's head only, because a multishot receive would pull a whole large frame through provided buffers, and
 //! each of its bytes would be copied once more.
 
+use super::chunk::{Chunk, ChunkMemory};
 use super::stream::{Socket, Stream};
 use crate::reactor::{Completion, Core, Op, Outcome, Request, SocketCall};
 use bytes::Bytes;
@@ -17,8 +18,6 @@ use std::task::{Poll, Waker};
 
 /// When this much waits to be taken, the kernel is asked to stop: the peer's window closes.
 const QUEUED_BYTES_MAX: usize = 512 << 10;
-/// What a receive in large mode takes: the size, the header and the first fields of a frame.
-const HEAD_BYTES: u32 = 4096;
 /// Receives in large mode without another large frame after which multishot is armed again.
 const LARGE_MODE_RECEIVES: u32 = 8;
 
@@ -30,7 +29,7 @@ enum End {
 
 #[derive(Default)]
 struct Inner {
-    chunks: VecDeque<Bytes>,
+    chunks: VecDeque<Chunk>,
     queued_bytes: usize,
     armed: Option<u64>,
     cancelled: bool,
@@ -45,6 +44,8 @@ pub(crate) struct Receive {
     socket: Rc<Socket>,
     inner: RefCell<Inner>,
     large_mode: Cell<u32>,
+    /// What a receive in large mode takes.
+    head_bytes: Cell<u32>,
     /// Its clones are the provided buffers this connection holds.
     held: Arc<()>,
 }
@@ -56,29 +57,39 @@ impl Stream {
     /// # Errors
     /// Of the connection (reset, timed out).
     pub async fn recv(&self) -> io::Result<Bytes> {
+        poll_fn(|cx| self.receive().poll_chunk(cx.waker()).map_ok(Chunk::freeze)).await
+    }
+
+    /// [`Self::recv`] for a caller that changes the bytes.
+    ///
+    /// # Errors
+    /// As that.
+    pub async fn recv_chunk(&self) -> io::Result<Chunk> {
         poll_fn(|cx| self.receive().poll_chunk(cx.waker())).await
     }
 
     /// The next bytes if some have been received already.
     pub fn try_recv(&self) -> Option<Bytes> {
-        self.receive().take_chunk()
+        self.receive().take_chunk().map(Chunk::freeze)
     }
 }
 
 impl Receive {
     pub(super) fn new(socket: Rc<Socket>) -> Rc<Self> {
-        Rc::new(Self { socket, inner: RefCell::default(), large_mode: Cell::new(0), held: Arc::new(()) })
+        let (large_mode, head_bytes) = Default::default();
+        Rc::new(Self { socket, inner: RefCell::default(), large_mode, head_bytes, held: Arc::new(()) })
     }
 
     pub(super) fn armed(&self) -> Option<u64> {
         self.inner.borrow().armed
     }
 
-    pub(super) fn enter_large_mode(&self) {
+    pub(super) fn enter_large_mode(&self, head_bytes: u32) {
+        self.head_bytes.set(head_bytes);
         self.large_mode.set(LARGE_MODE_RECEIVES);
     }
 
-    pub(super) fn take_chunk(&self) -> Option<Bytes> {
+    pub(super) fn take_chunk(&self) -> Option<Chunk> {
         let mut inner = self.inner.borrow_mut();
         let chunk = inner.chunks.pop_front()?;
         inner.queued_bytes -= chunk.len();
@@ -89,21 +100,21 @@ impl Receive {
     pub(super) fn put_back(&self, chunk: Bytes) {
         let mut inner = self.inner.borrow_mut();
         inner.queued_bytes += chunk.len();
-        inner.chunks.push_front(chunk);
+        inner.chunks.push_front(Chunk(ChunkMemory::Shared(chunk)));
     }
 
-    fn poll_chunk(self: &Rc<Self>, waker: &Waker) -> Poll<io::Result<Bytes>> {
+    fn poll_chunk(self: &Rc<Self>, waker: &Waker) -> Poll<io::Result<Chunk>> {
         if let Some(chunk) = self.take_chunk() {
             return Poll::Ready(Ok(chunk));
         }
         let mut inner = self.inner.borrow_mut();
         match inner.end {
-            Some(End::Eof) => return Poll::Ready(Ok(Bytes::new())),
+            Some(End::Eof) => return Poll::Ready(Ok(Vec::new().into())),
             Some(End::Error(code)) => return Poll::Ready(Err(io::Error::from_raw_os_error(code))),
             None => {}
         }
         if let Socket::Simulated(socket) = &*self.socket {
-            return socket.poll_recv(waker);
+            return socket.poll_recv(waker).map_ok(|bytes| Chunk(ChunkMemory::Shared(bytes)));
         }
         inner.waker = Some(waker.clone());
         if inner.armed.is_none() && !inner.starved {
@@ -118,7 +129,7 @@ impl Receive {
             0 => SocketCall::Receive,
             left => {
                 self.large_mode.set(left - 1);
-                SocketCall::ReceiveOnce { len: HEAD_BYTES }
+                SocketCall::ReceiveOnce { len: self.head_bytes.get() }
             }
         };
         Request::Socket(self.socket.fd(), call)
@@ -139,7 +150,7 @@ impl Receive {
     }
 
     /// Nothing is received from now on; what waits to be taken is handed over.
-    pub(super) fn leave(&self) -> VecDeque<Bytes> {
+    pub(super) fn leave(&self) -> VecDeque<Chunk> {
         let mut inner = self.inner.borrow_mut();
         inner.end.get_or_insert(End::Eof);
         inner.queued_bytes = 0;

@@ -4,7 +4,6 @@ use super::stream::Stream;
 use crate::errno;
 use crate::reactor::{Core, Keep, Op, Owner, Request, SendParts, SocketCall};
 use bytes::Bytes;
-use nix::sys::socket::{MsgFlags, sendmsg};
 use std::io;
 
 /// The most that [`Stream::send_prefix`] holds back. More could fill the smallest socket buffer, and the rest would wait for
@@ -90,6 +89,11 @@ impl Stream {
         unless_passing(errno::of_call(sent))
     }
 
+    /// With `MSG_WAITALL` io_uring itself continues after a short send. Kernel TLS refuses that flag.
+    fn ring_flags(&self) -> i32 {
+        libc::MSG_NOSIGNAL | if self.has_kernel_tls() { 0 } else { libc::MSG_WAITALL }
+    }
+
     /// Sends one buffer; `flags` are added to the send's.
     pub(super) async fn send_buffer(&self, mut part: Bytes, flags: i32) -> io::Result<()> {
         if let Some(socket) = self.simulated() {
@@ -98,7 +102,7 @@ impl Stream {
         let core = Core::with(Clone::clone);
         loop {
             let send =
-                SocketCall::Send { bytes: part.as_ptr(), len: part.len() as u32, flags: flags | libc::MSG_NOSIGNAL };
+                SocketCall::Send { bytes: part.as_ptr(), len: part.len() as u32, flags: flags | self.ring_flags() };
             let request = Request::Socket(self.socket().fd(), send);
             let owner = Owner::socket(self.socket().clone());
             let (result, keep) = Op::new(&core, request, Keep::Bytes(part), owner).await;
@@ -119,7 +123,7 @@ impl Stream {
         let core = Core::with(Clone::clone);
         while !parts.is_empty() {
             let vectors = SendParts::new(parts);
-            let send = SocketCall::SendMessage { header: vectors.header(), flags: libc::MSG_NOSIGNAL };
+            let send = SocketCall::SendMessage { header: vectors.header(), flags: self.ring_flags() };
             let request = Request::Socket(self.socket().fd(), send);
             let owner = Owner::socket(self.socket().clone());
             let (result, keep) = Op::new(&core, request, Keep::Parts(vectors), owner).await;
@@ -137,18 +141,13 @@ impl io::Write for Direct<'_> {
         self.0.send_now(bytes, 0)
     }
 
-    fn write_vectored(&mut self, parts: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
-        unless_passing(sendmsg::<()>(self.0.socket().fd(), parts, &[], flags, None).map_err(io::Error::from))
-    }
-
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
 /// What was sent: nothing yet, where the same send again is right.
-fn unless_passing(sent: io::Result<usize>) -> io::Result<usize> {
+pub(super) fn unless_passing(sent: io::Result<usize>) -> io::Result<usize> {
     match sent {
         Err(e) if errno::is_passing(&e) => Ok(0),
         other => other,

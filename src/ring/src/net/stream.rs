@@ -4,6 +4,7 @@ use super::receive::Receive;
 use crate::reactor::{Core, Op};
 use crate::sim;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -58,6 +59,7 @@ pub struct Detached {
     socket: Socket,
     /// Received and not used yet.
     received: Vec<Bytes>,
+    has_kernel_tls: bool,
 }
 
 /// One connection. Receiving and sending may go on at once; at most one of each at a time.
@@ -68,16 +70,32 @@ struct Inner {
     socket: Rc<Socket>,
     receive: Rc<Receive>,
     is_outbound: bool,
+    has_kernel_tls: Cell<bool>,
 }
 
 impl Stream {
     pub(super) fn new(socket: Rc<Socket>) -> Self {
-        Self(Rc::new(Inner { receive: Receive::new(socket.clone()), socket, is_outbound: false }))
+        Self::of(socket, false)
     }
 
     /// A connection that this node has opened.
     pub(super) fn outbound(socket: Rc<Socket>) -> Self {
-        Self(Rc::new(Inner { receive: Receive::new(socket.clone()), socket, is_outbound: true }))
+        Self::of(socket, true)
+    }
+
+    fn of(socket: Rc<Socket>, is_outbound: bool) -> Self {
+        let receive = Receive::new(socket.clone());
+        Self(Rc::new(Inner { receive, socket, is_outbound, has_kernel_tls: Cell::new(false) }))
+    }
+
+    /// Whether the kernel encrypts what is sent.
+    #[inline]
+    pub fn has_kernel_tls(&self) -> bool {
+        self.0.has_kernel_tls.get()
+    }
+
+    pub(super) fn set_kernel_tls(&self) {
+        self.0.has_kernel_tls.set(true);
     }
 
     pub(super) fn is_outbound(&self) -> bool {
@@ -133,13 +151,14 @@ impl Stream {
         self.receive().disarm().await;
         // Of its own memory: the ring's buffers stay here.
         let mut received: Vec<Bytes> = rest.iter().map(|chunk| Bytes::copy_from_slice(chunk)).collect();
-        received.extend(self.receive().leave().iter().map(|chunk| Bytes::copy_from_slice(chunk)));
-        Ok(Detached { socket: self.0.socket.try_clone()?, received })
+        received.extend(self.receive().leave().iter().map(|chunk| Bytes::copy_from_slice(chunk.as_ref())));
+        Ok(Detached { socket: self.0.socket.try_clone()?, received, has_kernel_tls: self.has_kernel_tls() })
     }
 
     /// Goes on with a connection on the calling core.
     pub fn attach(detached: Detached) -> Self {
         let stream = Self::new(Rc::new(detached.socket));
+        stream.0.has_kernel_tls.set(detached.has_kernel_tls);
         detached.received.into_iter().rev().for_each(|chunk| stream.receive().put_back(chunk));
         stream
     }

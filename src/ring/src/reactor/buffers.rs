@@ -1,4 +1,4 @@
-//! Receive buffers, lent out as [`Bytes`]. With io_uring the kernel picks them from a ring; with epoll the driver does.
+//! Receive buffers, lent out as a [`Chunk`]. With io_uring the kernel picks them from a ring; with epoll the driver does.
 //!
 //! The kernel takes buffers in the order in which they were given. It is given no more than it needs in a turn, the one
 //! used last first of those that wait: so few of them are touched, and those are still in the core's cache.
@@ -9,8 +9,8 @@
 
 use super::Mapping;
 use crate::doorbell::Doorbell;
+use crate::net::{Chunk, ChunkMemory};
 use crate::uring::BufferRing;
-use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::ptr::NonNull;
@@ -107,19 +107,19 @@ impl ReceiveBuffers {
     }
 
     /// The `len` bytes the kernel received into buffer `id`. `held` counts the connection's leases by its clones.
-    pub(crate) fn take(&self, id: u16, len: usize, held: &Arc<()>) -> Bytes {
+    pub(crate) fn take(&self, id: u16, len: usize, held: &Arc<()>) -> Chunk {
         self.free.set(self.free.get().saturating_sub(1));
         let left = usize::from(self.free.get()) + self.spare.borrow().len();
         let scarce = left < usize::from(self.count / 4);
         if len <= COPIED_BYTES_MAX || scarce || Arc::strong_count(held) > LEASES_PER_CONNECTION_MAX {
             // SAFETY: the kernel has written these bytes and will not touch the buffer until it is published again.
             let bytes = unsafe { std::slice::from_raw_parts(self.home.buffer(id).as_ptr(), len) };
-            let copy = Bytes::copy_from_slice(bytes);
+            let copy = Chunk::from(bytes.to_vec());
             self.give_back(id);
             return copy;
         }
         self.refill();
-        Bytes::from_owner(Lease { home: self.home.clone(), id, len, _held: held.clone() })
+        Chunk(ChunkMemory::Leased(Lease { home: self.home.clone(), id, len, _held: held.clone() }))
     }
 
     /// Gives back a buffer the kernel picked without putting anything into it.
@@ -171,7 +171,7 @@ impl Home {
 }
 
 /// A buffer lent out.
-struct Lease {
+pub(crate) struct Lease {
     home: Arc<Home>,
     id: u16,
     len: usize,
@@ -182,6 +182,13 @@ impl AsRef<[u8]> for Lease {
     fn as_ref(&self) -> &[u8] {
         // SAFETY: the kernel has written `len` bytes and will not touch the buffer until the lease is dropped.
         unsafe { std::slice::from_raw_parts(self.home.buffer(self.id).as_ptr(), self.len) }
+    }
+}
+
+impl AsMut<[u8]> for Lease {
+    fn as_mut(&mut self) -> &mut [u8] {
+        // SAFETY: as above, and a buffer has only one lease at a time.
+        unsafe { std::slice::from_raw_parts_mut(self.home.buffer(self.id).as_ptr(), self.len) }
     }
 }
 

@@ -40,13 +40,8 @@ fn of_socket(fd: Fd, call: SocketCall) -> Entry {
             opcode::Recv::new(fd, std::ptr::null_mut(), len).buf_group(GROUP).build().flags(Flags::BUFFER_SELECT)
         }
         SocketCall::ReceiveInto { room, len } => opcode::Recv::new(fd, room, len).ioprio(POLL_FIRST).build(),
-        // With MSG_WAITALL the kernel itself continues after a short send.
-        SocketCall::Send { bytes, len, flags } => {
-            opcode::Send::new(fd, bytes, len).flags(flags | libc::MSG_WAITALL).build()
-        }
-        SocketCall::SendMessage { header, flags } => {
-            opcode::SendMsg::new(fd, header).flags((flags | libc::MSG_WAITALL) as u32).build()
-        }
+        SocketCall::Send { bytes, len, flags } => opcode::Send::new(fd, bytes, len).flags(flags).build(),
+        SocketCall::SendMessage { header, flags } => opcode::SendMsg::new(fd, header).flags(flags as u32).build(),
         SocketCall::Readable => opcode::PollAdd::new(fd, libc::POLLIN as u32).build(),
         SocketCall::Writable => opcode::PollAdd::new(fd, libc::POLLOUT as u32).build(),
     }

@@ -89,6 +89,11 @@ impl TlsError {
         Self { error, peer: SERVER }
     }
 
+    /// An error of the side that accepts.
+    pub(crate) fn of_server(error: Error) -> Self {
+        Self { error, peer: CLIENT }
+    }
+
     /// An error of `session`, on either side.
     pub fn of(session: &Connection, error: Error) -> Self {
         Self { error, peer: if matches!(session, Connection::Server(_)) { CLIENT } else { SERVER } }

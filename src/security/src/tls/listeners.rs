@@ -3,9 +3,13 @@
 use super::server::{CLIENT_AUTH, ServerTls};
 use super::{client, stores};
 use corelog_config::{Config, Listeners, LiveSettings, SecuritySettings};
+use corelog_ring::net::{Cipher, KernelTls};
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const KERNEL_TLS: &str = "corelog.ssl.kernel.enable";
 
 /// Settings by the name of their listener.
 pub type ByListener = BTreeMap<String, SecuritySettings>;
@@ -20,6 +24,7 @@ pub struct TlsListeners {
     tried: Mutex<BTreeMap<String, (SecuritySettings, Vec<u8>)>>,
     in_use: Mutex<BTreeMap<String, Arc<ServerTls>>>,
     failed_reloads: AtomicU64,
+    kernel: Option<KernelTls>,
 }
 
 /// The `ssl.*` keys of a listener, or the stores that they name, cannot be used. The message names the key.
@@ -35,6 +40,32 @@ impl TlsListeners {
     pub fn new(config: &Config, live: &LiveSettings) -> Self {
         let inter_broker = config.is_member().then(|| config.listeners.inter_broker.clone());
         Self { inter_broker, wanted: Mutex::new(Self::settings(&config.listeners, live)), ..Self::default() }
+    }
+
+    /// Finds out what the kernel can encrypt, if `config` asks for that, and says so in one line of the log. Blocking.
+    pub fn probe_kernel(&mut self, config: &Config) {
+        if !config.settings.flag(KERNEL_TLS) || lock(&self.wanted).is_empty() {
+            return;
+        }
+        match KernelTls::probe() {
+            Ok(kernel) => {
+                log_kernel_tls(kernel);
+                self.kernel = Some(kernel);
+            }
+            Err(e) if e.kind() == ErrorKind::NotFound => tracing::warn!(
+                "{KERNEL_TLS} is true, but the kernel has no TLS, so corelog encrypts by itself: run `modprobe tls` and restart"
+            ),
+            Err(e) => {
+                tracing::warn!(
+                    "{KERNEL_TLS} is true, but kernel TLS cannot be used, so corelog encrypts by itself: {e}"
+                );
+            }
+        }
+    }
+
+    /// `None` unless the kernel is to encrypt, and can.
+    pub fn kernel(&self) -> Option<KernelTls> {
+        self.kernel
     }
 
     /// The `ssl.*` settings of those of `listeners` that use TLS.
@@ -103,6 +134,19 @@ impl TlsListeners {
             tried.insert(listener, source);
         }
         outcomes
+    }
+}
+
+fn log_kernel_tls(kernel: KernelTls) {
+    let ciphers: Vec<_> = Cipher::ALL.into_iter().filter(|cipher| kernel.has(*cipher)).map(Cipher::name).collect();
+    let ciphers = ciphers.join(", ");
+    if kernel.updates_keys() {
+        tracing::info!("the kernel encrypts what TLS listeners send with {ciphers}");
+    } else {
+        tracing::warn!(
+            "the kernel encrypts what TLS listeners send with {ciphers}, but cannot update keys as Linux 6.14 can: \
+             a connection is closed when it needs a new key"
+        );
     }
 }
 

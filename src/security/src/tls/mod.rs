@@ -3,6 +3,7 @@
 //! Loading reads files and blocks.
 
 mod certificate;
+pub(crate) mod cipher;
 mod client;
 mod der;
 mod distinguished_name;
@@ -19,7 +20,7 @@ mod principal_rules;
 mod server;
 mod signature;
 mod stores;
-mod suites;
+pub(crate) mod suites;
 #[cfg(test)]
 mod tests;
 mod trust;

@@ -11,7 +11,7 @@ use crate::jaas::JavaOptions;
 use corelog_config::SecuritySettings;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::pki_types::CertificateDer;
-use rustls::server::NoServerSessionStorage;
+use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::{ClientConfig, ServerConfig, ServerConnection};
 use std::sync::Arc;
 
@@ -35,7 +35,11 @@ pub struct ServerTls {
 impl ServerTls {
     /// Reads the stores. The error names the key that is wrong.
     pub(crate) fn load(settings: &SecuritySettings) -> Result<Self, String> {
-        let Suites { provider, versions, mut warnings } = Suites::of(settings)?;
+        Self::load_with(settings, Suites::of(settings)?)
+    }
+
+    pub(crate) fn load_with(settings: &SecuritySettings, suites: Suites) -> Result<Self, String> {
+        let Suites { provider, versions, mut warnings } = suites;
         let rules = PrincipalRules::parse(settings.text(MAPPING_RULES).unwrap_or_default());
         let rules = rules.map_err(|e| settings.invalid(MAPPING_RULES, e))?;
         let keys = Keys::load(settings, &provider)?;
@@ -83,6 +87,11 @@ impl ServerTls {
     /// The state of a new connection, before its handshake.
     pub fn session(&self) -> Result<ServerConnection, rustls::Error> {
         ServerConnection::new(self.config.clone())
+    }
+
+    /// [`Self::session`] for a caller that brings the buffers.
+    pub(crate) fn unbuffered_session(&self) -> Result<UnbufferedServerConnection, rustls::Error> {
+        UnbufferedServerConnection::new(self.config.clone())
     }
 
     /// Who the client of a finished handshake is.

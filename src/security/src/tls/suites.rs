@@ -1,7 +1,7 @@
 //! Protocol versions and cipher suites by Java's names.
 
 use corelog_config::SecuritySettings;
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Suites {
                 return Err(settings.invalid(key, format!("it must be one of {}", known.join(", "))));
             }
         }
-        let (mut provider, mut warnings) = (aws_lc_rs::default_provider(), Vec::new());
+        let (mut provider, mut warnings) = (super::cipher::provider(), Vec::new());
         let known = [("TLSv1.3".to_owned(), &TLS13), ("TLSv1.2".to_owned(), &TLS12)];
         let mut versions = choose(settings, PROTOCOLS, &known, &mut warnings)?;
         let known: Vec<_> = provider.cipher_suites.iter().map(|suite| (java_name(suite), *suite)).collect();

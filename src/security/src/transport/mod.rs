@@ -1,7 +1,12 @@
 //! The bytes of a connection, plain or encrypted.
 
 pub mod frame;
+mod incoming;
+mod kernel;
 mod part;
+mod session;
+#[cfg(test)]
+mod tests;
 mod tls;
 
 pub use part::Part;
@@ -9,22 +14,21 @@ pub use tls::TlsStream;
 
 use bytes::Bytes;
 use corelog_ring::net::{Detached, Stream};
-use rustls::Connection;
 use std::io;
+use tls::DetachedSession;
 
 /// One connection. Receiving and sending may go on at once; at most one of each at a time.
 pub enum Transport {
-    /// The socket's bytes as they are. With kernel TLS, a connection would become this after its handshake.
+    /// The socket's bytes as they are.
     Plain(Stream),
-    /// Encrypted by rustls.
+    /// Encrypted by rustls, or in the sending direction by the kernel.
     Tls(TlsStream),
 }
 
 /// A connection on its way to another core.
 pub struct DetachedTransport {
     socket: Detached,
-    /// The session, and what it has decrypted that was not used yet.
-    tls: Option<(Box<Connection>, Bytes)>,
+    tls: Option<DetachedSession>,
 }
 
 impl Transport {
@@ -65,8 +69,8 @@ impl Transport {
         Ok(match self {
             Self::Plain(stream) => DetachedTransport { socket: stream.detach(rest).await?, tls: None },
             Self::Tls(stream) => {
-                let (socket, session, decrypted) = stream.detach(rest).await?;
-                DetachedTransport { socket, tls: Some((session, decrypted)) }
+                let (socket, session) = stream.detach(rest).await?;
+                DetachedTransport { socket, tls: Some(session) }
             }
         })
     }
@@ -75,7 +79,7 @@ impl Transport {
     pub fn attach(detached: DetachedTransport) -> Self {
         let stream = Stream::attach(detached.socket);
         match detached.tls {
-            Some((session, decrypted)) => Self::Tls(TlsStream::new(stream, session, decrypted)),
+            Some(session) => Self::Tls(TlsStream::attach(stream, session)),
             None => Self::Plain(stream),
         }
     }

@@ -221,7 +221,7 @@ impl Served {
             Ok(max_idle @ 1..) => HANDSHAKE_TIMEOUT.min(Duration::from_millis(max_idle)),
             _ => HANDSHAKE_TIMEOUT,
         };
-        let stream = TlsStream::accept(stream, &tls, timeout).await?;
+        let stream = TlsStream::accept_with_kernel(stream, &tls, timeout, shared.tls.kernel()).await?;
         if !info.security_protocol.uses_sasl() {
             info.principal.replace(stream.principal(&tls)?);
             self.shard.authentication.count(&info.listener, AuthenticationEvent::Succeeded);

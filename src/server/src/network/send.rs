@@ -70,13 +70,20 @@ impl Batch {
 
     /// Sends everything. The socket carries nothing else meanwhile.
     pub async fn send(mut self, transport: &Transport, path: FetchPath) -> io::Result<()> {
-        if let (Transport::Plain(stream), []) = (transport, &self.parts[..]) {
-            return stream.send_small(self.copied).await;
+        if self.parts.is_empty() {
+            return match transport {
+                Transport::Plain(stream) => stream.send_small(self.copied).await,
+                Transport::Tls(tls) => tls.send_small(self.copied).await,
+            };
         }
         self.close_copied();
         // Boxed, so that an idle connection does not hold the memory of these futures.
         match transport {
             Transport::Plain(stream) => Box::pin(send_parts(stream, self.parts, path)).await,
+            Transport::Tls(tls) if tls.is_encrypted_by_kernel() => {
+                let Self { parts, bytes, .. } = self;
+                Box::pin(tls.send_by_kernel(bytes, async |stream| send_parts(stream, parts, path).await)).await
+            }
             Transport::Tls(tls) => Box::pin(tls.send(self.parts)).await,
         }
     }

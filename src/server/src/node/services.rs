@@ -72,7 +72,8 @@ pub struct Server {
 impl Server {
     /// Blocking.
     pub fn bind(config: Config, live: &LiveSettings) -> Result<Self, Failure> {
-        let tls = TlsListeners::new(&config, live);
+        let mut tls = TlsListeners::new(&config, live);
+        tls.probe_kernel(&config);
         let sasl = SaslConfig::load(&config.listeners, live, &JavaOptions::from_environment()).map_err(Failure::of)?;
         sasl.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let outbound = Outbound::load(&config, live).map_err(Failure::of)?;
