@@ -1,5 +1,6 @@
 """Programs: run to their end, or watched line by line while they run. Every wait has a deadline."""
 
+import os
 import random
 import socket
 import subprocess
@@ -132,9 +133,18 @@ def _bindable(port):
         return True
 
 
+def _own_ports():
+    """Each parallel worker has its own range, since a port looks free until its node listens."""
+    worker, workers = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+    size = 12000 // workers
+    first = 20000 + worker % workers * size
+    return range(first, first + size - 1, 2)
+
+
 def free_port(count=2):
     """The first of `count` free ports (the second is for Apache Kafka's controller), below the ephemeral range."""
-    for port in random.SystemRandom().sample(range(20000, 32000, 2), 500):
+    ports = _own_ports()
+    for port in random.SystemRandom().sample(ports, min(500, len(ports))):
         if all(one not in _HANDED_OUT and _bindable(one) for one in range(port, port + count)):
             _HANDED_OUT.extend(range(port, port + count))
             return port
