@@ -2,11 +2,13 @@
 # Runs a command on Debian's kernel in a virtual machine, for what depends on the kernel or on the number of CPUs.
 #   scripts/run-in-vm.sh CPUS COMMAND...     runs in the current directory, with an empty ext4 disk as TMPDIR (tests/README.md)
 # The guest sees this machine's files read-only, and has no network but loopback. Needs root on Debian for x86-64.
-# KERNEL_PACKAGE names the kernel and MEMORY its memory. The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
+# KERNEL_PACKAGE names the kernel, or KERNEL_DEB its package file, and MEMORY the memory.
+# The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
 # With ACCEL=icount the guest's clock counts instructions, so deadlines and CPU loads are those of a real machine. Its CPUs take turns.
 set -euo pipefail
 cpus=${1:?the number of CPUs}; shift
-target=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}"); vm=$target/test-tools/vm; mkdir -p "$vm"
+target=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}")
+vm=$target/test-tools/vm${KERNEL_DEB:+-$(basename "$KERNEL_DEB" .deb)}; mkdir -p "$vm"
 case ${ACCEL:-tcg} in
   icount) acceleration=(-accel tcg -icount shift=0,sleep=off) ;;
   *) acceleration=(-accel "${ACCEL:-tcg}") ;;
@@ -17,16 +19,21 @@ install_tools() {
   [ -x /usr/bin/qemu-system-x86_64 ] && [ -x /bin/busybox ] && hash cpio depmod 2>/dev/null ||
     apt-get install -y -q --no-install-recommends qemu-system-x86 busybox-static cpio kmod
   [ ! -d "$vm/kernel" ] || return 0
-  local newest; newest=$(apt-cache pkgnames linux-image- | grep -vE 'cloud|rt-' | grep 'amd64-unsigned$' | sort -V | tail -1)
-  (cd "$vm" && apt-get download -q "${KERNEL_PACKAGE:-$newest}" && dpkg -x linux-image-*.deb kernel && rm linux-image-*.deb)
+  if [ -n "${KERNEL_DEB:-}" ]; then
+    dpkg -x "$KERNEL_DEB" "$vm/kernel"
+  else
+    local newest; newest=$(apt-cache pkgnames linux-image- | grep -vE 'cloud|rt-' | grep 'amd64-unsigned$' | sort -V | tail -1)
+    (cd "$vm" && apt-get download -q "${KERNEL_PACKAGE:-$newest}" && dpkg -x linux-image-*.deb kernel && rm linux-image-*.deb)
+  fi
   [ -e "$vm/kernel/lib" ] || ln -s usr/lib "$vm/kernel/lib"
   depmod -b "$vm/kernel" "$(ls "$vm/kernel/lib/modules")"
 }
 
 write_initramfs() {
   local root=$vm/initramfs version; version=$(ls "$vm/kernel/lib/modules")
-  rm -rf "$root"; mkdir -p "$root"/{bin,dev,host,disk,new}; cp /bin/busybox "$root/bin/"
-  modprobe -d "$vm/kernel" -S "$version" --show-depends -a "${modules[@]}" | awk '$1 == "insmod" && !seen[$2]++ { print $2 }' |
+  rm -rf "$root"; mkdir -p "$root"/{bin,sbin,dev,host,disk,new}; cp /bin/busybox "$root/bin/"
+  # Newer kernels lack some of these modules.
+  { modprobe -d "$vm/kernel" -S "$version" --show-depends -a "${modules[@]}" || true; } | awk '$1 == "insmod" && !seen[$2]++ { print $2 }' |
     while read -r file; do
       local name; name=$(basename "$file" .xz); xz -dcf "$file" >"$root/$name"; echo "$name" >>"$root/modules"
     done
@@ -55,7 +62,9 @@ cp /run /new/var/scratch.sh
 chroot /new /bin/bash /var/scratch.sh </dev/null 2>&1 | cat
 poweroff -f
 INIT
-  chmod +x "$root/init"
+  # The kernel runs this to load a module on demand, such as a cipher.
+  printf '#!/bin/sh\nexec /bin/chroot /new /sbin/modprobe "$@"\n' >"$root/sbin/modprobe"
+  chmod +x "$root/init" "$root/sbin/modprobe"
   (cd "$root" && find . | cpio --quiet -o -H newc) >"$vm/initramfs.cpio"
 }
 
