@@ -3,6 +3,8 @@
 import os
 import random
 import shutil
+import threading
+import uuid
 
 import pytest
 
@@ -48,6 +50,16 @@ BROKERS = []
 CLUSTERS = []
 
 
+def remove_in_background(directory):
+    """Removing thousands of partitions waits for the disk for a minute. The process waits for the thread when it exits."""
+    try:
+        renamed = directory.rename(SCRATCH / f"removed-{uuid.uuid4()}")  # the next scenario may use the same name
+    except OSError:
+        shutil.rmtree(directory, ignore_errors=True)
+    else:
+        threading.Thread(target=shutil.rmtree, args=(renamed, True)).start()
+
+
 def _brokers(request, name):
     """Hands out brokers; afterwards each must stop cleanly, and leaves nothing unless a scenario failed."""
     made = []
@@ -72,7 +84,7 @@ def _brokers(request, name):
             if failed:
                 print(f"kept: {broker.directory}")
             else:
-                shutil.rmtree(broker.directory, ignore_errors=True)
+                remove_in_background(broker.directory)
 
 
 @pytest.fixture(scope="module")
@@ -111,7 +123,7 @@ def _clusters(request, name):
         if request.node.stash.get(FAILED, False):
             print(f"kept: {cluster.directory}")
         else:
-            shutil.rmtree(cluster.directory, ignore_errors=True)
+            remove_in_background(cluster.directory)
 
 
 @pytest.fixture(scope="module")

@@ -249,6 +249,7 @@ def before(lines, end):
 
 
 @pytest.mark.corelog
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_what_stays_is_what_apache_kafka_keeps(seed):
     """One directory that Apache Kafka wrote, compacted three times by both: the same batches and records, field by

@@ -75,7 +75,7 @@ class Sender:
         assert [hold for hold in self.holds if hold[0] > HOLD_MS_MAX] == []
 
 
-@pytest.mark.parametrize("user", ["bob", "alice", "admin"])
+@pytest.mark.parametrize("user", ["bob", pytest.param("alice", marks=pytest.mark.long), "admin"])
 def test_no_request_takes_a_broker_down(make_broker, seed, user):
     node = CappedNode(make_broker(), auto_create_topics_enable="false", delegation_token_secret_key="secret")
     create_state(node)

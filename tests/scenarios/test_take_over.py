@@ -35,8 +35,9 @@ def values(node, topic):
     return sorted(int(record.value[1:]) for record in clients.rdk_consume(node, topic))
 
 
+@pytest.mark.long
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("quorum, formatted_by", [("voters", "kafka"), pytest.param("bootstrap.servers", "corelog", marks=pytest.mark.long)])
+@pytest.mark.parametrize("quorum, formatted_by", [("voters", "kafka"), ("bootstrap.servers", "corelog")])
 def test_a_directory_goes_back_and_forth(make_node, quorum, formatted_by):
     """Topics with their ids and configurations, records and leaders survive each change of hands, kill -9 included."""
     node = make_node(quorum, metadata_log_max_record_bytes_between_snapshots=1500)
