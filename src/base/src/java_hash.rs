@@ -1,4 +1,5 @@
 //! Java's `String.hashCode` and Kafka's `Utils.abs`: they place groups and transactions on partitions.
+//! `Utils.murmur2` places records by their keys.
 
 /// `String.hashCode()`: over UTF-16 code units, wrapping.
 pub fn hash_code(s: &str) -> i32 {
@@ -10,6 +11,33 @@ pub fn partition_for(key: &str, partitions: i32) -> i32 {
     let hash = hash_code(key);
     let abs = if hash == i32::MIN { 0 } else { hash.abs() };
     abs.checked_rem(partitions).unwrap_or(0)
+}
+
+/// Kafka's hash of keys: MurmurHash2 with 32 bits and its seed.
+pub fn murmur2(data: &[u8]) -> i32 {
+    const SEED: u32 = 0x9747_b28c;
+    const M: u32 = 0x5bd1_e995;
+    let mut hash = SEED ^ data.len() as u32;
+    let mut chunks = data.chunks_exact(4);
+    for chunk in &mut chunks {
+        let mut k = chunk.first_chunk::<4>().map_or(0, |bytes| u32::from_le_bytes(*bytes));
+        k = k.wrapping_mul(M);
+        k ^= k >> 24;
+        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
+    }
+    let rest = chunks.remainder();
+    if !rest.is_empty() {
+        let tail = rest.iter().rev().fold(0_u32, |tail, byte| (tail << 8) | u32::from(*byte));
+        hash = (hash ^ tail).wrapping_mul(M);
+    }
+    hash ^= hash >> 13;
+    hash = hash.wrapping_mul(M);
+    (hash ^ (hash >> 15)) as i32
+}
+
+/// The partition of a key among `count`.
+pub fn partition_of_key(key: &[u8], count: usize) -> usize {
+    (murmur2(key) & i32::MAX) as usize % count.max(1)
 }
 
 /// The order in which a `java.util.HashMap` that grew from 16 buckets gives back keys put in this order: Kafka's tools

@@ -80,6 +80,16 @@ pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 /// The KRaft metadata log's topic, partition 0.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
+/// The sessions of MQTT clients.
+pub const MQTT_SESSIONS_TOPIC: &str = "__mqtt_sessions";
+/// MQTT's retained messages.
+pub const MQTT_RETAINED_TOPIC: &str = "__mqtt_retained";
+
+/// True for the topics of the MQTT listener's state. They are ordinary topics, except that only brokers write them.
+pub fn is_mqtt_state(name: &str) -> bool {
+    matches!(name, MQTT_SESSIONS_TOPIC | MQTT_RETAINED_TOPIC)
+}
+
 /// True for the topics only coordinators write.
 pub fn is_internal(name: &str) -> bool {
     matches!(name, GROUP_METADATA_TOPIC | TRANSACTION_STATE_TOPIC | SHARE_GROUP_STATE_TOPIC)

@@ -10,6 +10,7 @@ use super::listeners::Listeners;
 use super::log_dirs::check_cordoned;
 use super::logging::LoggingConfig;
 use super::member::MemberConfig;
+use super::mqtt::MqttConfig;
 use super::role::{self, Role};
 use super::settings::Settings;
 use super::share::ShareConfig;
@@ -59,6 +60,8 @@ pub struct Config {
     pub admin_listener: Option<AdminListener>,
     /// `corelog.metrics.names`.
     pub metric_names: MetricNames,
+    /// `corelog.mqtt.*`; none where the MQTT listener is off.
+    pub mqtt: Option<Arc<MqttConfig>>,
     /// `corelog.io.backend`; `None` is auto.
     pub io_backend: Option<Backend>,
     /// The server's own log.
@@ -311,6 +314,7 @@ impl Config {
                 Some("confluent") => MetricNames::Confluent,
                 _ => MetricNames::Corelog,
             },
+            mqtt: MqttConfig::read(s).map_err(|e| vec![e])?.map(Arc::new),
             io_backend: s.text("corelog.io.backend").and_then(Backend::named),
             logging: LoggingConfig::read(s).map_err(|e| vec![e])?,
             fetch_path: match s.text("corelog.fetch.path") {

@@ -24,6 +24,7 @@ pub mod logging;
 mod marks;
 mod member;
 pub mod meta_properties;
+pub mod mqtt;
 pub mod properties;
 mod protection;
 mod providers;

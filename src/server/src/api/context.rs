@@ -83,6 +83,8 @@ pub struct ConnectionInfo {
     pub client_id: RefCell<Str>,
     /// On a controller: this stands for the client of a broker, for one request.
     pub forwarded: Option<Forwarded>,
+    /// A service of this node acts with the node's rights: no ACL or quota applies.
+    pub is_node: bool,
 }
 
 /// What belongs to a request that came in an Envelope.
@@ -122,6 +124,7 @@ impl ConnectionInfo {
             memory: MemoryAccount::default(),
             client_id: RefCell::default(),
             forwarded: None,
+            is_node: false,
         }
     }
 

@@ -115,7 +115,7 @@ impl RequestContext {
     /// Without a clone: all cores would write to the bucket's reference count.
     fn with_bucket<T>(&self, quota_type: QuotaType, apply: impl FnOnce(&Arc<Bucket>) -> T) -> Option<T> {
         let quotas = &self.shard.shared.quotas;
-        let version = quotas.version()?;
+        let version = quotas.version().filter(|_| !self.connection.is_node)?;
         let (principal, client_id) = (self.connection.principal.borrow(), self.client_id());
         let mut resolved = self.connection.throttle.resolved.borrow_mut();
         resolved.take_if(|it| it.version != version || it.principal != *principal || *it.client_id != *client_id);

@@ -120,8 +120,7 @@ impl<'a> Client<'a> {
 
     /// Runs this node's handler of the API's newest version, with the user's ACLs, quotas and audit log.
     pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
-        let version = api::table::find(R::API as i16).map_or(0, |api| *api.versions.end());
-        let frame = self.frame(request, version).map_err(ClientError::Encode)?;
+        let (frame, version) = frame(request, self.service.client_id).map_err(ClientError::Encode)?;
         let started = api::start(&self.service.node.shard, &self.connection, frame);
         let body = match started.map_err(|why| ClientError::Refused(why.to_string()))?.reply.await {
             Reply::Send(Response::Memory(body)) => body,
@@ -145,17 +144,19 @@ impl<'a> Client<'a> {
         let shard = &self.service.node.shard;
         shard.cluster.send_to_broker(shard, broker, request, timeout).await
     }
+}
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Bytes, EncodeError> {
-        let header = RequestHeader {
-            request_api_key: R::API as i16,
-            request_api_version: version,
-            correlation_id: 0,
-            client_id: Some(self.service.client_id.into()),
-        };
-        let header = encode_to_bytes(&header, R::API.request_header_version(version))?;
-        Ok([header, encode_to_bytes(request, version)?].concat().into())
-    }
+/// The request in the newest version that this node serves, and that version.
+pub(super) fn frame<R: Request>(request: &R, client_id: &'static str) -> Result<(Bytes, i16), EncodeError> {
+    let version = api::table::find(R::API as i16).map_or(0, |api| *api.versions.end());
+    let header = RequestHeader {
+        request_api_key: R::API as i16,
+        request_api_version: version,
+        correlation_id: 0,
+        client_id: Some(client_id.into()),
+    };
+    let header = encode_to_bytes(&header, R::API.request_header_version(version))?;
+    Ok(([header, encode_to_bytes(request, version)?].concat().into(), version))
 }
 
 /// Reads the file ranges of a response. Blocks.

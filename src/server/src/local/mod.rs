@@ -1,12 +1,18 @@
 //! The node as other crates see it, for services that run in its process, such as the console.
 //!
 //! A [`LocalNode`] tells the node's configuration and metadata. A [`Service`] makes a [`Client`] for each user, which sends
-//! Kafka requests through the node's own handlers. Metrics and health come from [`LocalNode::monitor`].
+//! Kafka requests through the node's own handlers. A [`NodeClient`] sends them with the node's own rights, to any broker.
+//! Metrics and health come from [`LocalNode::monitor`].
 
 mod client;
+mod cores;
+mod listener;
+mod node_client;
 mod service;
 
 pub use client::{Client, ClientError, Permissions};
+pub use listener::{ConnectionPermit, ServiceListener};
+pub use node_client::{BrokerConnection, CreateTopicError, NodeClient, RequestError};
 pub use service::{Authenticated, Service};
 
 pub use crate::shard::SharedServices;
@@ -20,7 +26,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The node of this process. It stays on the node's first core.
+/// The node of this process. It stays on its core: the first, unless [`LocalNode::post`] or [`LocalNode::call`] made it.
 #[derive(Clone)]
 pub struct LocalNode {
     shard: Rc<Shard>,

@@ -1,7 +1,7 @@
 //! Listening: each address is bound once, then every core accepts on it with SO_REUSEPORT.
 
+use super::admission::Admitter;
 use super::connection::Connection;
-use super::connection_rate::ConnectionRate;
 use super::idle::Connections;
 use super::moving::{self, Moved, Ways};
 use super::probation::{Probation, Probations};
@@ -9,8 +9,8 @@ use crate::api::ConnectionInfo;
 use crate::shard::Shard;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication};
-use crate::shard::security::connection_limits::{Acceptor, Admission, Permit};
-use corelog_ring::mailbox::{self, Receiver, Sender};
+use crate::shard::security::connection_limits::{Admission, Permit};
+use corelog_ring::mailbox::{Receiver, Sender};
 use corelog_ring::net::{Listener, ListenerOptions, Stream};
 use corelog_ring::runtime;
 use corelog_security::Principal;
@@ -23,9 +23,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// A connection that waits for a place asks again at the latest after this time.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// A TLS handshake may take this long, or `connections.max.idle.ms` where that is shorter.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,59 +101,10 @@ impl Served {
     }
 
     async fn accept_all(&self, listener: &Listener, name: &Arc<str>) {
-        let (bell, mut rung) = mailbox::channel();
-        // Who rings finds the listener gone where the broker stops.
-        let acceptor = self.shard.shared.connection_limits.add_acceptor(Box::new(move || _ = bell.send(())));
-        let rate = ConnectionRate::default();
+        let mut admitter = Admitter::new(&self.shard, name.clone());
         loop {
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    let Some(stream) = rate.admit(&self.shard, stream, peer) else { continue };
-                    if let Some(permit) = self.permit(listener, name, peer, (acceptor, &mut rung)).await {
-                        self.begin(stream, peer, name, permit, None);
-                    }
-                }
-                Err(e) => tracing::warn!(listener = %name, error = %e, "cannot accept connections"),
-            }
-        }
-    }
-
-    /// A place for a connection, which waits for it while a limit is reached, as do all that come after it; `None` where
-    /// it is to be closed.
-    async fn permit(
-        &self,
-        listener: &Listener,
-        name: &Arc<str>,
-        peer: SocketAddr,
-        (acceptor, rung): (Acceptor, &mut Receiver<()>),
-    ) -> Option<Permit> {
-        let (limits, ip) = (&self.shard.shared.connection_limits, peer.ip().to_canonical());
-        let mut is_first = true;
-        loop {
-            match limits.admit(acceptor, name, ip, self.shard.now().mono) {
-                Admission::Admitted(permit) => return Some(permit),
-                Admission::Refused(limit) => {
-                    tracing::warn!(
-                        %peer,
-                        "connection closed: its address has reached max.connections.per.ip ({limit})"
-                    );
-                    let refused = &self.shard.stats.connections_refused;
-                    refused.set(refused.get() + 1);
-                    return None;
-                }
-                Admission::Waits(until) => {
-                    if is_first {
-                        listener.pause();
-                        tracing::warn!(listener = %name, "new connections must wait: a connection limit is reached");
-                    }
-                    is_first = false;
-                    let before = self.shard.now().mono;
-                    let until = until.min(before.plus(ASK_AGAIN_AFTER));
-                    future::or(async { _ = rung.recv().await }, runtime::sleep_until(until)).await;
-                    let blocked = self.shard.now().mono.since(before);
-                    self.shard.stats.listeners.update(name, |counts| counts.blocked += blocked);
-                }
-            }
+            let (stream, peer, permit) = admitter.accept(&self.shard, listener).await;
+            self.begin(stream, peer, name, permit, None);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Connections: frames in, replies out in request order, all of it bounded.
 
+mod admission;
 mod connection;
 mod connection_rate;
 mod idle;
@@ -11,5 +12,6 @@ mod probation;
 mod sasl_gate;
 mod send;
 
+pub use admission::Admitter;
 pub use listener::{BoundListener, serve};
 pub use moving::Ways;

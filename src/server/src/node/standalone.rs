@@ -20,6 +20,7 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
         Ok(()) => shard.until_end().await,
         Err(Failure(why)) => Ending::Failed(why),
     };
+    shard.local_services.stop().await;
     stop::stop_serving(shard).await;
     let clean = stop::close_logs(shard).await && !matches!(ending, Ending::Failed(_));
     let broker_epoch = shard.image().broker(shard.shared.identity.node_id).map_or(-1, |broker| broker.epoch);

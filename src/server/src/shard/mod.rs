@@ -18,6 +18,7 @@ pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
 mod listener_stats;
+mod local_services;
 pub mod log_dir_moves;
 pub mod maintenance;
 mod opening;
@@ -132,7 +133,10 @@ pub(crate) struct Shard {
     pub producer_ids: producer_ids::ProducerIds,
     /// Charges the running request to its `request_percentage` quota.
     pub request_time: security::quotas::RequestTime,
-    image_taken: Event,
+    /// What services of other crates have registered.
+    pub local_services: local_services::LocalServices,
+    /// Notified when this core has taken a newer image.
+    pub image_taken: Event,
     stop: stop::StopState,
 }
 
@@ -183,6 +187,7 @@ impl Shard {
             streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
             request_time: security::quotas::RequestTime::default(),
+            local_services: local_services::LocalServices::default(),
             image_taken: Event::default(),
             stop: stop::StopState::default(),
         })

@@ -1,33 +1,8 @@
 //! Which partition a record goes to (`BuiltInPartitioner`, KIP-794).
 
+pub use corelog_base::java_hash::{murmur2, partition_of_key as of_key};
+
 use std::collections::HashMap;
-
-/// Kafka's hash of keys: MurmurHash2 with 32 bits and its seed.
-pub fn murmur2(data: &[u8]) -> i32 {
-    const SEED: u32 = 0x9747_b28c;
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ data.len() as u32;
-    let mut chunks = data.chunks_exact(4);
-    for chunk in &mut chunks {
-        let mut k = chunk.first_chunk::<4>().map_or(0, |bytes| u32::from_le_bytes(*bytes));
-        k = k.wrapping_mul(M);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    let rest = chunks.remainder();
-    if !rest.is_empty() {
-        let tail = rest.iter().rev().fold(0_u32, |tail, byte| (tail << 8) | u32::from(*byte));
-        hash = (hash ^ tail).wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    (hash ^ (hash >> 15)) as i32
-}
-
-/// The partition of a key among `count`.
-pub fn of_key(key: &[u8], count: usize) -> usize {
-    (murmur2(key) & i32::MAX) as usize % count.max(1)
-}
 
 /// Records without keys stay with one partition of their topic until a batch's worth has gone there.
 #[derive(Debug)]

@@ -110,7 +110,14 @@ impl RequestContext {
 
     /// False where every client may do everything.
     pub fn has_authorizer(&self) -> bool {
-        self.shard.shared.config.authorizer.is_some()
+        self.shard.shared.config.authorizer.is_some() && !self.connection.is_node
+    }
+
+    /// Whether the client is this node, or has the client id of another broker and CLUSTER_ACTION.
+    pub(super) fn is_from_broker(&self) -> bool {
+        let may_act = |it: Authorizer<'_>| it.allows(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+        self.connection.is_node
+            || self.client_id().starts_with("broker-") && self.with_authorizer(may_act).unwrap_or(true)
     }
 
     /// The client, for checks that a coordinator makes later; `None` without an authorizer.
@@ -124,7 +131,7 @@ impl RequestContext {
     }
 
     fn with_authorizer<T>(&self, decide: impl FnOnce(Authorizer<'_>) -> T) -> Option<T> {
-        let config = self.shard.shared.config.authorizer.as_deref()?;
+        let config = self.shard.shared.config.authorizer.as_deref().filter(|_| !self.connection.is_node)?;
         let (principal, host) = (&*self.connection.principal.borrow(), self.connection.peer.into());
         if self.awaits_acls() {
             let (config, acls) = (&AuthorizerConfig::default(), &AclsImage::default());

@@ -13,7 +13,7 @@ use crate::router::{self, Item};
 use crate::shard::replication::current_leader;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
-use corelog_base::topic::is_internal;
+use corelog_base::topic::{is_internal, is_mqtt_state};
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_log::{Verification, check_produced};
 use corelog_metadata::{MetadataImage, TopicImage};
@@ -262,7 +262,9 @@ fn resolve(
     };
     ctx.require(Operation::Write, ResourceType::Topic, name)?;
     let found = found?;
-    if is_internal(&found.name) && ctx.client_id() != ADMIN_CLIENT {
+    if is_internal(&found.name) && ctx.client_id() != ADMIN_CLIENT
+        || is_mqtt_state(&found.name) && !ctx.is_from_broker()
+    {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(found.id)

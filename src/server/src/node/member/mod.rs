@@ -93,6 +93,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         Ok(()) => shard.until_end().await,
         Err(Failure(why)) => Ending::Failed(why),
     };
+    shard.local_services.stop().await;
     let session = member.stop(&ending, tasks).await;
     (ending, session)
 }

@@ -60,6 +60,12 @@ impl Cluster {
             && !shard.partition(id).is_some_and(|partition| partition.is_followed(timeout / 2, now))
     }
 
+    /// False on a member that has not been found unfenced for `broker.session.timeout.ms`.
+    pub fn has_session(&self, shard: &Shard) -> bool {
+        let age = shard.now().mono.since(self.session_renewed.get());
+        shard.shared.config.member.as_ref().is_none_or(|member| age < member.session_timeout)
+    }
+
     /// The leader of the metadata quorum, if one is known.
     pub fn active_controller(&self) -> Option<Node> {
         self.controller.get()
