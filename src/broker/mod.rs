@@ -12,10 +12,16 @@ use corelog_config::Config;
 use corelog_http::admin::Admin;
 use corelog_ring::fs;
 use corelog_ring::process::installation::with_installed_paths;
+use corelog_server::local::LocalNode;
 use corelog_server::node::{self, Failure, Hooks, Running, Session, Stopped};
 
 /// A service that runs in the node's process is started here.
-const HOOKS: Hooks = Hooks { start_services: Admin::start, describe_machine, on_ready: container::log_ready_lines };
+const HOOKS: Hooks = Hooks { start_services, describe_machine, on_ready: container::log_ready_lines };
+
+fn start_services(node: &LocalNode) {
+    Admin::start(node);
+    corelog_http::registry::start(node);
+}
 
 fn describe_machine() -> Option<String> {
     doctor::deviations(&|path| fs::read(path)).map(|line| with_installed_paths(&line))

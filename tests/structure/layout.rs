@@ -33,7 +33,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
     ("cluster", &["peer", "raft", "replication", "controller", "health"]),
     ("coordinator", &["share_partition", "*"]),
     ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
-    ("http", &["http_server", "admin"]),
+    ("http", &["http_server", "users", "admin", "registry"]),
     (
         "cli",
         &[

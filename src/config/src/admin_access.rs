@@ -5,7 +5,6 @@ use super::settings::Settings;
 use super::table::Table;
 
 const PREFIX: &str = "corelog.admin.";
-const TLS: &str = "corelog.admin.ssl.enable";
 const TOKEN: &str = "corelog.admin.token";
 const USER: &str = "corelog.admin.user";
 const PASSWORD: &str = "corelog.admin.password";
@@ -28,24 +27,44 @@ pub struct AdminAccess<'a> {
 impl<'a> AdminAccess<'a> {
     /// Reads the keys.
     pub fn of(settings: &'a Settings) -> Self {
-        let has_own_keys = settings.unknown.keys().any(|name| is_tls_key(name));
-        let uses_tls = settings.flag(TLS) || (has_own_keys && !settings.is_given(TLS));
-        // What Kafka's clients have to present is not asked of Prometheus.
-        let applies = |name: &str| is_tls_key(name) || (name.starts_with("ssl.") && name != "ssl.client.auth");
-        let tls = || SecuritySettings::of_listener(settings, "").with_prefix(PREFIX.into()).only(applies);
         Self {
             token: settings.text(TOKEN),
             basic: settings.text(USER).zip(settings.text(PASSWORD)),
             health_is_public: settings.flag("corelog.admin.health.public"),
             hosts: settings.list(HOSTS),
-            tls: uses_tls.then(tls),
+            tls: http_tls(settings, PREFIX),
         }
     }
 }
 
 /// True for `corelog.admin.` and one of Kafka's `ssl.*` keys.
 pub(super) fn is_tls_key(name: &str) -> bool {
-    name.strip_prefix(PREFIX).is_some_and(|key| key.starts_with("ssl.") && Table::broker().get(key).is_some())
+    is_tls_key_of(PREFIX, name)
+}
+
+pub(super) fn is_tls_key_of(prefix: &str, name: &str) -> bool {
+    name.strip_prefix(prefix).is_some_and(|key| key.starts_with("ssl.") && Table::broker().get(key).is_some())
+}
+
+/// The TLS settings of the HTTP listener whose keys begin with `prefix`, if it uses TLS.
+pub(super) fn http_tls(settings: &Settings, prefix: &str) -> Option<SecuritySettings> {
+    let enable = format!("{prefix}ssl.enable");
+    let has_own_keys = settings.unknown.keys().any(|name| is_tls_key_of(prefix, name));
+    let uses_tls = settings.flag(&enable) || (has_own_keys && !settings.is_given(&enable));
+    // What Kafka's clients have to present is not asked of HTTP clients such as Prometheus.
+    let applies = |name: &str| is_tls_key_of(prefix, name) || (name.starts_with("ssl.") && name != "ssl.client.auth");
+    uses_tls.then(|| SecuritySettings::of_listener(settings, "").with_prefix(prefix.into()).only(applies))
+}
+
+pub(super) fn unknown_tls_keys(settings: &Settings, prefix: &str) -> Vec<String> {
+    let start = format!("{prefix}ssl.");
+    let unknown = settings.unknown.keys().filter(|name| name.starts_with(&start) && !is_tls_key_of(prefix, name));
+    unknown.map(|name| format!("{name} is unknown: one of Kafka's ssl.* keys must follow {prefix}")).collect()
+}
+
+pub(super) fn host_refusals(key: &str, hosts: &[String]) -> Vec<String> {
+    let wrong = hosts.iter().filter(|host| *host != "*" && !is_host_name(host));
+    wrong.map(|host| format!("{key} takes * alone, or host names without a scheme or port, not {host:?}")).collect()
 }
 
 pub(super) fn is_host_name(host: &str) -> bool {
@@ -64,11 +83,8 @@ pub(super) fn check(settings: &Settings) -> Result<(), Vec<String>> {
     if access.token.is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic())) {
         refusals.push(format!("{TOKEN} must be printable ASCII without spaces: it is sent in an HTTP header"));
     }
-    let unknown = settings.unknown.keys().filter(|name| name.starts_with("corelog.admin.ssl.") && !is_tls_key(name));
-    refusals.extend(unknown.map(|name| format!("{name} is unknown: one of Kafka's ssl.* keys must follow {PREFIX}")));
-    for host in access.hosts.iter().filter(|host| *host != "*" && !is_host_name(host)) {
-        refusals.push(format!("{HOSTS} takes * alone, or host names without a scheme or port, not {host:?}"));
-    }
+    refusals.extend(unknown_tls_keys(settings, PREFIX));
+    refusals.extend(host_refusals(HOSTS, access.hosts));
     refusals.extend(super::console::refusals(settings));
     if refusals.is_empty() { Ok(()) } else { Err(refusals) }
 }

@@ -273,6 +273,7 @@ impl Config {
         let admin_listener =
             AdminListener::parse(s.text("corelog.admin.listener").unwrap_or("")).map_err(|e| errors.push(e)).ok();
         let admin_listener = super::admin_access::check(s).map_err(|e| errors.extend(e)).ok().and(admin_listener);
+        errors.extend(super::registry::refusals(s));
         let log_dirs = log_dirs(s).and_then(|dirs| check_cordoned(&dirs, s).map(|()| dirs));
         let log_dirs = log_dirs.map_err(|e| errors.push(e)).ok();
         let log_defaults = TopicDefaults::from_settings(s).map_err(|e| errors.push(e)).ok();
@@ -286,6 +287,9 @@ impl Config {
         else {
             return Err(errors);
         };
+        if !errors.is_empty() {
+            return Err(errors);
+        }
         let metadata_log_dir = match (s.text("metadata.log.dir"), log_dirs.first()) {
             (Some(dir), _) => PathBuf::from(dir),
             (None, first) => first.cloned().unwrap_or_default(),

@@ -33,7 +33,9 @@ where
     I: IntoIterator<Item = (&'a str, &'a str)>,
 {
     let overrides: Vec<_> = overrides.into_iter().collect();
-    let rows = Table::topic().keys().iter().map(|key| {
+    let is_set = |key: &str| overrides.iter().any(|(name, _)| *name == key);
+    let shown = Table::topic().keys().iter().filter(|key| key.treatment != Treatment::Internal || is_set(key.name));
+    let rows = shown.map(|key| {
         let set = overrides.iter().find(|(name, _)| *name == key.name).map(|(_, value)| *value);
         let set = set.map(|text| key.parse(text).ok().and_then(|value| value.text()).unwrap_or(text.to_owned()));
         let mut synonyms = defaults.synonyms(key.name).to_vec();

@@ -269,6 +269,7 @@ fn asks_for_protection(key: &str, value: &str) -> bool {
         | "corelog.admin.token"
         | "corelog.audit.enable"
         | "corelog.console.login"
+        | "corelog.registry.ssl.enable"
         | "sasl.oauthbearer.expected.audience"
         | "sasl.oauthbearer.expected.issuer"
         | "sasl.oauthbearer.jwks.endpoint.url"

@@ -162,6 +162,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
             || is_kafkas_own(name)
             || connection_limits::is_limit_of_listener(name)
             || super::admin_access::is_tls_key(name)
+            || super::registry::is_tls_key(name)
             || key_of_listener(name).is_some()
             || authorizer::is_authorizer_key(name)
             || super::mqtt::is_tls_key(name)

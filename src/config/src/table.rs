@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 pub enum Treatment {
     /// It takes effect.
     Acts,
-    /// It takes effect, and is shown to nobody, as Kafka hides it.
+    /// It takes effect, and is shown to nobody, as Kafka hides it. A topic key is shown where it is set.
     Internal,
     /// Known, but without effect yet: named in one warning at start.
     Later,

@@ -56,6 +56,8 @@ pub struct TopicConfig {
     pub retention_bytes: i64,
     /// `retention.ms`; -1 means no limit.
     pub retention_ms: i64,
+    /// `confluent.{key,value}.subject.name.strategy`, where `confluent.{key,value}.schema.validation` is on.
+    pub schema_validation: [Option<SubjectNameStrategy>; 2],
     /// `segment.bytes`.
     pub segment_bytes: i32,
     /// `segment.index.bytes`.
@@ -81,6 +83,17 @@ pub enum CompressionChoice {
     Lz4,
     /// zstd.
     Zstd,
+}
+
+/// Under which subject the schema of a key or value must be registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectNameStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    Topic,
+    /// The record's full name.
+    Record,
+    /// `TOPIC-` and the record's full name.
+    TopicRecord,
 }
 
 /// `message.timestamp.type` of a topic.
@@ -285,6 +298,14 @@ impl Resolved<'_> {
         matches!(self.value(name), Value::List(list) if list.iter().any(|e| e == element))
     }
 
+    fn strategy(&self, validation: &str, strategy: &str) -> Option<SubjectNameStrategy> {
+        self.flag(validation).then(|| match self.text(strategy).rsplit('.').next() {
+            Some("RecordNameStrategy") => SubjectNameStrategy::Record,
+            Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecord,
+            _ => SubjectNameStrategy::Topic,
+        })
+    }
+
     fn config(&self) -> TopicConfig {
         TopicConfig {
             cleanup_delete: self.has("cleanup.policy", "delete"),
@@ -322,6 +343,10 @@ impl Resolved<'_> {
             preallocate: self.flag("preallocate"),
             retention_bytes: self.long("retention.bytes"),
             retention_ms: self.long("retention.ms"),
+            schema_validation: [
+                self.strategy("confluent.key.schema.validation", "confluent.key.subject.name.strategy"),
+                self.strategy("confluent.value.schema.validation", "confluent.value.subject.name.strategy"),
+            ],
             segment_bytes: self.int("segment.bytes"),
             segment_index_bytes: self.int("segment.index.bytes"),
             segment_jitter_ms: self.long("segment.jitter.ms"),

@@ -7,13 +7,14 @@ use corelog_ring::Backend;
 use std::collections::BTreeMap;
 
 const LEVEL: &str = "CORELOG_LOG_LEVEL";
-const VARIABLES: [(&str, &str); 6] = [
+const VARIABLES: [(&str, &str); 7] = [
     (Backend::VARIABLE, "corelog.io.backend"),
     (LEVEL, "corelog.logging.level"),
     ("CORELOG_LOG_FORMAT", "corelog.logging.format"),
     ("CORELOG_LOG_OUTPUT", "corelog.logging.output"),
     ("CORELOG_LOG_FILE", "corelog.logging.file"),
     ("CORELOG_MQTT_LISTENER", "corelog.mqtt.listener"),
+    ("CORELOG_REGISTRY_LISTENER", "corelog.registry.listener"),
 ];
 
 /// The keys and values that the environment sets. They are checked here so that an error can name the variable.

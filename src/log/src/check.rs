@@ -6,6 +6,7 @@ use super::core::Log;
 use super::effort::Effort;
 use super::error::AppendError;
 use super::produced::one_batch;
+use super::schema_uses::SchemaUse;
 use super::validate::{Refusal, Terms, validate};
 use super::verification::Verification;
 use bytes::Bytes;
@@ -24,6 +25,11 @@ impl Checked {
     #[must_use]
     pub fn verified(self, verification: Verification) -> Self {
         Self { verification, ..self }
+    }
+
+    /// The schemas of a client's batch that the topic wants validated. The log does not know which are registered.
+    pub fn schemas(&self) -> &[SchemaUse] {
+        self.batches.first().map_or(&[], |batch| &batch.validated.schemas)
     }
 }
 

@@ -70,6 +70,8 @@ pub struct LogConfig {
     pub compression_zstd_level: i32,
     /// `corelog.produce.trust.compressed`: compressed batches are not looked into where the header decides.
     pub trust_compressed: bool,
+    /// `confluent.key.schema.validation` and `confluent.value.schema.validation`.
+    pub schema_validation: [bool; 2],
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
     /// `producer.id.expiration.ms`: a silent producer's state is forgotten after this.
@@ -121,6 +123,7 @@ impl Default for LogConfig {
             compression_lz4_level: 9,
             compression_zstd_level: 3,
             trust_compressed: false,
+            schema_validation: [false; 2],
             min_insync_replicas: 1,
             producer_id_expiration_ms: 86_400_000,
             producer_budget: Budget::default(),

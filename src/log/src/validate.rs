@@ -5,11 +5,13 @@ use super::config::{CompressionChoice, LogConfig, TimestampType};
 use super::effort::Effort;
 use super::error::AppendError;
 use super::record_checks::RecordChecks;
+use super::schema_uses::{SchemaUse, SchemaUses};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, TimestampMs};
 use corelog_record::compress::LZ4_FAST_LEVEL;
 use corelog_record::compression::DecompressError;
 use corelog_record::rebuild::{Packing, RebuildError, rebuild};
+use corelog_record::schema_id::SchemaId;
 use corelog_record::stream::RecordStream;
 use corelog_record::{BatchError, BatchHeader, BatchView, Compression};
 
@@ -22,6 +24,8 @@ pub struct Validated {
     pub stamp: Option<Stamp>,
     /// The batch packed as `compression.type` says, which the log keeps instead of what came.
     pub rebuilt: Option<(BatchHeader, Bytes)>,
+    /// Empty unless the topic validates schemas.
+    pub schemas: Vec<SchemaUse>,
 }
 
 /// A change of the header that the checksum covers.
@@ -80,22 +84,31 @@ pub(super) fn validate(batch: &BatchView<'_>, terms: Terms, config: &LogConfig) 
         validate_client_header(batch)?;
     }
     let packing = packing_for(codec, header, terms.origin, config);
+    let mut schemas = SchemaUses::new(config.schema_validation.map(|on| on && terms.origin == AppendOrigin::Client));
     let (max_timestamp, unpacked) = match codec {
-        Compression::None => (validate_records(batch, config, terms.now)?, batch.body().len() as u64),
-        _ if packing.is_none() && is_trusted(header, terms, config) => (header.max_timestamp(), 0),
-        _ => validate_packed(batch, codec, packing.is_none(), terms, config)?,
+        Compression::None => (validate_records(batch, config, terms.now, &mut schemas)?, batch.body().len() as u64),
+        _ if packing.is_none() && !schemas.is_wanted() && is_trusted(header, terms, config) => {
+            (header.max_timestamp(), 0)
+        }
+        _ => validate_packed(batch, codec, packing.is_none(), terms, config, &mut schemas)?,
     };
+    let schemas = schemas.finish()?;
     let stamped = (config.timestamp_type == TimestampType::LogAppendTime).then_some(terms.now);
     if let Some(packing) = packing {
         let (header, body) = pack_anew(batch, packing, stamped, unpacked, terms, config)?;
-        return Ok(Validated { max_timestamp: header.max_timestamp(), stamp: None, rebuilt: Some((header, body)) });
+        return Ok(Validated {
+            max_timestamp: header.max_timestamp(),
+            stamp: None,
+            rebuilt: Some((header, body)),
+            schemas,
+        });
     }
     Ok(match stamped {
-        Some(now) => Validated { max_timestamp: now, stamp: Some(Stamp::AppendTime(now)), rebuilt: None },
+        Some(now) => Validated { max_timestamp: now, stamp: Some(Stamp::AppendTime(now)), rebuilt: None, schemas },
         None => {
             let wrong = max_timestamp != header.max_timestamp() || header.is_log_append_time();
             let stamp = wrong.then_some(Stamp::MaxTimestamp(max_timestamp));
-            Validated { max_timestamp, stamp, rebuilt: None }
+            Validated { max_timestamp, stamp, rebuilt: None, schemas }
         }
     })
 }
@@ -180,12 +193,21 @@ fn is_trusted(header: &BatchHeader, terms: Terms, config: &LogConfig) -> bool {
 }
 
 /// Walks uncompressed records: framing, keys, timestamps. Gives the largest timestamp.
-fn validate_records(batch: &BatchView<'_>, config: &LogConfig, now: TimestampMs) -> Result<TimestampMs, AppendError> {
+fn validate_records(
+    batch: &BatchView<'_>,
+    config: &LogConfig,
+    now: TimestampMs,
+    schemas: &mut SchemaUses,
+) -> Result<TimestampMs, AppendError> {
     let mut checks = RecordChecks::new(batch.header(), config, now);
+    let reads_schemas = schemas.is_wanted();
     for record in batch.records() {
         let record = record.map_err(|e| AppendError::InvalidRecords(e.to_string()))?;
         let len = |bytes: Option<&[u8]>| bytes.map_or(-1, |b| b.len() as i32);
         checks.see(record.timestamp_delta, record.offset_delta, len(record.key), len(record.value));
+        if reads_schemas {
+            schemas.see(SchemaId::of(&record));
+        }
     }
     checks.finish()
 }
@@ -198,6 +220,7 @@ fn validate_packed(
     in_place: bool,
     terms: Terms,
     config: &LogConfig,
+    schemas: &mut SchemaUses,
 ) -> Result<(TimestampMs, u64), Refusal> {
     let packed = batch.body().len();
     let failed = |error: DecompressError| match error {
@@ -210,10 +233,17 @@ fn validate_packed(
     }
     let mut stream = RecordStream::new(batch, unpacked_max).map_err(failed)?;
     let mut checks = RecordChecks::new(batch.header(), config, terms.now);
+    let reads_schemas = schemas.is_wanted();
+    if reads_schemas {
+        stream.read_schema_ids();
+    }
     let mut expected = 0;
     let mut consecutive = true;
     while let Some(head) = stream.next_record().map_err(failed)? {
         checks.see(head.timestamp_delta, head.offset_delta, head.key_len, head.value_len);
+        if reads_schemas {
+            schemas.see(stream.schema_ids());
+        }
         consecutive &= head.offset_delta == expected;
         expected += 1;
     }
@@ -262,7 +292,7 @@ mod tests {
     use zerocopy::{FromBytes, IntoBytes};
 
     fn found(max_timestamp: TimestampMs, stamp: Option<Stamp>) -> Validated {
-        Validated { max_timestamp, stamp, rebuilt: None }
+        Validated { max_timestamp, stamp, rebuilt: None, schemas: Vec::new() }
     }
 
     const NOW: TimestampMs = TimestampMs(1_700_000_000_000);
@@ -426,6 +456,7 @@ mod tests {
         assert_eq!(taken, Ok(found(TimestampMs(NOW.0 + 5), None)));
         let decided_by_records = [
             LogConfig { compact: true, ..trusting.clone() },
+            LogConfig { schema_validation: [false, true], ..trusting.clone() },
             LogConfig { timestamp_before_max_ms: 1000, ..trusting.clone() },
             LogConfig { timestamp_after_max_ms: 4, ..trusting.clone() },
             LogConfig { compression: CompressionChoice::Gzip, ..trusting },

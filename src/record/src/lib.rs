@@ -19,6 +19,7 @@ pub mod rebuild;
 pub mod records;
 pub mod rewrite;
 pub mod scan;
+pub mod schema_id;
 mod scratch;
 pub mod stream;
 #[cfg(any(test, feature = "test-support"))]

@@ -3,6 +3,7 @@
 use super::batch::BatchView;
 use super::compression::{self, DecompressError};
 use super::records::{self, RecordError};
+use super::schema_id::{HEADERS, PREFIX_BYTES_MAX, SchemaId};
 use super::scratch::Scratch;
 use corelog_base::varint;
 use std::io::Read;
@@ -35,6 +36,8 @@ pub struct RecordStream<'a> {
     unpacked: u64,
     unpacked_max: u64,
     left: i32,
+    reads_schema_ids: bool,
+    schema_ids: [SchemaId; 2],
 }
 
 impl<'a> RecordStream<'a> {
@@ -46,7 +49,25 @@ impl<'a> RecordStream<'a> {
         let codec = batch.header().compression().ok_or(DecompressError::UnknownType)?;
         let source = compression::reader(codec, batch.body())?;
         let left = batch.header().count();
-        Ok(Self { source, window: Scratch::take(), at: 0, filled: 0, unpacked: 0, unpacked_max, left })
+        let (window, reads_schema_ids, schema_ids) = (Scratch::take(), false, [SchemaId::Null; 2]);
+        Ok(Self { source, window, at: 0, filled: 0, unpacked: 0, unpacked_max, left, reads_schema_ids, schema_ids })
+    }
+
+    /// Makes [`Self::schema_ids`] valid from the next record on.
+    pub fn read_schema_ids(&mut self) {
+        self.reads_schema_ids = true;
+    }
+
+    /// As [`SchemaId::of`] the latest record.
+    pub fn schema_ids(&self) -> [SchemaId; 2] {
+        self.schema_ids
+    }
+
+    /// The beginning of the next field, which has `len` bytes or is null.
+    fn peek(&mut self, len: i32) -> Result<Option<&[u8]>, DecompressError> {
+        let Ok(len) = usize::try_from(len) else { return Ok(None) };
+        let window = self.fill(len.min(PREFIX_BYTES_MAX))?;
+        Ok(Some(&window[..len.min(window.len())]))
     }
 
     /// Bytes unpacked so far; after the last record, of the whole batch.
@@ -113,7 +134,11 @@ impl<'a> RecordStream<'a> {
     fn record(&mut self) -> Result<RecordHead, DecompressError> {
         // Most records lie in the window as a whole.
         let len = |bytes: Option<&[u8]>| bytes.map_or(-1, |b| b.len() as i32);
-        let whole = records::first(self.fill(VARINT_MAX)?).map(|(record, taken)| {
+        self.fill(VARINT_MAX)?;
+        let whole = records::first(&self.window[self.at..self.filled]).map(|(record, taken)| {
+            if self.reads_schema_ids {
+                self.schema_ids = SchemaId::of(&record);
+            }
             let (timestamp_delta, offset_delta) = (record.timestamp_delta, record.offset_delta);
             let (key_len, value_len) = (len(record.key), len(record.value));
             (RecordHead { timestamp_delta, offset_delta, key_len, value_len }, taken)
@@ -135,8 +160,10 @@ impl<'a> RecordStream<'a> {
         let timestamp_delta = self.i64(&mut left)?;
         let offset_delta = self.i32(&mut left)?;
         let key_len = self.i32(&mut left)?;
+        self.schema_ids[0] = SchemaId::of_prefix(self.peek(key_len)?);
         self.skip(key_len, &mut left)?;
         let value_len = self.i32(&mut left)?;
+        self.schema_ids[1] = SchemaId::of_prefix(self.peek(value_len)?);
         self.skip(value_len, &mut left)?;
         let headers = self.i32(&mut left)?;
         // A header takes at least two bytes.
@@ -148,8 +175,14 @@ impl<'a> RecordStream<'a> {
             if name < 0 {
                 return Err(RecordError::Length.into());
             }
+            let seen = self.peek(name)?.filter(|seen| seen.len() == name as usize);
+            let schema_header = HEADERS.iter().position(|header| Some(*header) == seen);
             self.skip(name, &mut left)?;
             let value = self.i32(&mut left)?;
+            if let Some(at) = schema_header {
+                let id = SchemaId::of_prefix(self.peek(value)?);
+                self.schema_ids[at].take_header(id);
+            }
             self.skip(value, &mut left)?;
         }
         if left != 0 {

@@ -1,1 +1,32 @@
-//! The schema registry: its state in the topic _schemas, and its rules.
+//! The schema registry (docs/clients/SCHEMA_REGISTRY.md): its state in the topic `_schemas`, and its rules.
+//!
+//! Every broker follows the topic into an [`Image`]. A [`Query`] is answered from that. A [`Change`] is decided by the
+//! topic's leader, and appended only if the log still ends where the image did. `service` has all the I/O.
+
+pub mod access;
+mod annotations;
+mod caller;
+mod candidate;
+mod changes;
+mod error;
+mod image;
+pub mod names;
+mod queries;
+mod records;
+mod service;
+mod settings;
+mod stored;
+#[cfg(test)]
+mod tests;
+
+pub use caller::{CLIENT_ID, Caller, LISTENER};
+pub use candidate::SchemaRequest;
+pub use changes::Change;
+pub use corelog_cluster::controller::SCHEMAS_TOPIC as TOPIC;
+pub use error::{Error, code};
+pub use image::{Image, Subject, Totals, Version, VersionNumber};
+pub use names::DEFAULT_CONTEXT;
+pub use queries::{Options, Part, Query, Shown};
+pub use service::{Facts, Registry};
+pub use settings::{Config, Mode};
+pub use stored::{Guid, Reference, StoredSchema};

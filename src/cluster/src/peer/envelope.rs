@@ -33,12 +33,17 @@ pub fn wrap<R: Request>(origin: &Origin, request: &R, version: i16) -> Result<En
     let mut data = Encoder::new();
     header.encode(&mut data, R::API.request_header_version(version))?;
     request.encode(&mut data, version)?;
+    wrap_bytes(origin, data.into_bytes()?)
+}
+
+/// Wraps a request that is already encoded.
+pub fn wrap_bytes(origin: &Origin, request_data: Bytes) -> Result<EnvelopeRequest, EncodeError> {
     let address = match origin.address.to_canonical() {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     };
     Ok(EnvelopeRequest {
-        request_data: data.into_bytes()?,
+        request_data,
         request_principal: Some(principal(origin)?),
         client_host_address: address.into(),
     })

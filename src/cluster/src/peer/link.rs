@@ -57,7 +57,8 @@ impl Link {
         let ours = api.codec_versions();
         let theirs = self.supported.api_keys.iter().find(|theirs| theirs.api_key == api as i16);
         let common = theirs.map(|theirs| theirs.min_version.max(*ours.start())..=theirs.max_version.min(*ours.end()));
-        common.and_then(Iterator::max).ok_or(Cause::UnsupportedVersion(api))
+        // A broker takes an Envelope from other brokers without advertising it.
+        common.and_then(Iterator::max).or((api == ApiKey::Envelope).then_some(0)).ok_or(Cause::UnsupportedVersion(api))
     }
 
     /// True during the first request after ApiVersions, at which a SASL listener drops a client without a login.

@@ -75,6 +75,10 @@ fn every_topic_key_with_a_broker_synonym_finds_it() {
     assert_eq!(
         without,
         [
+            "confluent.key.schema.validation",
+            "confluent.key.subject.name.strategy",
+            "confluent.value.schema.validation",
+            "confluent.value.subject.name.strategy",
             "follower.replication.throttled.replicas",
             "leader.replication.throttled.replicas",
             "remote.log.copy.disable",

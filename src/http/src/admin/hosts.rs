@@ -13,7 +13,11 @@ pub enum HostCheck {
 
 impl HostCheck {
     pub fn new(node: &Config, bound_to: IpAddr) -> Self {
-        let listed = AdminAccess::of(&node.settings).hosts;
+        Self::with_names(node, AdminAccess::of(&node.settings).hosts, bound_to)
+    }
+
+    /// For a listener whose key lists these further names.
+    pub fn with_names(node: &Config, listed: &[String], bound_to: IpAddr) -> Self {
         if listed.iter().any(|name| name == "*") || (listed.is_empty() && !bound_to.to_canonical().is_loopback()) {
             return Self::Off;
         }

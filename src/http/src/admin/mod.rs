@@ -15,9 +15,13 @@ mod render;
 mod server;
 mod text;
 
+pub(crate) use hosts::HostCheck;
+pub(crate) use server::bind;
+
 use access::Access;
 use corelog_base::Now;
 use corelog_config::AdminAccess;
+use corelog_registry::Registry;
 use corelog_server::local::LocalNode;
 use corelog_server::monitor::ClusterWatch;
 use std::rc::Rc;
@@ -42,6 +46,7 @@ pub struct Admin {
     /// One scrape at a time; others wait for their turn.
     scraping: corelog_base::local::Lock,
     history: render::History,
+    registry: Rc<Registry>,
 }
 
 impl Admin {
@@ -57,6 +62,7 @@ impl Admin {
             cluster: if has_listener { node.monitor().watch_cluster() } else { ClusterWatch::default() },
             scraping: corelog_base::local::Lock::default(),
             history: render::History::default(),
+            registry: Registry::of(node),
         });
         if let Some(address) = node.shared().config.admin_listener.clone() {
             // Loaded, checked and renewed with the certificates of the other listeners.

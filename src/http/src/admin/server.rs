@@ -83,7 +83,7 @@ async fn bind_when_free(wanted: &AdminListener) -> (Reservation, Listener) {
 }
 
 /// The reservation must be held as long as we listen: another broker must not share the port with us.
-async fn bind(
+pub(crate) async fn bind(
     wanted: &AdminListener,
     reserve: fn(SocketAddr) -> io::Result<Reservation>,
 ) -> io::Result<(Reservation, Listener)> {

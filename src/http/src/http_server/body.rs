@@ -25,6 +25,11 @@ impl RequestBody {
         self.incoming.is_end_stream()
     }
 
+    /// The length that the head announces; `None` for a chunked body.
+    pub fn announced_bytes(&self) -> Option<u64> {
+        self.incoming.size_hint().exact()
+    }
+
     /// The whole body. It is wiped when dropped, because it may hold a password.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ mod credentials;
 mod partition;
 mod retained;
 mod snapshot;
-mod sorted_map;
+pub mod sorted_map;
 #[cfg(test)]
 mod tests;
 mod topic;

@@ -186,6 +186,9 @@ pub static APIS: &[Api] = &[
     api!(DeleteShareGroupOffsets, 0..=0, share::delete_share_group_offsets),
 ];
 
+/// What a member serves to other brokers, and does not advertise.
+static REGISTRY_ENVELOPE: Api = api!(Envelope, 0..=0, cluster::registry_envelope, between_nodes);
+
 /// What only a controller serves, or serves in another way than a broker.
 static CONTROLLER_APIS: &[Api] = &[
     api!(Fetch, 12..=18, quorum::fetch, between_nodes),
@@ -226,7 +229,10 @@ pub fn controller_apis() -> impl Iterator<Item = &'static Api> {
 
 /// The line for `key` on the listeners of `shard`.
 pub fn find_served(shard: &Shard, key: i16) -> Option<&'static Api> {
-    if shard.is_controller() { controller_apis().find(|api| api.key as i16 == key) } else { find(key) }
+    if shard.is_controller() {
+        return controller_apis().find(|api| api.key as i16 == key);
+    }
+    find(key).or_else(|| (key == ApiKey::Envelope as i16 && shard.is_member()).then_some(&REGISTRY_ENVELOPE))
 }
 
 /// Whether `key` on the listeners of `shard` is a request of a broker or voter to a controller.

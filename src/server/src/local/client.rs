@@ -1,6 +1,6 @@
 //! Kafka requests without a socket: produce, fetch and admin requests, as a principal.
 
-use super::Service;
+use super::{LocalNode, Service};
 use crate::api::{self, ConnectionInfo, Part, Reply, RequestContext, Response};
 use bytes::Bytes;
 use corelog_base::BrokerId;
@@ -11,6 +11,7 @@ use corelog_protocol::messages::RequestHeader;
 use corelog_protocol::{ApiKey, DecodeError, EncodeError, Request, decode_all, encode_to_bytes};
 use corelog_security::Principal;
 use corelog_security::acl::{Operation, Requester, ResourceType};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +61,15 @@ pub struct Permissions {
 }
 
 impl Permissions {
+    /// Those of an authenticated user at `peer`, as they are now.
+    pub fn new(node: &LocalNode, peer: SocketAddr, principal: Principal) -> Self {
+        let authorizer = node.shared().config.authorizer.clone();
+        Self {
+            image: node.image(),
+            requester: authorizer.map(|config| Requester { config, principal, host: peer.into() }),
+        }
+    }
+
     /// The metadata that the ACLs are from.
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
@@ -81,10 +91,7 @@ impl Permissions {
 
 impl<'a> Client<'a> {
     pub(super) fn new(service: &'a Service, connection: ConnectionInfo) -> Self {
-        let (principal, host) = (connection.principal.borrow().clone(), connection.peer.into());
-        let authorizer = service.node.shared().config.authorizer.clone();
-        let requester = authorizer.map(|config| Requester { config, principal, host });
-        let permissions = Permissions { image: service.node.image(), requester };
+        let permissions = Permissions::new(&service.node, connection.peer, connection.principal.borrow().clone());
         Self { service, connection: Rc::new(connection), permissions }
     }
 

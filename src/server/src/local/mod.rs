@@ -8,14 +8,18 @@ mod client;
 mod cores;
 mod listener;
 mod node_client;
+mod registry;
 mod service;
 
 pub use client::{Client, ClientError, Permissions};
 pub use listener::{ConnectionPermit, ServiceListener};
 pub use node_client::{BrokerConnection, CreateTopicError, NodeClient, RequestError};
+pub use registry::{FencedAppend, FencedAppendError};
 pub use service::{Authenticated, Service};
 
+pub use crate::partition::Approval;
 pub use crate::shard::SharedServices;
+pub use crate::shard::registry::{SchemaRegistry, ValidationError, ValidationRequest};
 
 use crate::monitor::Monitor;
 use crate::shard::Shard;

@@ -7,12 +7,14 @@ use super::Partition;
 use super::append::Appending;
 use super::ask::AppendAsk;
 use super::error::append_outcome;
-use corelog_base::Now;
+use super::known_schemas::KnownSchemas;
 use corelog_base::local::{self, Sender};
+use corelog_base::{Instant, Now};
 use corelog_log::{AppendError, Check, Checked, Refusal};
 use corelog_record::{BatchHeader, Compression};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 /// Appends that wait for a check, theirs or another's.
 #[derive(Default)]
@@ -21,6 +23,19 @@ pub(super) struct Checks {
     running: Cell<bool>,
     due: Cell<bool>,
     too_long: TooLong,
+    schemas: RefCell<Option<Rc<KnownSchemas>>>,
+}
+
+impl Checks {
+    /// Also discards the answers that are still on their way.
+    pub(super) fn forget_schemas(&self) {
+        self.schemas.take();
+    }
+
+    fn knows_schemas(&self, checked: &Checked) -> bool {
+        let uses = checked.schemas();
+        uses.is_empty() || self.schemas.borrow().as_ref().is_some_and(|known| known.contains(uses))
+    }
 }
 
 /// The last batch whose check was given up on the core. A batch does not say how large it is uncompressed, and the next ones
@@ -69,6 +84,11 @@ impl QueuedAppend {
         self.ask.records.len()
     }
 
+    /// When its producer gives up.
+    pub fn deadline(&self) -> Instant {
+        self.ask.deadline
+    }
+
     /// The header of its batch.
     pub fn header(&self) -> Option<BatchHeader> {
         BatchHeader::of(&self.ask.records).copied()
@@ -84,6 +104,11 @@ impl Partition {
     /// Whether an append has to wait behind others.
     pub fn has_queued_appends(&self) -> bool {
         self.checks.running.get()
+    }
+
+    /// Where to note the registry's answer; `None` if the batch needs none.
+    pub fn schemas_to_learn(&self, checked: &Checked) -> Option<Rc<KnownSchemas>> {
+        (!self.checks.knows_schemas(checked)).then(|| self.checks.schemas.borrow_mut().get_or_insert_default().clone())
     }
 
     /// Lets an append wait for its turn.
@@ -141,7 +166,7 @@ impl Partition {
         Appending::failed(append_outcome(&error, &self.name, log_start))
     }
 
-    /// Checks what is quickly checked and appends it; `None` where the check takes longer.
+    /// Checks what is quickly checked and appends it; `None` where the check takes longer, or needs the registry.
     pub(super) fn begin_append(&self, ask: &AppendAsk, now: Now) -> Option<Appending> {
         if let Err(refused) = self.may_append_ask(ask) {
             return Some(Appending::failed(refused));
@@ -151,6 +176,7 @@ impl Partition {
         }
         let checked = self.with_log(|log| log.check(ask.records.clone(), now.wall));
         match checked {
+            Ok(checked) if !self.checks.knows_schemas(&checked) => None,
             Ok(checked) => Some(self.append_checked(ask, checked, now)),
             Err(Refusal::Append(error)) => Some(self.refused(ask, error)),
             Err(Refusal::TooMuch) => {

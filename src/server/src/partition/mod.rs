@@ -21,6 +21,7 @@ mod facts;
 mod flush;
 mod follower;
 mod integrity;
+mod known_schemas;
 mod leader;
 mod lookup;
 mod prefetch;
@@ -44,6 +45,7 @@ pub use error::append_code;
 pub use facts::{PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
 pub use integrity::{SuspectLogs, Verdict};
+pub use known_schemas::Approval;
 pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
 pub use prefetch::{PREFETCHED_MAX, prefetch_all};
 pub use transfer::DetachedPartition;
@@ -137,6 +139,7 @@ impl Partition {
         let mut state = self.state.borrow_mut();
         state.log.set_config(config);
         state.min_isr = min_isr;
+        self.checks.forget_schemas();
         drop(state);
         self.committed();
     }

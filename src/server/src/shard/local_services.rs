@@ -17,6 +17,7 @@ pub struct LocalServices {
     /// Weak, because a service holds its shard.
     states: RefCell<Vec<Weak<dyn Any>>>,
     stops: RefCell<Vec<BoxedLocal<()>>>,
+    pub schema_registry: std::cell::OnceCell<super::registry::FindRegistry>,
 }
 
 impl LocalServices {

@@ -25,6 +25,7 @@ mod opening;
 mod partitions;
 pub mod placement;
 mod producer_ids;
+pub mod registry;
 mod removal;
 pub mod repair;
 pub mod replication;

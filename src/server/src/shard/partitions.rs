@@ -1,7 +1,7 @@
 //! The partitions of this core, as handlers reach them.
 
 use super::replication::admission;
-use super::{Produces, Shard};
+use super::{Produces, Shard, registry};
 use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, TopicIdPartition};
@@ -101,7 +101,11 @@ impl Shard {
                 CheckStep::Done(appending) => appending,
                 CheckStep::Elsewhere(check) => {
                     let checked = runtime::blocking_for_requests(move || check.run()).await;
-                    partition.finish_check(&queued, checked, self.now())
+                    let refusal = match &checked {
+                        Ok(checked) => registry::refusal(&self, &partition, checked, queued.deadline()).await,
+                        Err(_) => None,
+                    };
+                    refusal.map_or_else(|| partition.finish_check(&queued, checked, self.now()), Appending::failed)
                 }
             };
             admission::note_outcome(&self, &partition.id, header, appending.error(), self.now().mono);

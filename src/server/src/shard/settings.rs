@@ -102,6 +102,7 @@ impl Shard {
             compression_lz4_level: topic.compression_lz4_level,
             compression_zstd_level: topic.compression_zstd_level,
             trust_compressed: self.shared.config.trust_compressed,
+            schema_validation: topic.schema_validation.map(|strategy| strategy.is_some()),
             min_insync_replicas: topic.min_insync_replicas,
             producer_id_expiration_ms: self.live.borrow().settings.number("producer.id.expiration.ms"),
             producer_budget: self.shared.state_budget.of(StateKind::Producers).clone(),

@@ -2,6 +2,8 @@
 
 pub mod any_node;
 
+pub(super) mod schemas_topic;
+
 use super::{Decision, MIN_ISR, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::topic::validate_topic_name;
 use corelog_base::{BrokerId, ErrorCode, logging};

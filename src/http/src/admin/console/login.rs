@@ -4,29 +4,23 @@ use super::sessions::{self, Session};
 use super::{Client, Console, Error, Head, Result};
 use crate::admin::access::Credential;
 use crate::admin::server::{REFUSAL_DELAY, refused};
+use crate::users::{Login, OAUTHBEARER, Users, takes_password};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use corelog_config::{AdminAccess, ConsoleLogin, ListenerConfig, SecuritySettings};
+use corelog_config::{AdminAccess, ConsoleLogin};
 use corelog_ring::{process, runtime};
 use corelog_security::Principal;
-use corelog_security::sasl::SaslListener;
-use corelog_security::scram;
-use corelog_server::local::Authenticated;
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const SESSION_MS_MAX: i64 = 8 * 3600 * 1000;
-const OAUTHBEARER: &str = "OAUTHBEARER";
 
 impl Console {
     /// `None` where no login is needed. Not cached, because `ssl.client.auth` can change while the broker runs.
     pub(super) fn login_method(&self) -> Option<ConsoleLogin> {
-        let node = &self.admin.node.shared().config;
-        let authenticates = |it: &ListenerConfig| it.protocol.uses_sasl() || self.requires_certificate(it);
         self.config.login.or_else(|| {
-            if node.authorizer.is_some() || self.listeners().iter().any(authenticates) {
+            if self.users().are_controlled() {
                 // Also without a SASL listener: nobody gets in until the operator chooses a method.
                 return Some(ConsoleLogin::Sasl);
             }
@@ -34,30 +28,8 @@ impl Console {
         })
     }
 
-    fn listeners(&self) -> &[ListenerConfig] {
-        let listeners = &self.admin.node.shared().config.listeners;
-        if self.admin.node.is_controller() { &listeners.controller } else { &listeners.broker }
-    }
-
-    fn requires_certificate(&self, listener: &ListenerConfig) -> bool {
-        const KEY: &str = "ssl.client.auth";
-        listener.protocol.uses_tls() && {
-            let settings = SecuritySettings::of_live_listener(&self.admin.node.live(), &listener.name);
-            // SASL_SSL honours only the listener's own key (KIP-684).
-            let applies = !listener.protocol.uses_sasl() || settings.is_prefixed(KEY);
-            applies && settings.text(KEY).is_some_and(|value| value.eq_ignore_ascii_case("required"))
-        }
-    }
-
-    /// The configured listener, or the first one for clients, unless a password alone does not open that.
-    fn sasl_listener(&self) -> Option<&Arc<SaslListener>> {
-        let shared = self.admin.node.shared();
-        if let Some(name) = &self.config.sasl_listener {
-            return shared.sasl.listener(name);
-        }
-        let with_sasl = self.listeners().iter().filter(|listener| listener.protocol.uses_sasl());
-        let first = with_sasl.min_by_key(|listener| listener.name == shared.config.listeners.inter_broker)?;
-        shared.sasl.listener(&first.name).filter(|_| !self.requires_certificate(first))
+    fn users(&self) -> Users<'_> {
+        Users { node: &self.admin.node, listener: self.config.sasl_listener.as_deref() }
     }
 
     /// `None` for a client that has to log in.
@@ -69,18 +41,14 @@ impl Console {
         };
         let sessions = self.sessions.borrow();
         let session = sessions.find(head.session?, self.admin.node.now().mono)?;
-        let scram = session.scram.as_ref().and_then(|(id, _)| self.scram_salt(session.principal.name(), *id));
-        (session.method == method && session.scram == scram).then(|| session.principal.clone())
-    }
-
-    fn scram_salt(&self, user: &str, mechanism: i8) -> Option<(i8, Vec<u8>)> {
-        Some((mechanism, self.admin.node.image().scram_credential(user, mechanism)?.salt.to_vec()))
+        let has_credential = self.users().has_credential(&session.principal, session.scram.as_ref());
+        (session.method == method && has_credential).then(|| session.principal.clone())
     }
 
     /// Who is logged in, and what the login form asks for.
     pub(super) fn describe_session(&self, client: &Client, head: &Head) -> Value {
         let offers =
-            |is_wanted: fn(&str) -> bool| self.sasl_listener().is_some_and(|it| it.mechanisms().any(is_wanted));
+            |is_wanted: fn(&str) -> bool| self.users().sasl_listener().is_some_and(|it| it.mechanisms().any(is_wanted));
         let (login, password, token) = match self.login_method() {
             None => ("none", false, false),
             Some(ConsoleLogin::Certificate) => ("certificate", false, false),
@@ -140,24 +108,8 @@ impl Console {
     }
 
     async fn log_in_by_sasl(&self, client: &Client, user: Option<&str>, secret: &str) -> Option<Session> {
-        let listener = self.sasl_listener()?;
-        let salt = |mechanism: &str| self.scram_salt(user?, scram::Mechanism::named(mechanism)?.id());
-        let usable =
-            listener.mechanisms().filter(|it| if user.is_some() { takes_password(it) } else { *it == OAUTHBEARER });
-        let mechanism = usable.min_by_key(|it| (salt(it).is_none(), *it != "PLAIN"))?;
-        let scram = salt(mechanism);
-
-        let login = self.service.log_in(listener, mechanism, client.address, user.unwrap_or_default(), secret);
-        let Authenticated { identity, session_lifetime_ms } = login.await?;
-        let now = self.admin.node.now();
-        // A token that expired within the allowed clock skew has a lifetime of 0, which is not "unlimited".
-        let remaining_ms = identity.expires.map_or(i64::MAX, |at| at.0.saturating_sub(now.wall.0));
-        let lifetime_ms = session_lifetime_ms.unwrap_or(i64::MAX).min(remaining_ms).min(SESSION_MS_MAX);
-        let expires = (lifetime_ms > 0).then(|| now.mono.plus_ms(lifetime_ms))?;
-        Some(Session { principal: identity.principal, method: ConsoleLogin::Sasl, expires, scram })
+        let Login { principal, expires, scram } =
+            self.users().log_in(&self.service, client.address, (user, secret), SESSION_MS_MAX).await?;
+        Some(Session { principal, method: ConsoleLogin::Sasl, expires, scram })
     }
-}
-
-fn takes_password(mechanism: &str) -> bool {
-    mechanism == "PLAIN" || scram::Mechanism::named(mechanism).is_some()
 }

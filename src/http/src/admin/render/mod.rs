@@ -14,6 +14,7 @@ mod membership;
 mod quorum;
 mod quotas;
 mod recent;
+mod registry;
 mod replica_faults;
 mod replication;
 mod requests;
@@ -88,6 +89,7 @@ pub(super) struct Snapshot {
     quotas: QuotaUsage,
     state_budget: StateBudget,
     audit: AuditCounts,
+    registry: Option<corelog_registry::Facts>,
 }
 
 /// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
@@ -105,6 +107,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
     let cluster_health = admin.cluster.latest();
     let history = admin.history.clone();
+    let registry = admin.registry.facts();
     let work = move || {
         let snapshot = Snapshot {
             node: shared.identity.node_id,
@@ -131,6 +134,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             quotas,
             state_budget: shared.state_budget.clone(),
             audit,
+            registry,
         };
         let text = text(&snapshot);
         if gzip { packed(&text) } else { text.into() }
@@ -200,6 +204,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     warnings::write(&snapshot.cluster_health, &mut out);
     clients::write(&snapshot.cores, &mut out);
     quotas::write(&snapshot.quotas, &mut out);
+    registry::write(snapshot.registry.as_ref(), &mut out);
     state::write(&snapshot.state_budget, &mut out);
     out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
     out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);

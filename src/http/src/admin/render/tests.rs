@@ -143,6 +143,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         quotas: QuotaUsage::default(),
         state_budget: StateBudget::new(1 << 20),
         audit: AuditCounts::default(),
+        registry: Some(Default::default()),
     }
 }
 

@@ -62,7 +62,9 @@ impl RequestContext {
     /// As [`Self::authorize`], without a report: for filtering lists, and where another permission would do as well.
     pub fn is_authorized(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         debug_assert!(
-            self.shard.is_controller() || table::checks(self.api_key).contains(&(operation, resource_type)),
+            self.shard.is_controller()
+                || self.api_key == corelog_protocol::ApiKey::Envelope
+                || table::checks(self.api_key).contains(&(operation, resource_type)),
             "{operation:?} on {resource_type:?} is missing in the table's row of {:?}",
             self.api_key
         );

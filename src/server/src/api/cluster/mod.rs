@@ -6,6 +6,7 @@ pub(super) mod describe_cluster;
 pub(super) mod describe_quorum;
 pub(super) mod get_telemetry_subscriptions;
 pub(super) mod push_telemetry;
+pub(super) mod registry_envelope;
 pub(super) mod remove_raft_voter;
 pub(super) mod unregister_broker;
 pub(super) mod update_features;

@@ -8,7 +8,7 @@ use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
     AlterContext, Alteration, KeyChange, QuorumRequest, Refusal, SET, alter_configs, alter_configs_in_quorum,
-    apply_log_levels,
+    apply_log_levels, check_schemas_topic,
 };
 use corelog_metadata::{MetadataImage, ResourceType};
 use corelog_protocol::Str;
@@ -64,6 +64,7 @@ pub(in crate::api) async fn alter(
         // The controller refuses a resource that is named twice, so it must see both.
         let is_repeated = mentions.get(&resource(&alteration)) != Some(&1);
         let checked = if is_repeated { Ok(()) } else { check_security(ctx, &alteration).await };
+        let checked = checked.and_then(|()| check_registry(ctx, &alteration));
         outcomes.push(checked.map(|()| accepted.push(alteration)));
     }
     let applied = apply(ctx, accepted, validate_only).await?;
@@ -137,6 +138,13 @@ async fn decide(
 /// A controller also stores the configurations of other nodes, and those that a broker has checked and forwarded.
 fn is_for_this_node(ctx: &RequestContext, alteration: &Alteration) -> bool {
     ctx.connection.forwarded.is_none() && alteration.resource_name.parse() == Ok(ctx.shard.shared.identity.node_id.0)
+}
+
+fn check_registry(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
+    if ctx.shard.shared.config.settings.text("corelog.registry.listener").is_none() {
+        return Ok(());
+    }
+    check_schemas_topic(&ctx.shard.image(), alteration, &ctx.shard.live().topic_defaults)
 }
 
 async fn check_security(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {

@@ -1,0 +1,192 @@
+//! The schema registry's listener (docs/clients/SCHEMA_REGISTRY.md), on the first core.
+//!
+//! [`login`] finds the user of a request, [`routes`] turns it into a query or a change, and the crate `registry`
+//! authorizes and answers that.
+
+mod login;
+mod memory;
+mod routes;
+
+use crate::admin::{HostCheck, bind};
+use crate::http_server::{self, Connection, Handler, Limits, Request, Response};
+use bytes::Bytes;
+use corelog_config::{AdminListener, RegistryConfig};
+use corelog_registry::{Caller, Error, LISTENER, Registry, code};
+use corelog_ring::net::{self, Stream};
+use corelog_ring::runtime;
+use corelog_security::transport::Transport;
+use corelog_server::local::LocalNode;
+use http::header::{ACCEPT, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use login::Logins;
+use memory::{Charge, Memory};
+use routes::Route;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+const LIMITS: Limits = Limits {
+    connections_max: 1024,
+    // Enough for an OAuth token.
+    head_bytes_max: 32 << 10,
+    body_bytes_max: 4 << 20,
+    idle_timeout: Duration::from_secs(120),
+    head_timeout: Duration::from_secs(10),
+    body_timeout: Duration::from_secs(30),
+    send_timeout: Duration::from_secs(30),
+};
+/// A larger body is parsed off the core.
+const CORE_BODY_BYTES_MAX: usize = 16 << 10;
+/// A user who is further beyond a quota is refused instead of delayed.
+const THROTTLE_MAX: Duration = Duration::from_secs(5);
+const READY_INTERVAL: Duration = Duration::from_millis(5);
+const JSON: &str = "application/json";
+const REGISTRY_JSON: &str = "application/vnd.schemaregistry.v1+json";
+/// A web page can send none of them to another origin without asking first.
+const BODY_TYPES: [&str; 4] = [REGISTRY_JSON, "application/vnd.schemaregistry+json", JSON, "application/octet-stream"];
+
+/// Offers the registry to the broker, and serves `corelog.registry.listener` if there is one.
+pub fn start(node: &LocalNode) {
+    if node.is_controller() {
+        return;
+    }
+    Registry::install(node);
+    let config = RegistryConfig::of(&node.shared().config.settings);
+    let Some(address) = config.listener.clone() else { return };
+    node.shared().tls.configure(config.tls.iter().map(|tls| (LISTENER.to_owned(), tls.clone())).collect());
+    let node = node.clone();
+    runtime::spawn(async move {
+        if let Err(error) = serve(&node, &address, config).await {
+            node.fail(format!("cannot listen on corelog.registry.listener={address}: {error}"));
+        }
+    })
+    .detach();
+}
+
+async fn serve(node: &LocalNode, address: &AdminListener, config: RegistryConfig) -> std::io::Result<()> {
+    let (held, listener) = bind(address, net::reserve).await?;
+    let (bound_to, uses_tls) = (held.address(), config.tls.is_some());
+    let names = [&config.hosts[..], std::slice::from_ref(&address.host)].concat();
+    let names = if config.hosts.is_empty() && !bound_to.ip().is_loopback() { &[] } else { &names[..] };
+    let api = Api {
+        node: node.clone(),
+        registry: Registry::of(node),
+        hosts: HostCheck::with_names(&node.shared().config, names, bound_to.ip()),
+        logins: Logins::new(node, config),
+        memory: Memory::default(),
+        uses_tls,
+    };
+    api.registry.start();
+    api.logins.warn_of_exposure(bound_to);
+    tracing::info!("schema registry on {}://{bound_to}", if uses_tls { "https" } else { "http" });
+    // Before that, users and ACLs may be missing from the metadata.
+    while !node.is_ready() {
+        runtime::sleep(READY_INTERVAL).await;
+    }
+    http_server::serve(listener, LIMITS, Rc::new(api)).await
+}
+
+struct Api {
+    node: LocalNode,
+    registry: Rc<Registry>,
+    hosts: HostCheck,
+    logins: Logins,
+    memory: Memory,
+    uses_tls: bool,
+}
+
+impl Handler for Api {
+    async fn secure(&self, stream: Stream, peer: SocketAddr) -> Option<Transport> {
+        if !self.uses_tls {
+            return Some(Transport::Plain(stream));
+        }
+        let accepted = self.node.accept_tls(LISTENER, (stream, peer), LIMITS.head_timeout).await;
+        accepted.ok().map(|(stream, _)| Transport::Tls(stream))
+    }
+
+    async fn respond(&self, connection: &Connection, request: Request) -> Response {
+        let wants_plain_json =
+            request.headers().get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(JSON.as_bytes()));
+        let (status, body) = match self.answer(connection, request).await {
+            Ok(body) if body == "null" => (StatusCode::NO_CONTENT, Bytes::new()),
+            Ok(body) => (StatusCode::OK, body),
+            Err(error) => {
+                let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+                (status, serde_json::to_vec(&error).unwrap_or_default().into())
+            }
+        };
+        self.registry.count_response(status.as_u16());
+        let mut response = http_server::response(status, if wants_plain_json { JSON } else { REGISTRY_JSON }, body);
+        let mut add = |name, value| response.headers_mut().append(name, HeaderValue::from_static(value));
+        add(X_CONTENT_TYPE_OPTIONS, "nosniff");
+        match status {
+            StatusCode::UNAUTHORIZED => _ = ["Basic realm=\"corelog\"", "Bearer"].map(|it| add(WWW_AUTHENTICATE, it)),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => _ = add(RETRY_AFTER, "5"),
+            _ => {}
+        }
+        response
+    }
+}
+
+impl Api {
+    async fn answer(&self, connection: &Connection, request: Request) -> Result<Bytes, Error> {
+        if self.node.is_stopping() {
+            return Err(Error::new(code::BUSY, "The broker is stopping."));
+        }
+        let principal = self.logins.principal(connection, request.headers()).await?;
+        // A page under a rebound name has neither credentials nor a certificate for that name.
+        if !self.uses_tls && principal.is_anonymous() && !self.hosts.admits(&http_server::host_name(request.headers()))
+        {
+            let message = "The registry is not served under this host name. Add the name to corelog.registry.hosts.";
+            return Err(Error::new(code::DENIED, message));
+        }
+        check_sender(request.method(), request.headers())?;
+        let caller = Caller::new(&self.node, connection.peer, principal);
+        match caller.throttle_time() {
+            Duration::ZERO => {}
+            time if time <= THROTTLE_MAX => runtime::sleep(time).await,
+            time => return Err(Error::new(code::THROTTLED, format!("A quota is exceeded for {} s.", time.as_secs()))),
+        }
+        let (route, _body) = self.read(&caller, request).await?;
+        let body = match route {
+            Route::Fixed(body) => body.into(),
+            Route::Query(query, options) => self.registry.query(caller.clone(), query, options).await?,
+            // The answer to a committed change is never refused for lack of memory.
+            Route::Change(change) => return Ok(self.registry.change(caller, change).await?.into()),
+        };
+        caller.charge_bytes(0, body.len());
+        self.memory.hold(body)
+    }
+
+    async fn read(&self, caller: &Caller, request: Request) -> Result<(Route, Option<Charge>), Error> {
+        let (head, body) = request.into_parts();
+        let too_large = || Error::new(code::TOO_LARGE, format!("A request may have {} bytes.", LIMITS.body_bytes_max));
+        let announced = body.announced_bytes().map_or(LIMITS.body_bytes_max, |bytes| bytes as usize);
+        let receiving = self.memory.charge(announced.min(LIMITS.body_bytes_max))?;
+        let body = body.read().await.map_err(|status| match status {
+            StatusCode::PAYLOAD_TOO_LARGE => too_large(),
+            _ => Error::new(400, "The request's body is malformed or cut short."),
+        })?;
+        drop(receiving);
+        let (charge, is_small) = (self.memory.charge(body.len())?, body.len() <= CORE_BODY_BYTES_MAX);
+        caller.charge_bytes(body.len(), 0);
+        let parse = move || routes::parse(&head.method, head.uri.path(), head.uri.query().unwrap_or_default(), &body);
+        Ok((if is_small { parse() } else { runtime::blocking_for_requests(parse).await }?, charge))
+    }
+}
+
+/// Keeps web pages from changing anything in the name of a browser's user.
+fn check_sender(method: &Method, headers: &HeaderMap) -> Result<(), Error> {
+    if matches!(*method, Method::GET | Method::HEAD) {
+        return Ok(());
+    }
+    if headers.contains_key(ORIGIN) {
+        return Err(Error::new(code::DENIED, "The registry takes no such request from a web page."));
+    }
+    let Some(given) = headers.get(CONTENT_TYPE).filter(|_| *method != Method::DELETE) else { return Ok(()) };
+    let given = given.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
+    if BODY_TYPES.iter().any(|known| known.eq_ignore_ascii_case(given)) {
+        return Ok(());
+    }
+    Err(Error::new(415, format!("Content-Type must be {REGISTRY_JSON} or {JSON}.")))
+}

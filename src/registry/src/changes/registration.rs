@@ -1,0 +1,166 @@
+//! Registers and imports schemas.
+
+use super::{Decider, Decision, not_permitted};
+use crate::candidate::{Candidate, SchemaRequest, Spelling};
+use crate::error::{Error, Result, code};
+use crate::image::{Subject, Version};
+use crate::names::{self, DEFAULT_CONTEXT};
+use crate::records::{Key, SchemaView, version_record};
+use crate::settings::Mode;
+use crate::stored::{Extras, SchemaKey, StoredSchema};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// The highest ids of all contexts must fit into one record.
+const CONTEXTS_MAX: usize = 1000;
+
+/// Whether the subject has a schema already.
+enum Search<'a> {
+    Registered(&'a Version),
+    New(Box<Candidate<'a>>),
+}
+
+impl<'a> Decider<'a> {
+    /// The response to a registration that needs no write, which any broker can give.
+    pub fn registered(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Option<Value>> {
+        match self.search(request, normalize) {
+            Ok(Search::Registered(version)) => Ok(Some(response(version.number, &version.schema))),
+            Err(error) if error.code == code::DENIED => Err(error),
+            // The leader may know a reference that this broker does not.
+            Ok(Search::New(_)) | Err(_) => Ok(None),
+        }
+    }
+
+    pub(super) fn register(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Decision> {
+        let candidate = match self.search(request, normalize)? {
+            Search::Registered(Version { number, schema, .. }) => {
+                return Ok(Decision { records: Vec::new(), response: response(*number, schema), details: Value::Null });
+            }
+            Search::New(candidate) => candidate,
+        };
+        names::check_subject(self.scope)?;
+        self.require_writable()?;
+        let (number, schema) = match (self.image.mode(self.scope), self.given_id(request)) {
+            (Mode::Import, Some(id)) => self.import(&candidate, id, given_version(request))?,
+            (Mode::Import, None) => {
+                return Err(not_permitted(format!(
+                    "Subject '{}' is in import mode: the request needs an id.",
+                    self.scope
+                )));
+            }
+            (_, Some(_)) => {
+                return Err(not_permitted(format!(
+                    "Subject '{}' is not in import mode: leave out the id.",
+                    self.scope
+                )));
+            }
+            (_, None) => self.evolve(&candidate, given_version(request))?,
+        };
+        self.require_room(schema.bytes())?;
+
+        let (context, mut records) = (self.context(), Vec::from_iter(self.image.highest_ids_record(false)));
+        if self.image.context(context).is_none() && self.image.context_count() >= CONTEXTS_MAX {
+            return Err(Error::new(code::TOO_LARGE, format!("The registry may have at most {CONTEXTS_MAX} contexts.")));
+        }
+        if context != DEFAULT_CONTEXT && self.image.context(context).is_none_or(|it| !it.is_declared) {
+            records.push(Key::Context(context.to_owned()).with(&json!({ "tenant": "default", "context": context })));
+        }
+        records.push(version_record(self.scope, number, &schema, false));
+        let details = json!({ "version": number, "id": schema.id() });
+        Ok(Decision { records, response: response(number, &schema), details })
+    }
+
+    fn subject(&self) -> Option<&'a Subject> {
+        self.image.subject(self.scope)
+    }
+
+    fn context(&self) -> &'a str {
+        names::split(self.scope).0
+    }
+
+    /// Clients send -1 or 0 for none. Only an import can mean 0.
+    fn given_id(&self, request: &SchemaRequest) -> Option<i32> {
+        request.id.filter(|id| *id > 0 || (*id == 0 && self.image.mode(self.scope) == Mode::Import))
+    }
+
+    fn search(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Search<'a>> {
+        let (id, number) = (self.given_id(request), given_version(request));
+        let fits = |it: &&Version| id.is_none_or(|id| id == it.schema.id()) && number.is_none_or(|n| n == it.number);
+        let versions: Vec<_> = self.subject().into_iter().flat_map(Subject::live).filter(fits).collect();
+        if let Some(version) = versions.iter().rfind(|version| request.repeats(&version.schema)) {
+            return Ok(Search::Registered(version));
+        }
+        let candidate = Candidate::new(self.image, self.rights, self.scope, request, normalize)?;
+        let found = candidate.find_annotated(&versions, Spelling::Own);
+        Ok(found.map_or_else(|| Search::New(Box::new(candidate)), Search::Registered))
+    }
+
+    fn next_number(&self) -> Result<i32> {
+        let last = self.subject().and_then(|subject| subject.versions().next_back()).map_or(0, |it| it.number);
+        last.checked_add(1)
+            .ok_or_else(|| not_permitted(format!("Subject '{}' has no version numbers left.", self.scope)))
+    }
+
+    fn evolve(&self, candidate: &Candidate<'_>, given_version: Option<i32>) -> Result<(i32, Arc<StoredSchema>)> {
+        if let Some(flaw) = &candidate.flaw {
+            return Err(flaw.clone());
+        }
+        let number = self.next_number()?;
+        if given_version.is_some_and(|given| given != number) {
+            return Err(Error::invalid_schema(format!("the next version is {number}; another needs the mode IMPORT")));
+        }
+        let conflicts = candidate.conflicts_with_subject(self.subject());
+        if !conflicts.is_empty() {
+            let (subject, details) = (self.scope, conflicts.join(", "));
+            let message = format!(
+                "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{details}]"
+            );
+            return Err(Error::new(code::INCOMPATIBLE, message));
+        }
+        let deleted = self.subject().into_iter().flat_map(Subject::versions).filter(|version| version.is_deleted);
+        let deleted = candidate.find(deleted, Spelling::Own, |extras| extras.has_annotations_of(&candidate.merged));
+        if let Some(schema) = deleted.map(|version| &version.schema).or_else(|| candidate.find_in_context()) {
+            return Ok((number, schema.clone()));
+        }
+        let id = self.image.context(self.context()).map_or(0, |context| context.highest_id).checked_add(1);
+        let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;
+        Ok((number, new_schema(id, candidate, &candidate.merged)))
+    }
+
+    fn import(&self, candidate: &Candidate<'_>, id: i32, number: Option<i32>) -> Result<(i32, Arc<StoredSchema>)> {
+        let number = number.map_or_else(|| self.next_number(), Ok)?;
+        if let Some(other) = self.subject().and_then(|it| it.version(number)).filter(|it| it.schema.id() != id) {
+            let (subject, other) = (self.scope, other.schema.id());
+            return Err(not_permitted(format!("Version {number} of subject '{subject}' exists, with the id {other}.")));
+        }
+        match self.image.schema(self.context(), id) {
+            None => Ok((number, new_schema(id, candidate, &candidate.given))),
+            Some(old) if candidate.is(old) && old.extras().has_annotations_of(&candidate.given) => {
+                Ok((number, old.clone()))
+            }
+            Some(_) => {
+                Err(not_permitted(format!("Overwrite new schema with id {id} is not permitted: another has it.")))
+            }
+        }
+    }
+}
+
+fn given_version(request: &SchemaRequest) -> Option<i32> {
+    request.version.filter(|number| *number > 0)
+}
+
+/// Only for its record: the image makes its own from that.
+fn new_schema(id: i32, candidate: &Candidate<'_>, extras: &Extras) -> Arc<StoredSchema> {
+    let (key, text) = (SchemaKey { context: 0, id }, candidate.text().to_owned());
+    Arc::new(StoredSchema::new(key, candidate.parsed.format(), text, extras.clone(), None))
+}
+
+/// A client learns the metadata and rules that its schema has inherited from this response.
+fn response(number: i32, schema: &StoredSchema) -> Value {
+    let has_annotations = schema.metadata().is_some() || schema.rule_set().is_some();
+    let mut response =
+        if has_annotations { json!(SchemaView::of_schema(schema)) } else { json!({ "guid": schema.guid() }) };
+    response["id"] = schema.id().into();
+    response["version"] = number.into();
+    response
+}

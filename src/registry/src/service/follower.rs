@@ -1,0 +1,269 @@
+//! Follows the committed records of `_schemas` into images, as a consumer of its leader.
+
+use super::topic::{self, EARLIEST, LATEST, Partition, REQUEST_TIMEOUT, unless_changed};
+use super::{RETRY_BACKOFF, after};
+use crate::TOPIC;
+use crate::error::{Error, Result, code};
+use crate::image::Image;
+use corelog_base::local::{Event, Lock};
+use corelog_base::{BrokerId, ErrorCode, Instant, Uuid};
+use corelog_cluster::peer::before;
+use corelog_protocol::Records;
+use corelog_protocol::messages::FetchRequest;
+use corelog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use corelog_protocol::messages::fetch_response::PartitionData;
+use corelog_ring::{clock, runtime};
+use corelog_server::local::{Approval, BrokerConnection, LocalNode, NodeClient};
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+const FETCH_BYTES_MAX: i32 = 1 << 20;
+/// After this, a read is answered from what the broker has.
+const RECENT_TIMEOUT: Duration = Duration::from_secs(2);
+const CREATION_INTERVAL: Duration = Duration::from_secs(1);
+/// A problem that outlasts an election is logged, and tried less often.
+const PROBLEM_GRACE: Duration = Duration::from_secs(15);
+
+/// Why the image does not advance.
+struct Problem {
+    reason: String,
+    since: Instant,
+    is_logged: bool,
+}
+
+/// See the module.
+pub struct Follower {
+    node: LocalNode,
+    client: NodeClient,
+    /// `None` while the topic is loaded.
+    image: RefCell<Option<Arc<Image>>>,
+    /// For validations by the published image.
+    approval: RefCell<Approval>,
+    published: Event,
+    problem: RefCell<Option<Problem>>,
+    syncing: Lock,
+    syncs_begun: Cell<u64>,
+    /// The number of the last one that succeeded.
+    last_sync: Cell<u64>,
+}
+
+impl Follower {
+    pub fn new(node: &LocalNode) -> Self {
+        let (image, approval, published, problem, syncing, syncs_begun, last_sync) = Default::default();
+        let client = NodeClient::new(node, "registry");
+        Self { node: node.clone(), client, image, approval, published, problem, syncing, syncs_begun, last_sync }
+    }
+
+    pub fn current(&self) -> Option<Arc<Image>> {
+        self.image.borrow().clone()
+    }
+
+    /// It is revoked when something is deleted from the current image.
+    pub fn approval(&self) -> Approval {
+        self.approval.borrow().clone()
+    }
+
+    pub fn has_problem(&self) -> bool {
+        self.problem.borrow().is_some()
+    }
+
+    pub async fn loaded(&self, deadline: Instant) -> Result<Arc<Image>> {
+        before(deadline, self.until(|_| true)).await.ok_or_else(|| self.unavailable())
+    }
+
+    /// The image with everything that was committed before this call.
+    pub async fn catch_up(&self, deadline: Instant) -> Result<Arc<Image>> {
+        let begun_before = self.syncs_begun.get();
+        let caught_up = async {
+            self.until(|_| true).await;
+            let _turn = self.syncing.lock().await;
+            if self.last_sync.get() <= begun_before {
+                self.syncs_begun.set(self.syncs_begun.get() + 1);
+                while !self.sync().await {
+                    runtime::sleep(RETRY_BACKOFF).await;
+                }
+                self.last_sync.set(self.syncs_begun.get());
+            }
+            self.until(|_| true).await
+        };
+        before(deadline, caught_up).await.ok_or_else(|| self.unavailable())
+    }
+
+    /// As [`Self::catch_up`] if the leader answers soon; otherwise the current image, and false.
+    pub async fn recent(&self, deadline: Instant) -> Result<(Arc<Image>, bool)> {
+        self.loaded(deadline).await?;
+        if !self.has_problem() {
+            match self.catch_up(after(RECENT_TIMEOUT)).await {
+                Ok(image) => return Ok((image, true)),
+                Err(_) => self.note_problem("its leader does not answer".to_owned()),
+            }
+        }
+        Ok((self.loaded(deadline).await?, false))
+    }
+
+    async fn sync(&self) -> bool {
+        let known = topic::partition(&self.node);
+        let Some(partition) = known else { return true };
+        let reached = async {
+            let end = topic::offset(&self.client, partition, LATEST).await.ok()?;
+            Some(self.until(|image| image.topic_id == partition.id.topic_id && image.next_offset >= end).await)
+        };
+        unless_changed(&self.node, known, reached).await.flatten().is_some()
+    }
+
+    async fn until(&self, is_wanted: impl Fn(&Image) -> bool) -> Arc<Image> {
+        loop {
+            match self.current().filter(|image| is_wanted(image)) {
+                Some(image) => return image,
+                None => self.published.listen().await,
+            }
+        }
+    }
+
+    fn unavailable(&self) -> Error {
+        let problem = self.problem.borrow();
+        let reason = problem.as_ref().map_or("it is being loaded, or its leader does not answer", |it| &it.reason);
+        Error::new(code::NO_LEADER, format!("The topic {TOPIC} cannot be read now: {reason}."))
+    }
+
+    fn note_problem(&self, reason: String) {
+        let (now, mut problem) = (clock::mono(), self.problem.borrow_mut());
+        let problem = problem.get_or_insert(Problem { reason: String::new(), since: now, is_logged: false });
+        if now.since(problem.since) >= PROBLEM_GRACE && !std::mem::replace(&mut problem.is_logged, true) {
+            tracing::warn!(reason, "the schema registry cannot read {TOPIC}");
+        }
+        problem.reason = reason;
+    }
+
+    fn publish(&self, image: Option<&Image>) {
+        let old = self.image.replace(image.map(|image| Arc::new(image.clone())));
+        if old.map(|old| old.withdrawals) != image.map(|image| image.withdrawals) {
+            self.approval.take().revoke();
+        }
+        self.published.notify();
+    }
+
+    /// Runs until the node stops. The topic is created only once: after a deletion the next change does that.
+    pub async fn run(&self, mut creates_topic: bool) {
+        while !self.node.is_ready() {
+            runtime::sleep(RETRY_BACKOFF / 10).await;
+        }
+        let (mut image, mut connection) = (Image::default(), BrokerConnection::default());
+        while !self.node.is_stopping() {
+            let known = topic::partition(&self.node);
+            let topic_id = known.map_or(Uuid::ZERO, |partition| partition.id.topic_id);
+            if image.topic_id != topic_id {
+                self.start_over(&mut image, topic_id, "was deleted");
+            }
+            let Some(partition) = known else {
+                self.problem.take();
+                self.publish(Some(&image));
+                unless_changed(&self.node, None, self.wait_for_topic(creates_topic)).await;
+                continue;
+            };
+            creates_topic = false;
+            let Some(fetched) = unless_changed(&self.node, known, self.fetch(&mut connection, partition, &image)).await
+            else {
+                connection = BrokerConnection::default();
+                continue;
+            };
+            let applied = async { self.apply(&mut image, partition, fetched?).await };
+            if let Err(reason) = applied.await {
+                self.note_problem(reason);
+                let is_lasting = self.problem.borrow().as_ref().is_some_and(|problem| problem.is_logged);
+                unless_changed(&self.node, known, runtime::sleep(RETRY_BACKOFF * if is_lasting { 20 } else { 1 }))
+                    .await;
+            }
+            // A fetch from this core's own partition may complete without ever waiting.
+            runtime::let_others_run().await;
+        }
+    }
+
+    async fn wait_for_topic(&self, creates_topic: bool) {
+        if !creates_topic {
+            return std::future::pending().await;
+        }
+        // Too few brokers have started, as a rule. A change that is refused for it tells the reason.
+        if let Err(error) = topic::create(&self.node, &self.client).await {
+            tracing::debug!("{error}");
+        }
+        runtime::sleep(CREATION_INTERVAL).await;
+    }
+
+    fn start_over(&self, image: &mut Image, topic_id: Uuid, event: &str) {
+        if image.totals().versions > 0 {
+            let versions = image.totals().versions;
+            tracing::error!(versions, "{TOPIC} {event}; the schema registry keeps only what the topic has now");
+        }
+        *image = image.emptied(topic_id);
+        self.publish(None);
+    }
+
+    async fn fetch(
+        &self,
+        connection: &mut BrokerConnection,
+        from: Partition,
+        image: &Image,
+    ) -> Result<PartitionData, String> {
+        if from.leader == BrokerId::NONE {
+            return Err("it has no leader".to_owned());
+        }
+        let partition = FetchPartition {
+            current_leader_epoch: from.epoch.0,
+            fetch_offset: image.next_offset.0,
+            last_fetched_epoch: image.last_epoch.map_or(-1, |epoch| epoch.0),
+            partition_max_bytes: FETCH_BYTES_MAX,
+            ..Default::default()
+        };
+        let is_following = self.image.borrow().is_some() && !self.has_problem();
+        let topic = FetchTopic {
+            topic: TOPIC.into(),
+            topic_id: from.id.topic_id,
+            partitions: [partition].into_iter().collect(),
+        };
+        let request = FetchRequest {
+            max_wait_ms: if is_following { FETCH_WAIT.as_millis() as i32 } else { 0 },
+            min_bytes: 1,
+            max_bytes: FETCH_BYTES_MAX,
+            topics: vec![topic].into(),
+            ..Default::default()
+        };
+        let response = self.client.send_over(connection, from.leader, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
+        let mut response = response.map_err(|error| error.to_string())?;
+        topic::check(response.error_code)?;
+        Ok(response.responses.pop().and_then(|mut topic| topic.partitions.pop()).ok_or("the response is empty")?)
+    }
+
+    async fn apply(&self, image: &mut Image, partition: Partition, data: PartitionData) -> Result<(), String> {
+        let is_out_of_range = data.error_code == ErrorCode::OffsetOutOfRange.code();
+        if is_out_of_range || data.diverging_epoch.end_offset >= 0 {
+            let start = topic::offset(&self.client, partition, EARLIEST).await?;
+            if is_out_of_range && image.next_offset < start {
+                (image.next_offset, image.last_epoch) = (start, None);
+            } else {
+                self.start_over(image, partition.id.topic_id, "has lost committed records");
+            }
+            return Ok(());
+        }
+        topic::check(data.error_code)?;
+        if let Some(Records::Bytes(bytes)) =
+            data.records.filter(|it| !matches!(it, Records::Bytes(it) if it.is_empty()))
+        {
+            let mut moved = std::mem::take(image);
+            let applied;
+            (applied, *image) = runtime::blocking(move || (moved.apply_batches(&bytes), moved)).await;
+            applied?;
+        }
+        self.problem.take();
+        let published = self.current().map(|published| published.next_offset);
+        if published.is_none() && image.next_offset.0 >= data.high_watermark {
+            tracing::info!(versions = image.totals().versions, "the schema registry has loaded {TOPIC}");
+            self.publish(Some(image));
+        } else if published.is_some_and(|offset| offset != image.next_offset) {
+            self.publish(Some(image));
+        }
+        Ok(())
+    }
+}
