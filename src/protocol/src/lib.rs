@@ -3,6 +3,8 @@
 
 pub mod api_key;
 mod array;
+#[doc(hidden)]
+pub mod coordinator_log;
 mod decode;
 mod encode;
 mod error;

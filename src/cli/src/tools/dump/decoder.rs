@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use corelog_base::{java_text, varint};
+use corelog_protocol::coordinator_log::{CoordinatorLog, RecordError};
 use corelog_protocol::json::Json;
 use corelog_protocol::shape::Shape;
 use corelog_protocol::{DecodeError, MessageKind};
@@ -50,87 +51,43 @@ impl Decoder {
     }
 
     fn coordinator(self, offset: i64, key: &[u8], value: Option<&[u8]>) -> Texts {
-        let read = || -> Result<(String, String), Unread> {
-            let (kind, key) = prefixed(key)?;
-            let shape = self.shape(MessageKind::CoordinatorKey, kind).ok_or(Unread::Type(kind))?;
-            let key = format!("{{\"type\":\"{kind}\",\"data\":{}}}", shape.read(key, 0)?);
-            let Some(value) = value else { return Ok((key, "<DELETE>".into())) };
-            let (version, value) = prefixed(value)?;
-            let shape = self.shape(MessageKind::CoordinatorValue, kind).ok_or(Unread::Type(kind))?;
-            let mut data = shape.read(value, version)?;
-            if shape.name == "GroupMetadataValue" {
-                open_members(&mut data);
-            }
-            Ok((key, format!("{{\"version\":\"{version}\",\"data\":{data}}}")))
+        let read = || -> Result<(String, String), RecordError> {
+            let Some(log) = self.coordinator_log() else { return Err(RecordError::UnknownType(-1)) };
+            let key = log.key(key)?;
+            let value = value.map(|value| log.value(key.number, value)).transpose()?;
+            let value = value.map(|it| format!("{{\"version\":\"{}\",\"data\":{}}}", it.number, it.fields));
+            let key = format!("{{\"type\":\"{}\",\"data\":{}}}", key.number, key.fields);
+            Ok((key, value.unwrap_or("<DELETE>".into())))
         };
         match read() {
             Ok((key, value)) => (Some(key.into_bytes()), Some(value.into_bytes())),
-            Err(Unread::Type(kind)) => {
+            Err(RecordError::UnknownType(kind)) => {
                 (Some(format!("Unknown record type {kind} at offset {offset}, skipping.").into_bytes()), None)
             }
-            Err(Unread::Bytes(why)) => (Some(format!("Error at offset {offset}, skipping. {why}").into_bytes()), None),
+            Err(RecordError::Malformed(why)) => {
+                (Some(format!("Error at offset {offset}, skipping. {why}").into_bytes()), None)
+            }
         }
     }
 
     /// The key or value of a coordinator's record of this type; each coordinator numbers its records from 0.
     pub fn shape(self, kind: MessageKind, key: i16) -> Option<&'static Shape> {
-        let value = kind == MessageKind::CoordinatorValue;
-        let name = match (self, key) {
-            (Self::Transactions, 0) => ["TransactionLogKey", "TransactionLogValue"],
-            (Self::ShareGroups, 0) => ["ShareSnapshotKey", "ShareSnapshotValue"],
-            (Self::ShareGroups, 1) => ["ShareUpdateKey", "ShareUpdateValue"],
-            (Self::Offsets, 0) => ["LegacyOffsetCommitKey", "LegacyOffsetCommitValue"],
-            (Self::Offsets, 1) => ["OffsetCommitKey", "OffsetCommitValue"],
-            (Self::Offsets, 2..) => return Shape::of_key(kind, key),
-            _ => return None,
-        };
-        Shape::named(name[usize::from(value)])
+        self.coordinator_log()?.shape(kind, key)
     }
-}
 
-/// Why a record of a coordinator cannot be printed.
-enum Unread {
-    Type(i16),
-    Bytes(DecodeError),
-}
-
-impl From<DecodeError> for Unread {
-    fn from(error: DecodeError) -> Self {
-        Self::Bytes(error)
+    fn coordinator_log(self) -> Option<CoordinatorLog> {
+        match self {
+            Self::Offsets => Some(CoordinatorLog::Groups),
+            Self::Transactions => Some(CoordinatorLog::Transactions),
+            Self::ShareGroups => Some(CoordinatorLog::ShareState),
+            Self::Text | Self::Metadata | Self::RemoteLog => None,
+        }
     }
 }
 
 /// As Java makes a string of bytes: what is no UTF-8 becomes a replacement character.
 fn text(bytes: &[u8]) -> Vec<u8> {
     java_text::decode(bytes).into_bytes()
-}
-
-fn prefixed(bytes: &[u8]) -> Result<(i16, Bytes), DecodeError> {
-    let (number, rest) = bytes.split_first_chunk::<2>().ok_or(DecodeError::Truncated)?;
-    Ok((i16::from_be_bytes(*number), Bytes::copy_from_slice(rest)))
-}
-
-/// Members of consumer groups say what they subscribe to and are assigned in a format of their own.
-fn open_members(group: &mut Json) {
-    if group.get("protocolType") != Some(&Json::Text("consumer".into())) {
-        return;
-    }
-    let Some(Json::Array(members)) = group.get_mut("members") else { return };
-    for member in members {
-        for (field, name) in
-            [("subscription", "ConsumerProtocolSubscription"), ("assignment", "ConsumerProtocolAssignment")]
-        {
-            let Some(slot) = member.get_mut(field) else { continue };
-            let Json::Bytes(bytes) = &*slot else { continue };
-            let opened = prefixed(bytes).and_then(|(version, bytes)| match Shape::named(name) {
-                Some(shape) => shape.read(bytes, version),
-                None => Err(DecodeError::UnsupportedVersion(name, version)),
-            });
-            if let Ok(opened) = opened {
-                *slot = opened;
-            }
-        }
-    }
 }
 
 /// `REGISTER_BROKER_RECORD`
