@@ -110,19 +110,23 @@ impl<'a> Client<'a> {
         if self.permissions.allow(operation, resource, name) {
             return true;
         }
-        let context = RequestContext {
+        self.context(api_key, 0).audit_denial(operation.name(), resource.name(), name);
+        false
+    }
+
+    /// For the audit log's lines about a request that runs no handler here.
+    pub(super) fn context(&self, api_key: ApiKey, api_version: i16) -> RequestContext {
+        RequestContext {
             shard: self.service.node.shard.clone(),
             connection: self.connection.clone(),
             api_key,
-            api_version: 0,
+            api_version,
             client_id: Some(self.service.client_id.into()),
             now: self.service.node.now(),
             denials: Default::default(),
             charged_bytes: Default::default(),
             marks: Default::default(),
-        };
-        context.audit_denial(operation.name(), resource.name(), name);
-        false
+        }
     }
 
     /// Runs this node's handler of the API's newest version, with the user's ACLs, quotas and audit log.
@@ -141,7 +145,7 @@ impl<'a> Client<'a> {
     }
 
     /// Asks another broker with this node's credentials, because Kafka cannot ask in a user's name. The other broker does
-    /// not check the user's ACLs: call [`Self::authorize`] first, and send no changes this way.
+    /// not check the user's ACLs: call [`Self::authorize`] first, and send changes with [`Self::send_change`].
     pub async fn send_as_node<R: Request>(
         &self,
         broker: BrokerId,

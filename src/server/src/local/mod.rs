@@ -4,6 +4,7 @@
 //! Kafka requests through the node's own handlers. A [`NodeClient`] sends them with the node's own rights, to any broker.
 //! Metrics and health come from [`LocalNode::monitor`].
 
+mod change;
 mod client;
 mod cores;
 mod listener;
@@ -11,6 +12,7 @@ mod node_client;
 mod registry;
 mod service;
 
+pub use change::{Change, ChangeError};
 pub use client::{Client, ClientError, Permissions};
 pub use listener::{ConnectionPermit, ServiceListener};
 pub use node_client::{BrokerConnection, CreateTopicError, NodeClient, RequestError};

@@ -16,6 +16,7 @@ pub struct Service {
     listener: &'static str,
     pub(super) client_id: &'static str,
     computing: Lock,
+    is_background: bool,
 }
 
 /// A successful SASL login.
@@ -29,7 +30,13 @@ pub struct Authenticated {
 impl Service {
     /// The audit log names the service as `listener`. Quotas and the audit log see `client_id` in its requests.
     pub fn new(node: &LocalNode, listener: &'static str, client_id: &'static str) -> Self {
-        Self { node: node.clone(), listener, client_id, computing: Lock::default() }
+        Self { node: node.clone(), listener, client_id, computing: Lock::default(), is_background: false }
+    }
+
+    /// Makes its jobs, which include reading fetched records, give way to the cores.
+    #[must_use]
+    pub fn in_background(self) -> Self {
+        Self { is_background: true, ..self }
     }
 
     /// A client for a user at `peer`. The service must have authenticated `principal`.
@@ -68,7 +75,7 @@ impl Service {
     /// Runs `job` off the core. A service never occupies more than one thread of the pool.
     pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let _turn = self.computing.lock().await;
-        runtime::blocking(job).await
+        if self.is_background { runtime::blocking_in_background(job).await } else { runtime::blocking(job).await }
     }
 
     fn connection(&self, peer: SocketAddr, principal: Principal) -> ConnectionInfo {

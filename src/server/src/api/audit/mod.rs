@@ -113,6 +113,21 @@ impl RequestContext {
         }
     }
 
+    /// Writes the lines of a request that another broker has answered for this client.
+    pub fn audit_exchange(&self, request: Bytes, response: Bytes) {
+        let Some(describe) = self.shard.shared.audit.as_ref().and_then(|_| describer(self, &request)) else { return };
+        let mut changes = Changes::new(self);
+        if let Err(e) = describe(&mut changes, request, response) {
+            tracing::error!(api = %self.api_key, error = %e, "cannot write the request to the audit log");
+        }
+        changes.finish();
+    }
+
+    /// Writes one line about a change, or about its failure with `error_code`.
+    pub fn audit_change(&self, resource_type: &str, name: &str, error_code: i16, details: serde_json::Value) {
+        Changes::new(self).add(resource_type, name, error_code, details);
+    }
+
     /// For topics that are created in the background because of this request.
     pub fn requester(&self) -> Requester {
         Requester {
