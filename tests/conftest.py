@@ -10,6 +10,7 @@ import pytest
 
 from harness import container, loopfs
 from harness.broker import IS_CORELOG, Broker
+from harness.browser import Browser
 from harness.cluster import Cluster
 from harness.machines import Network
 from harness.paths import BROKER, LONG, SCRATCH
@@ -124,6 +125,22 @@ def _clusters(request, name):
             print(f"kept: {cluster.directory}")
         else:
             remove_in_background(cluster.directory)
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    browser = Browser(tmp_path_factory.mktemp("browser"))
+    yield browser
+    browser.close()
+
+
+@pytest.fixture
+def page(browser):
+    """The browser, which must report no error during the test."""
+    browser.emulate()
+    browser.errors.clear()
+    yield browser
+    assert browser.errors == []
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ FLAGS = [
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
-KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowDown": 40, "/": 191}
+KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, "Home": 36, "ArrowLeft": 37, "ArrowDown": 40, "/": 191}
 DEADLINE = 90
 
 
@@ -103,6 +103,16 @@ class Browser:
 
     def activate(self, label):
         return self.tab_to(label).press("Enter")
+
+    def fill(self, **texts):
+        """Types into the fields with these labels, with `_` for a space. In a list, it chooses the option."""
+        for label, text in texts.items():
+            if self.tab_to(label.replace("_", " ")).evaluate("document.activeElement.tagName") != "SELECT":
+                self.type(str(text))
+                continue
+            self.press("Home")
+            self.press(*["ArrowDown"] * self.evaluate("[...document.activeElement.options].map(it => it.text)").index(text))
+        return self
 
     def screenshot(self, path):
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import time
 from urllib.parse import urlencode
 
 from kafka.record.default_records import DefaultRecordBatchBuilder
@@ -41,6 +42,15 @@ class Console:
         assert status == 200, body
         return body
 
+    def search(self, name, **query):
+        """All records that match."""
+        responses = [self("search", name=name, **query)]
+        while not responses[-1]["done"]:
+            time.sleep(responses[-1]["wait_ms"] / 1000)
+            responses.append(self("search", name=name, id=responses[0]["id"]))
+        assert responses[-1]["warnings"] == []
+        return [record for response in responses for record in response["records"]]
+
     def log_in(self, **fields):
         self.session = self("login", fields)["session"]
         return self
@@ -57,14 +67,31 @@ def create_topics(broker, *names, partitions=1, **configs):
     assert not any(topic["ErrorCode"] for topic in ask(broker, 19, 5, Topics=topics)["Topics"])
 
 
-def produce(broker, topic, values, key=None, headers=(), codec=0, time=THEN, partition=0):
-    """One batch, whose records are a second apart."""
-    batch = DefaultRecordBatchBuilder(2, codec, False, -1, -1, -1, 1 << 30)
+def produce(broker, topic, values, key=None, headers=(), codec=0, time=THEN, partition=0, transaction=None):
+    """One batch, whose records are a second apart. A `transaction` is from `begin_transaction`."""
+    name, producer, epoch = transaction or (None, -1, -1)
+    batch = DefaultRecordBatchBuilder(2, codec, bool(name), producer, epoch, 0 if name else -1, 1 << 30)
     for index, value in enumerate(values):
         batch.append(index, time + 1000 * index, key, value, list(headers))
     data = [{"Name": topic, "PartitionData": [{"Index": partition, "Records": bytes(batch.build())}]}]
-    response = ask(broker, 0, 9, TransactionalId=None, Acks=-1, TimeoutMs=30000, TopicData=data)
+    response = ask(broker, 0, 9, TransactionalId=name, Acks=-1, TimeoutMs=30000, TopicData=data)
     assert response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+
+def begin_transaction(broker, name, topic):
+    """On partition 0. Returns the transactional id, the producer id and the epoch."""
+    ask(broker, 10, 2, Key=name, KeyType=1)
+    init = lambda: (it := ask(broker, 22, 2, TransactionalId=name, TransactionTimeoutMs=900_000))["ErrorCode"] == 0 and it
+    producer, epoch = map(eventually(init, "a producer id", 90).get, ("ProducerId", "ProducerEpoch"))
+    added = ask(broker, 24, 3, V3AndBelowTransactionalId=name, V3AndBelowProducerId=producer, V3AndBelowProducerEpoch=epoch,
+                V3AndBelowTopics=[{"Name": topic, "Partitions": [0]}])
+    assert added["ResultsByTopicV3AndBelow"][0]["ResultsByPartition"][0]["PartitionErrorCode"] == 0
+    return name, producer, epoch
+
+
+def end_transaction(broker, transaction, commits):
+    name, producer, epoch = transaction
+    assert ask(broker, 26, 3, TransactionalId=name, ProducerId=producer, ProducerEpoch=epoch, Committed=commits)["ErrorCode"] == 0
 
 
 def commit(brokers, group, **offsets):

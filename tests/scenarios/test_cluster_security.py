@@ -50,7 +50,7 @@ def cluster(module_clusters, ca, kdc):
         super_users="User:kafka;User:ANONYMOUS",
         listener_security_protocol_map="CONTROLLER:SASL_SSL,INTERNAL:SASL_SSL,CLIENTS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT",
         sasl_enabled_mechanisms=",".join(entries), sasl_kerberos_service_name="kafka", sasl_mechanism_controller_protocol="PLAIN",
-        delegation_token_secret_key="token-secret", corelog_ssl_reload_interval_ms=200,
+        delegation_token_secret_key="token-secret", corelog_ssl_reload_interval_ms=200, corelog_console_allow_changes="true",
     )
     for listener in ("controller", "internal", "clients"):
         own = {f"{mechanism.lower()}.sasl.jaas.config": entry for mechanism, entry in entries.items()}
@@ -119,6 +119,11 @@ def test_the_console_shows_partitions_and_groups_of_other_brokers_under_the_user
     assert carol("group", name="remote")["members"] == []
     assert {carol.status(view, name="remote-hidden", partition=0, offset=0) for view in ("topic", "records", "record", "group")} == {403}
     assert carol.status("configs", type="broker", name=2) == 403
+    assert [it["offset"] for it in carol.search("remote")] == ["2", "1", "0"]
+    assert carol("reset-preview", name="remote", to="latest")["offsets"][0]["offset"] == "3"
+    allow(cluster[1], "carol", read, group, "remote")
+    wait_for(lambda: carol.status("reset-offsets", {"name": "remote", "offsets": '{"remote": {"0": "3"}}'}) == 200, "the reset")
+    assert carol("group", name="remote")["group"]["lag"] == "0"
 
 
 def test_a_delegation_token_belongs_to_the_client_and_is_valid_on_all_brokers(cluster):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from harness.browser import Browser
 from harness.console import THEN, Console, ask, commit, create_topics, produce
 from harness.observe import ADMIN, eventually
 from harness.process import Running, free_port
@@ -36,21 +35,6 @@ def node(_module_brokers):
 @pytest.fixture(scope="module")
 def console(node):
     return Console(node)
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory):
-    browser = Browser(tmp_path_factory.mktemp("browser"))
-    yield browser
-    browser.close()
-
-
-@pytest.fixture
-def page(browser):
-    browser.emulate()
-    browser.errors.clear()
-    yield browser
-    assert browser.errors == []
 
 
 def test_the_first_page_is_small_and_cannot_parse_text_as_html(page, console):
@@ -116,7 +100,7 @@ def test_groups_of_the_newer_protocols(page, console, node, kind, key, version):
 
 
 def test_following_a_partition_shows_new_records(page, console, node):
-    page.open(console.url("records", name="bulk-2", follow=1)).sees("is empty")
+    page.open(console.url("records", name="bulk-2", partition=0, follow=1)).sees("is empty")
     produce(node, "bulk-2", [b"just now"])
     page.sees("just now")
 
@@ -132,15 +116,6 @@ def test_a_topic_is_created_configured_extended_and_deleted(page, console, node)
     assert described()["ErrorCode"] == 3
 
 
-def test_records_open_on_a_partition_that_has_some(page, console, node):
-    create_topics(node, "sparse", partitions=3)
-    produce(node, "sparse", [b"only here"], partition=2)
-    page.open(console.url("topic", name="sparse")).sees("Partition 2").activate("Records").sees("only here")
-    assert page.evaluate("[partition.value, location.hash]") == ["2", "#/records?name=sparse&partition=2"]
-    page.open(console.url("records", name="sparse", partition=0)).sees("This partition is empty")
-    ask(node, 20, 5, TopicNames=["sparse"], TimeoutMs=30000)
-
-
 def test_no_button_offers_what_is_useless_or_destroys_groups(page, console):
     page.open(console.url("broker-config", q="background.threads")).sees("background.threads", "No effect", within="tr")
     assert page.texts("tbody button") == []
@@ -151,7 +126,13 @@ def test_no_button_offers_what_is_useless_or_destroys_groups(page, console):
 
 def test_what_is_empty_missing_or_invalid_is_explained(page, console):
     for url, text in {
-        console.url("records", name="bulk-1"): "This partition is empty",
+        console.url("records", name="bulk-1"): "There are no records",
+        console.url("records", name="bulk-1", partition=0): "This partition is empty",
+        console.url("records", name="orders", only=7): "has no partition 7",
+        console.url("records", name="orders", field="=1"): "Write the JSON field as",
+        console.url("schemas"): "No schemas to show",
+        console.url("acls"): "has no authorizer",
+        console.url("quorum"): "Leader\nNode 1",
         console.url("records", name="orders", time=2 * THEN): "no records from this position",
         console.url("records", name="orders", offset=2**63): '"offset" is not valid',
         console.url("records", name="orders", partition=7): "has no partition 7",

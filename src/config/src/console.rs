@@ -23,7 +23,7 @@ pub enum ConsoleLogin {
 pub struct ConsoleConfig {
     /// `None` is `auto`: for this machine only.
     pub enabled: Option<bool>,
-    /// Topics and configurations can be changed.
+    /// Users can change what their ACLs allow.
     pub allows_changes: bool,
     /// `None` is `auto`.
     pub login: Option<ConsoleLogin>,
@@ -31,6 +31,8 @@ pub struct ConsoleConfig {
     pub sasl_listener: Option<String>,
     /// Further names by which browsers reach the node.
     pub hosts: Vec<String>,
+    /// For all searches of records together.
+    pub search_bytes_per_second: u64,
 }
 
 impl ConsoleConfig {
@@ -47,6 +49,7 @@ impl ConsoleConfig {
             },
             sasl_listener: settings.text(LISTENER).map(str::to_ascii_uppercase),
             hosts: settings.list(HOSTS).to_vec(),
+            search_bytes_per_second: settings.number("corelog.console.search.bytes.per.second"),
         }
     }
 }

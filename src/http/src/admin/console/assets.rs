@@ -13,13 +13,21 @@ const MODULES: &[&str] = &[
     include_str!("assets/chart.js"),
     include_str!("assets/overview.js"),
     include_str!("assets/configs.js"),
+    include_str!("assets/topic_changes.js"),
     include_str!("assets/topics.js"),
+    include_str!("assets/record.js"),
+    include_str!("assets/search.js"),
     include_str!("assets/records.js"),
+    include_str!("assets/diff.js"),
+    include_str!("assets/schemas.js"),
+    include_str!("assets/cluster.js"),
+    include_str!("assets/access.js"),
+    include_str!("assets/group_changes.js"),
     include_str!("assets/groups.js"),
     include_str!("assets/app.js"),
 ];
 
-/// All modules as one, which saves the browser ten requests and two round trips. An import must fit on one line.
+/// All modules as one, which saves the browser a request for each and several round trips. An import must fit on one line.
 static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     MODULES.iter().flat_map(|module| module.split_inclusive('\n')).filter(|line| !line.starts_with("import ")).collect()
 });

@@ -2,16 +2,18 @@
 //!
 //! Requests to this broker run through its API handlers as the user, with their ACL checks, quotas and audit log. Kafka
 //! has no way to ask another broker in a user's name, so those reads use this broker's credentials, and a view must
-//! check the user's [`Permissions`] first. Changes never go that way.
+//! check the user's [`Permissions`] first. Changes that another broker must make go through [`Caller::change`].
 
 use super::{Console, Error, Result};
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::{ApiKey, Request};
+use corelog_ring::runtime;
 use corelog_security::Principal;
-use corelog_security::acl::{Operation, ResourceType};
-use corelog_server::local::{Client, LocalNode, Permissions};
+use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use corelog_server::local::{Change, ChangeError, Client, LocalNode, Permissions, Service};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,8 @@ use std::time::Duration;
 pub const LISTENER: &str = "corelog.console";
 pub const CLIENT_ID: &str = "corelog-console";
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a broker or the controller may take for a change.
+pub const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// One HTTP request of a user who is logged in.
 pub(super) struct Caller<'a> {
@@ -27,14 +31,42 @@ pub(super) struct Caller<'a> {
     pub node: &'a LocalNode,
     pub image: Arc<MetadataImage>,
     pub permissions: Permissions,
+    pub peer: SocketAddr,
+    service: &'a Service,
     client: Client<'a>,
 }
 
 impl<'a> Caller<'a> {
     pub fn new(console: &'a Console, peer: SocketAddr, principal: Principal) -> Self {
-        let client = console.service.client(peer, principal);
+        Self::of_service(console, &console.service, peer, principal)
+    }
+
+    /// The same user, whose jobs give way to the cores.
+    pub fn in_background(&self) -> Self {
+        Self::of_service(self.console, &self.console.search_service, self.peer, self.principal())
+    }
+
+    fn of_service(console: &'a Console, service: &'a Service, peer: SocketAddr, principal: Principal) -> Self {
+        let client = service.client(peer, principal);
         let permissions = client.permissions().clone();
-        Self { console, node: &console.admin.node, image: permissions.image().clone(), permissions, client }
+        Self {
+            console,
+            node: &console.admin.node,
+            image: permissions.image().clone(),
+            permissions,
+            service,
+            peer,
+            client,
+        }
+    }
+
+    pub fn principal(&self) -> Principal {
+        self.client.principal()
+    }
+
+    /// Runs `job` off the core.
+    pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        self.service.compute(job).await
     }
 
     pub fn node_id(&self) -> BrokerId {
@@ -46,8 +78,16 @@ impl<'a> Caller<'a> {
         if self.client.authorize(api_key, operation, resource, name) {
             return Ok(());
         }
-        let (principal, resource) = (self.client.principal(), resource.name().to_lowercase());
-        Err(Error::forbidden(format!("{principal} has no {} permission on {resource} {name}.", operation.name())))
+        Err(self.denial(operation, resource, name))
+    }
+
+    pub fn require_cluster(&self, api_key: ApiKey, operation: Operation) -> Result<()> {
+        self.require(api_key, operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    fn denial(&self, operation: Operation, resource: ResourceType, name: &str) -> Error {
+        let (principal, resource) = (self.principal(), resource.name().to_lowercase());
+        Error::forbidden(format!("{principal} has no {} permission on {resource} {name}.", operation.name()))
     }
 
     /// The permission is checked first, so that a denial does not reveal whether the topic exists.
@@ -65,9 +105,46 @@ impl<'a> Caller<'a> {
         response.map_err(|error| Error::unavailable(format!("Broker {} did not respond: {error}", broker.0)))
     }
 
+    /// For an error message: whose credentials a request to `broker` had, if not the user's.
+    pub fn via(&self, broker: BrokerId) -> String {
+        match broker == self.node_id() {
+            true => String::new(),
+            false => format!(" from broker {} with this broker's credentials", broker.0),
+        }
+    }
+
+    /// Has `broker` make a change, if the user's ACLs allow all of it.
+    pub async fn change<R: Change>(&self, broker: BrokerId, request: &R) -> Result<R::Response> {
+        let timeout = Duration::from_millis(CHANGE_TIMEOUT_MS as u64) + BROKER_TIMEOUT;
+        self.client.send_change(broker, request, timeout).await.map_err(|error| match error {
+            ChangeError::Denied(operation, resource, name) => self.denial(operation, resource, &name),
+            ChangeError::Remote(why) => Error::unavailable(format!(
+                "Broker {} did not respond, and may or may not have made the change: {why}",
+                broker.0
+            )),
+            ChangeError::UnknownResource | ChangeError::Local(_) => {
+                Error::unavailable(format!("The {} request failed: {error}", R::API.name()))
+            }
+        })
+    }
+
+    /// The audit log has no lines for the produce requests of ordinary clients.
+    pub fn audit_produce(&self, topic: &str, error_code: i16, details: Value) {
+        self.client.audit_change(ApiKey::Produce, ResourceType::Topic, topic, error_code, details);
+    }
+
     /// Runs this broker's handler as the user.
     pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response> {
         let response = self.client.send(request).await;
         response.map_err(|why| Error::unavailable(format!("The {} request failed: {why}", R::API.name())))
     }
+}
+
+/// For reads that could otherwise wait as long as `who` is unreachable.
+pub async fn within_timeout<T>(who: &str, read: impl Future<Output = Result<T>>) -> Result<T> {
+    let timeout = async {
+        runtime::sleep(BROKER_TIMEOUT).await;
+        Err(Error::unavailable(format!("{who} did not respond in {} s.", BROKER_TIMEOUT.as_secs())))
+    };
+    futures_lite::future::or(read, timeout).await
 }

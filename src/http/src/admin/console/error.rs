@@ -5,7 +5,7 @@ use http::StatusCode;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Error {
     pub status: StatusCode,
     pub message: String,
@@ -40,9 +40,13 @@ impl Error {
             None => return Ok(()),
             TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
             UnknownTopicOrPartition | GroupIdNotFound => StatusCode::NOT_FOUND,
-            NotLeaderOrFollower | NotCoordinator | CoordinatorLoadInProgress | RequestTimedOut | KafkaStorageError => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            NotLeaderOrFollower
+            | LeaderNotAvailable
+            | OffsetNotAvailable
+            | NotCoordinator
+            | CoordinatorLoadInProgress
+            | RequestTimedOut
+            | KafkaStorageError => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };
         let detail = detail.filter(|detail| !detail.is_empty()).unwrap_or(error.name());

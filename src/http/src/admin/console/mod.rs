@@ -11,6 +11,7 @@ mod head;
 mod history;
 mod login;
 mod partitions;
+mod records;
 mod sessions;
 mod views;
 
@@ -37,10 +38,12 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 const JSON: &str = "application/json";
 /// Smaller responses are not worth compressing.
 const COMPRESSED_BYTES_MIN: usize = 16 << 10;
+const SEARCH_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// With Trusted Types required and no policy allowed, the browser refuses to parse any string as HTML.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
@@ -65,6 +68,10 @@ pub(super) struct Console {
     /// One read of records at a time bounds their memory.
     reading: Lock,
     service: Service,
+    /// Its jobs give way to the cores, and never delay those of the other pages.
+    search_service: Service,
+    search_pace: records::Pace,
+    searches: RefCell<records::Searches<records::Search>>,
     /// Each clone is a download that has not been sent yet.
     downloads: Arc<()>,
 }
@@ -90,12 +97,15 @@ impl Console {
         let console = Rc::new(Self {
             admin: admin.clone(),
             gate: Gate::new(node, &config, address.ip()),
+            search_pace: records::Pace::new(config.search_bytes_per_second),
             config,
             sessions: RefCell::default(),
             history: RefCell::default(),
             logging_in: Lock::default(),
             reading: Lock::default(),
             service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),
+            search_service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID).in_background(),
+            searches: RefCell::default(),
             downloads: Arc::default(),
         });
         if console.is_enabled() {
@@ -108,6 +118,7 @@ impl Console {
                 );
             }
             runtime::spawn(history::record(console.clone())).detach();
+            runtime::spawn(console.clone().expire_searches()).detach();
         }
         console
     }
@@ -182,7 +193,14 @@ impl Console {
         }
     }
 
-    /// Runs `job` off the core. The console never occupies more than one thread of the pool.
+    async fn expire_searches(self: Rc<Self>) {
+        while !self.admin.node.is_stopping() {
+            runtime::sleep(SEARCH_EXPIRY_INTERVAL).await;
+            self.searches.borrow_mut().expire(self.admin.node.now().mono);
+        }
+    }
+
+    /// Runs `job` off the core. Apart from searches, the console never occupies more than one thread of the pool.
     async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         self.service.compute(job).await
     }

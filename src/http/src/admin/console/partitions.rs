@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
+/// For a look-up in remote storage.
+const LOOKUP_TIMEOUT_MS: i32 = 4000;
 
 /// What other brokers are asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,13 +119,70 @@ impl Survey {
     }
 }
 
-pub fn list_offsets(topics: &[(&str, Vec<i32>)], timestamp: i64) -> ListOffsetsRequest {
+/// The offsets of some partitions of a topic, and why others are missing.
+#[derive(Default)]
+pub struct Offsets {
+    /// -1 where no record is as new as the time that was asked for.
+    pub found: BTreeMap<i32, i64>,
+    pub errors: Vec<Error>,
+}
+
+impl Offsets {
+    /// Fails if one is missing.
+    pub fn all(self) -> Result<BTreeMap<i32, i64>> {
+        self.errors.into_iter().next().map_or(Ok(self.found), Err)
+    }
+}
+
+pub fn leader_of(topic: &TopicImage, partition: i32) -> Result<BrokerId> {
+    let name = &topic.name;
+    match topic.partition(partition).map(|partition| partition.leader) {
+        None => Err(Error::not_found(format!("Topic {name} has no partition {partition}."))),
+        Some(BrokerId::NONE) => Err(Error::unavailable(format!("Partition {name}-{partition} has no leader."))),
+        Some(leader) => Ok(leader),
+    }
+}
+
+/// The first offsets from `timestamp` on, or [`EARLIEST`] or [`LATEST`]. The user may describe the topic.
+pub(super) async fn offsets_at(
+    caller: &Caller<'_>,
+    topic: &TopicImage,
+    partitions: impl IntoIterator<Item = i32>,
+    timestamp: i64,
+) -> Offsets {
+    let (mut offsets, mut by_leader) = (Offsets::default(), BTreeMap::<_, Vec<_>>::new());
+    for partition in partitions {
+        match leader_of(topic, partition) {
+            Ok(leader) => by_leader.entry(leader).or_default().push(partition),
+            Err(error) => offsets.errors.push(error),
+        }
+    }
+    let ask = |(leader, partitions)| {
+        Box::pin(
+            async move { (leader, caller.read(leader, &list_offsets(&[(&topic.name, partitions)], timestamp)).await) },
+        )
+    };
+    for (leader, response) in join_all(by_leader.into_iter().map(ask).collect()).await {
+        let response = response.map_err(|error| offsets.errors.push(error)).unwrap_or_default();
+        for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            if found.error_code == 0 {
+                offsets.found.insert(found.partition_index, found.offset);
+            } else {
+                let action = format!("read {}-{}{}", topic.name, found.partition_index, caller.via(leader));
+                offsets.errors.extend(Error::check(&action, found.error_code, None).err());
+            }
+        }
+    }
+    offsets
+}
+
+fn list_offsets(topics: &[(&str, Vec<i32>)], timestamp: i64) -> ListOffsetsRequest {
     let partition = |&partition_index: &i32| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
     let topics = topics.iter().map(|(name, indexes)| ListOffsetsTopic {
         name: (*name).into(),
         partitions: indexes.iter().map(partition).collect(),
     });
-    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), timeout_ms: LOOKUP_TIMEOUT_MS, ..Default::default() }
 }
 
 fn requests(topics: &[Arc<TopicImage>], node: BrokerId, detail: Detail) -> BTreeMap<BrokerId, Requests> {

@@ -10,7 +10,8 @@ const TIMEOUT_MS = 60_000;
 export async function request(endpoint, parameters, body) {
   const headers = { 'Content-Type': 'application/json', 'Corelog-Session': stored.session ?? '' };
   const options = { method: body ? 'POST' : 'GET', headers, body, signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const response = await fetch(`api/${endpoint}?${new URLSearchParams(parameters)}`, options).catch(() => {
+  const query = new URLSearchParams(Object.entries(parameters ?? {}).filter(([, value]) => value != null));
+  const response = await fetch(`api/${endpoint}?${query}`, options).catch(() => {
     throw new Error('The broker does not respond.');
   });
   if (response.ok) return response;

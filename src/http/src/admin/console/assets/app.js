@@ -1,12 +1,16 @@
 // The frame: login, routing and refreshing.
 // A page is a function of the user and the URL's parameters. It returns `{title, heading, body, load(), show(data)}`.
+// With `isStill()` it can hold back a refresh, and with `refreshMs()` choose its time.
 
 import { get, post, stored } from './api.js';
 import { button, currentPage, field, fill, form, h, link, notice, parameters, patch, tabs } from './dom.js';
+import { acls, quotas, users } from './access.js';
+import { disks, quorum, reassignments } from './cluster.js';
 import { brokerConfig } from './configs.js';
-import { group, groupConfig, groups } from './groups.js';
+import { group, groupConfig, groups, topicGroups } from './groups.js';
 import { overview } from './overview.js';
 import { records } from './records.js';
+import { schemas, subject } from './schemas.js';
 import { topic, topicConfig, topics } from './topics.js';
 
 /** Each page, with its entry in the navigation. */
@@ -15,13 +19,22 @@ const PAGES = new Map([
   ['topics', [topics, 'topics']],
   ['topic', [topic, 'topics']],
   ['topic-config', [topicConfig, 'topics']],
+  ['topic-groups', [topicGroups, 'topics']],
   ['records', [records, 'topics']],
+  ['schemas', [schemas, 'schemas']],
+  ['subject', [subject, 'schemas']],
+  ['disks', [disks, 'disks']],
+  ['quorum', [quorum, 'disks']],
+  ['reassignments', [reassignments, 'disks']],
+  ['acls', [acls, 'acls']],
+  ['users', [users, 'acls']],
+  ['quotas', [quotas, 'acls']],
   ['groups', [groups, 'groups']],
   ['group', [group, 'groups']],
   ['group-config', [groupConfig, 'groups']],
   ['broker-config', [brokerConfig, 'broker-config']],
 ]);
-const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', 'broker-config': 'Configuration' };
+const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', schemas: 'Schemas', disks: 'Cluster', acls: 'Access', 'broker-config': 'Configuration' };
 const REFRESH_MS = 5000;
 /** Rates need a second response. */
 const FIRST_REFRESH_MS = 1000;
@@ -73,7 +86,8 @@ async function update(page) {
   }
   // A page that is expensive for the broker asks less often.
   const backoffMs = Math.min(10 * (performance.now() - began), 30_000);
-  if (!page.timer) schedule(page, page.updates++ ? Math.max(REFRESH_MS, backoffMs) : FIRST_REFRESH_MS);
+  const delayMs = page.updates++ ? Math.max(REFRESH_MS, backoffMs) : FIRST_REFRESH_MS;
+  if (!page.timer) schedule(page, (data && page.refreshMs?.()) ?? delayMs);
 }
 
 function route() {
@@ -153,7 +167,7 @@ addEventListener('refresh', () => current && schedule(current, 200, true));
 addEventListener('storage', (event) => event.key === 'session' && start());
 addEventListener('keydown', (event) => {
   const filter = main.querySelector('[type=search]');
-  if (event.key !== '/' || !filter || event.target.matches('input:not([type=checkbox])')) return;
+  if (event.key !== '/' || !filter || event.target.matches('input:not([type=checkbox]), textarea')) return;
   event.preventDefault();
   filter.focus();
 });

@@ -56,6 +56,5 @@ export function configs(type, name, canChange) {
 
 export function brokerConfig(user, { name = String(user.node) }) {
   const title = `Configuration of broker ${name}`;
-  // A broker validates the changes to its own keys.
-  return { title, heading: h('div.bar', h('h1', title)), ...configs('broker', name, user.changes && name === String(user.node)) };
+  return { title, heading: h('div.bar', h('h1', title)), ...configs('broker', name, user.changes) };
 }

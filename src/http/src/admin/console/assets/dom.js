@@ -56,6 +56,14 @@ export const badge = (text, tone) => h(`span.badge.${tone}`, text);
 export const notice = (text, tone = 'warn') => h(`p.notice.${tone}`, text);
 export const field = (label, name, attributes) => h('label', label, h('input', { name, autocomplete: 'off', ...attributes }));
 
+export const area = (label, name, attributes, text) => h('label', label, h('textarea', { name, rows: 3, spellcheck: 'false', ...attributes }, text));
+
+/** A field of a form. `options` has the texts by value, or is a list of values. */
+export function choice(label, name, options, attributes) {
+  const entries = Array.isArray(options) ? options.map((value) => [value, value]) : Object.entries(options);
+  return h('label', label, h('select', { name, ...attributes }, entries.map(([value, text]) => h('option', { value }, text))));
+}
+
 export const tiles = (...items) =>
   h('dl.tiles', items.filter(Boolean).map(([label, value, tone]) => h('div.card', h('dt', label), h(`dd.${tone || ''}`, value))));
 
@@ -98,4 +106,12 @@ export function dialog(title, content, action, submit, ...buttons) {
     form(content, action, (fields) => submit(fields).then(close), buttons, button('Cancel', close)));
   document.querySelector('main').append(node);
   node.showModal();
+}
+
+/** For what cannot be undone. */
+export function typedDialog(title, name, content, submit) {
+  dialog(title, [content, field('Type its name to confirm', 'typed')], 'Delete', async ({ typed, ...fields }) => {
+    if (typed !== name) throw new Error('The name does not match.');
+    await submit(fields);
+  });
 }

@@ -18,6 +18,8 @@ export const byteRate = orDash((value) => `${bytes(value)}/s`);
 export const micros = orDash((value) => scaled(value, [' µs', ' ms', ' s']));
 export const percent = orDash((value) => scaled(value, ['%']));
 
+export const ago = orDash((ms) => `${duration(ms)} ago`);
+
 export function duration(ms) {
   const units = [[86_400_000, 'd'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's']];
   const [size, name] = units.find(([size]) => ms >= size) ?? [1, 'ms'];

@@ -2,9 +2,11 @@
 
 import { get } from './api.js';
 import { configs } from './configs.js';
-import { badge, h, link, parameters, patch, refresh, tabs, tiles } from './dom.js';
+import { badge, button, h, link, parameters, patch, refresh, tabs, tiles } from './dom.js';
 import { big, count, visible } from './format.js';
+import { deleteGroup, resetOffsets } from './group_changes.js';
 import { Table } from './table.js';
+import { topicHeading } from './topics.js';
 
 const TOPICS_NAMED_MAX = 3;
 const tone = (state) => ({ Stable: 'good', Empty: 'muted', Dead: 'muted' })[state] ?? 'warn';
@@ -16,27 +18,35 @@ const topicLinks = (names) => [
   names.length > TOPICS_NAMED_MAX && ` and ${names.length - TOPICS_NAMED_MAX} more`,
 ];
 
-export function groups() {
-  const empty = 'No groups to show. A group appears when a consumer joins it or commits an offset.';
+/** With a `topic`, those that have offsets in it. */
+function groupList(topic, empty) {
   const table = new Table({ name: 'groups', sort: '-lag', empty, search: (row) => row.name, onsearch: refresh, columns: [
     ['name', 'Group', 'text', (name) => link(label(name), 'group', { name })],
     ['state', 'State', '', (state) => badge(state, tone(state))],
     ['type', 'Type', 'wide'],
-    ['topics', 'Topics', 'text.wide', topicLinks],
+    !topic && ['topics', 'Topics', 'text.wide', topicLinks],
     ['coordinator', 'Coordinator', 'number.wide'],
-    ['lag', 'Lag', 'number', count],
-  ] });
+    ['lag', topic ? 'Lag in this topic' : 'Lag', 'number', count],
+  ].filter(Boolean) });
   return {
-    title: 'Groups',
-    heading: h('div.bar', h('h1', 'Groups')),
     body: table.node,
-    load: () => get('groups', { q: parameters().q ?? '' }),
+    load: () => get('groups', { q: parameters().q, topic }),
     show: (data) => table.show(data.groups.map((group) => ({ ...group, lag: big(group.lag) }))),
   };
 }
 
-const heading = (name, page) => [
-  h('div.bar', h('h1', label(name))),
+export const groups = () => ({
+  title: 'Groups',
+  heading: h('div.bar', h('h1', 'Groups')),
+  ...groupList(null, 'No groups to show. A group appears when a consumer joins it or commits an offset.'),
+});
+
+export const topicGroups = (user, { name = '' }) =>
+  ({ title: name, heading: topicHeading(user, name, 'topic-groups'), ...groupList(name, 'No group has committed offsets in this topic.') });
+
+const heading = (user, name, page) => [
+  h('div.bar', h('h1', label(name)),
+    user.changes && [button('Reset offsets', () => resetOffsets(name)), button('Delete group', () => deleteGroup(name), { class: 'bad' })]),
   h('nav', { 'aria-label': 'Group' }, tabs({ group: 'Lag and members', 'group-config': 'Configuration' }, page, { name })),
 ];
 
@@ -58,7 +68,7 @@ export function group(user, { name = '' }) {
   ] });
   return {
     title: label(name),
-    heading: heading(name, 'group'),
+    heading: heading(user, name, 'group'),
     body: [top, offsets.node, h('h2', 'Members'), members.node],
     load: () => get('group', { name }),
     show(data) {
@@ -75,4 +85,4 @@ export function group(user, { name = '' }) {
 }
 
 export const groupConfig = (user, { name = '' }) =>
-  ({ title: label(name), heading: heading(name, 'group-config'), ...configs('group', name, user.changes) });
+  ({ title: label(name), heading: heading(user, name, 'group-config'), ...configs('group', name, user.changes) });

@@ -3,7 +3,7 @@
 import { get } from './api.js';
 import { chart } from './chart.js';
 import { badge, h, link, notice, parameters, patch, remember, select, tiles } from './dom.js';
-import { byteRate, bytes, count, duration, micros, percent, short } from './format.js';
+import { ago, byteRate, bytes, count, duration, micros, percent, short } from './format.js';
 import { Table } from './table.js';
 
 const SPANS = { 5: '5 minutes', 15: '15 minutes', 60: 'hour' };
@@ -66,10 +66,11 @@ const voterTable = () => new Table({ name: 'voters', empty: 'No active controlle
   ['address', 'Address', 'text.wide'],
   ['directory_id', 'Directory id', 'text.wide'],
   ['lag', 'Lag', 'number', count],
-  ['last_fetch_age_ms', 'Last fetch', 'number', (ms) => (ms == null ? '–' : `${duration(ms)} ago`)],
+  ['last_fetch_age_ms', 'Last fetch', 'number', ago],
 ] });
 
-const usage = (used) => [h('meter.wide', { value: used, max: 100, low: 80, high: 90, optimum: 0, 'aria-label': 'Used' }), percent(used)];
+export const usedPercent = ({ free, total }) => (total ? 100 - (free / total) * 100 : null);
+export const usage = (used) => [h('meter.wide', { value: used, max: 100, low: 80, high: 90, optimum: 0, 'aria-label': 'Used' }), percent(used)];
 
 const diskTable = () => new Table({ name: 'disks', empty: 'No log directory is online.', columns: [
   ['path', 'Directory', 'text'], ['used', 'Disk used', '', usage], ['free', 'Free', 'number', bytes], ['total', 'Total', 'number.wide', bytes],
@@ -110,7 +111,7 @@ export function overview(user) {
       quorum.hidden = data.node?.health.voters === undefined;
       if (!data.node) return;
       voters.show(data.node.health.voters ?? []);
-      disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: dir.total ? 100 - (dir.free / dir.total) * 100 : null })));
+      disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: usedPercent(dir) })));
       history = data.node.history;
       draw();
     },

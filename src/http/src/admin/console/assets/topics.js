@@ -1,10 +1,11 @@
 // The list of topics, and the partitions of one.
 
-import { get, post } from './api.js';
+import { get } from './api.js';
 import { configs } from './configs.js';
-import { badge, button, dialog, field, go, h, link, parameters, patch, reload, tabs, tiles, toggle } from './dom.js';
+import { badge, button, h, link, parameters, patch, tabs, tiles, toggle } from './dom.js';
 import { big, byteRate, bytes, count, short } from './format.js';
 import { Table } from './table.js';
+import { addPartitions, createTopic, deleteRecords, deleteTopic, produce, reassign } from './topic_changes.js';
 
 const INTERNAL = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
 
@@ -26,31 +27,19 @@ function rateMeter() {
 const here = (user) => (user.member ? ` (node ${user.node})` : '');
 const dimmed = (format) => (value) => (value ? format(value) : h('span.muted', format(value)));
 
-function createTopic() {
-  const number = { type: 'number', min: 1, placeholder: "The broker's default" };
-  const fields = [field('Name', 'name', { required: true }), field('Partitions', 'partitions', number), field('Replication factor', 'replicas', number)];
-  dialog('Create a topic', fields, 'Create', (values) => post('create-topic', values).then(() => go('topic', { name: values.name })));
-}
+const TOPIC_TABS = { topic: 'Partitions', records: 'Records', 'topic-groups': 'Groups', 'topic-config': 'Configuration' };
 
-function addPartitions(name) {
-  const content = [h('p', 'Keys will map to other partitions than before. Partitions cannot be removed again.'),
-    field('Partitions in total', 'partitions', { type: 'number', min: 2, required: true })];
-  dialog(`Add partitions to ${name}`, content, 'Add', (values) => post('add-partitions', { name, ...values }).then(reload));
-}
-
-function deleteTopic(name) {
-  const content = [h('p', 'All its records are deleted. This cannot be undone.'), field('Type its name to confirm', 'typed')];
-  dialog(`Delete ${name}`, content, 'Delete', async ({ typed }) => {
-    if (typed !== name) throw new Error('The name does not match.');
-    await post('delete-topic', { name });
-    go('topics');
-  });
+function topicActions(user, name, page) {
+  const action = (text, open, attributes) => button(text, () => open(name), attributes);
+  const move = page === 'topic' && user.member && action('Move replicas', reassign);
+  if (INTERNAL.includes(name)) return move;
+  if (page === 'records') return [action('Produce', produce), action('Delete records', deleteRecords, { class: 'bad' })];
+  return [move, action('Add partitions', addPartitions), action('Delete topic', deleteTopic, { class: 'bad' })];
 }
 
 export const topicHeading = (user, name, page) => [
-  h('div.bar', h('h1', name), INTERNAL.includes(name) ? badge('Internal', 'muted') : user.changes &&
-    [button('Add partitions', () => addPartitions(name)), button('Delete topic', () => deleteTopic(name), { class: 'bad' })]),
-  h('nav', { 'aria-label': 'Topic' }, tabs({ topic: 'Partitions', records: 'Records', 'topic-config': 'Configuration' }, page, { name })),
+  h('div.bar', h('h1', name), INTERNAL.includes(name) && badge('Internal', 'muted'), user.changes && topicActions(user, name, page)),
+  h('nav', { 'aria-label': 'Topic' }, tabs(TOPIC_TABS, page, { name })),
 ];
 
 function replication(offline, underReplicated) {

@@ -1,12 +1,20 @@
 //! The configuration of a topic, a broker or a group. DescribeConfigs withholds the sensitive values.
 
+use super::changes::outcome;
+use super::form::Form;
 use super::{Caller, Error, Result};
 use corelog_base::BrokerId;
 use corelog_config::table::{Table, Treatment};
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use corelog_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use corelog_security::acl::Operation;
 use serde_json::{Value, json};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
 
 /// With the numbers of Kafka's `ConfigResource.Type`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +44,7 @@ pub(super) async fn describe(caller: &Caller<'_>, kind: Resource, name: &str) ->
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: false, include_documentation: true };
     let mut is_corelog_broker = false;
     let response = if kind == Resource::Broker {
-        caller.require(ApiKey::DescribeConfigs, Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)?;
+        caller.require_cluster(ApiKey::DescribeConfigs, Operation::DescribeConfigs)?;
         let broker = name.parse().ok().and_then(|id| caller.image.broker(BrokerId(id)));
         let broker = broker.ok_or_else(|| Error::not_found(format!("Broker {name} is not registered.")))?;
         // Apache Kafka's brokers do not register that feature.
@@ -60,4 +68,29 @@ pub(super) async fn describe(caller: &Caller<'_>, kind: Resource, name: &str) ->
         })
     });
     Ok(caller.console.compute(move || json!({ "configs": Value::from_iter(configs) })).await)
+}
+
+pub(super) async fn alter(caller: &Caller<'_>, form: &Form) -> Result<()> {
+    let (name, key): (String, String) = (form.get("name")?, form.get("key")?);
+    set(caller, form.get("type")?, &name, &[(&key, form.text("value"))]).await
+}
+
+/// Without a value, a key goes back to its default.
+pub(super) async fn set(caller: &Caller<'_>, kind: Resource, name: &str, keys: &[(&str, Option<&str>)]) -> Result<()> {
+    let configs = keys.iter().map(|&(key, value)| AlterableConfig {
+        name: key.into(),
+        config_operation: if value.is_some() { SET } else { DELETE },
+        value: value.map(Into::into),
+    });
+    let resource =
+        AlterConfigsResource { resource_type: kind as i8, resource_name: name.into(), configs: configs.collect() };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    // A broker validates the changes to its own keys.
+    let mut response = match name.parse().ok().and_then(|id| caller.image.broker(BrokerId(id))) {
+        Some(broker) if kind == Resource::Broker && broker.id != caller.node_id() => {
+            caller.change(broker.id, &request).await?
+        }
+        _ => caller.send(&request).await?,
+    };
+    outcome("change the configuration", response.responses.pop().map(|it| (it.error_code, it.error_message)))
 }

@@ -1,16 +1,20 @@
 //! Groups of every type and their lag, from their coordinators.
 
+use super::changes::outcome;
+use super::form::Form;
 use super::{Caller, Error, Result, exact, members};
-use crate::admin::console::partitions::{Detail, Survey};
+use crate::admin::console::partitions::{Detail, Survey, leader_of};
 use corelog_base::local::join_all;
 use corelog_base::topic::GROUP_METADATA_TOPIC;
-use corelog_base::{BrokerId, Uuid, java_hash};
+use corelog_base::{BrokerId, ErrorCode, Uuid, java_hash};
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use corelog_protocol::messages::list_groups_response::ListedGroup;
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use corelog_protocol::messages::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest};
+use corelog_protocol::messages::{
+    DeleteGroupsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
+};
 use corelog_ring::runtime;
 use corelog_security::acl::{Operation, ResourceType};
 use serde_json::{Value, json};
@@ -19,20 +23,35 @@ use std::sync::Arc;
 
 /// Groups in one list. The filter finds the others.
 const GROUPS_MAX: usize = 1000;
+/// Groups that are asked whether they have offsets in a topic.
+const TOPIC_GROUPS_MAX: usize = 5000;
 
-struct Group {
-    listed: ListedGroup,
-    coordinator: BrokerId,
+pub(super) struct Group {
+    pub listed: ListedGroup,
+    pub coordinator: BrokerId,
     /// `None` if they could not be read.
-    offsets: Option<Vec<Committed>>,
+    pub offsets: Option<Vec<Committed>>,
 }
 
-struct Committed {
-    topic: Arc<TopicImage>,
-    partition: i32,
-    offset: i64,
+pub(super) struct Committed {
+    pub topic: Arc<TopicImage>,
+    pub partition: i32,
+    pub offset: i64,
     /// A share group's coordinator knows its lag, which excludes what was acknowledged out of order.
     share_lag: Option<i64>,
+}
+
+impl Group {
+    /// Without its offsets.
+    pub async fn find(caller: &Caller<'_>, id: &str) -> Result<Self> {
+        caller.require(ApiKey::DescribeGroups, Operation::Describe, ResourceType::Group, id)?;
+        let groups = groups_of(caller, coordinator_of(caller, id)?).await?;
+        groups.into_iter().find(|it| it.listed.group_id == id).ok_or_else(|| missing(id))
+    }
+
+    pub fn is_share_group(&self) -> bool {
+        self.listed.group_type.eq_ignore_ascii_case("share")
+    }
 }
 
 impl Committed {
@@ -42,8 +61,10 @@ impl Committed {
     }
 }
 
-/// The groups whose id contains `filter`.
-pub(super) async fn list(caller: &Caller<'_>, filter: String) -> Value {
+/// The groups whose id contains `filter`. With a `topic`, those that have offsets in it, and their lag there.
+pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<String>) -> Result<Value> {
+    let topic = topic.map(|name| caller.topic(ApiKey::OffsetFetch, Operation::Describe, &name)).transpose()?;
+    let (topic, groups_max) = topic.map_or((None, GROUPS_MAX), |topic| (Some(topic.id), TOPIC_GROUPS_MAX));
     let partitions = caller.image.topic_by_name(GROUP_METADATA_TOPIC).into_iter().flat_map(|it| it.partitions.values());
     let coordinators: BTreeSet<_> = partitions.map(|partition| partition.leader).collect();
     let lists = join_all(coordinators.iter().map(|broker| Box::pin(groups_of(caller, *broker))).collect()).await;
@@ -57,38 +78,35 @@ pub(super) async fn list(caller: &Caller<'_>, filter: String) -> Value {
             lists.into_iter().flatten().flatten().filter(|it| is_wanted(&it.listed.group_id)).collect();
         groups.sort_by(|a, b| a.listed.group_id.as_str().cmp(b.listed.group_id.as_str()));
         let total = groups.len();
-        groups.truncate(GROUPS_MAX);
+        groups.truncate(groups_max);
         groups.sort_by_key(|group| group.coordinator);
         (groups, total)
     };
     let (mut groups, total) = caller.console.compute(select).await;
-    if total > GROUPS_MAX {
+    if total > groups_max {
+        let verb = if topic.is_some() { "Checked" } else { "Showing" };
         warnings.insert(format!(
-            "Showing the first {GROUPS_MAX} of {total} groups by name. Use the filter to find the others."
+            "{verb} the first {groups_max} of {total} groups by name. Use the filter to find the others."
         ));
     }
-    let reads = groups.chunk_by_mut(|a, b| a.coordinator == b.coordinator).map(|it| Box::pin(read_offsets(caller, it)));
+    let reads =
+        groups.chunk_by_mut(|a, b| a.coordinator == b.coordinator).map(|it| Box::pin(read_offsets(caller, it, topic)));
     warnings.extend(join_all(reads.collect()).await.into_iter().filter_map(|read| Some(read.err()?.message)));
+    groups.retain(|group| topic.is_none() || group.offsets.as_ref().is_some_and(|offsets| !offsets.is_empty()));
     let (topics, groups) = caller.console.compute(move || (topics_of(&groups), groups)).await;
     let survey = Survey::take(caller, topics, Detail::EndOffsets).await;
     let render = move || {
         let groups = Value::from_iter(groups.iter().map(|group| summary(group, &survey)));
         json!({ "groups": groups, "warnings": &warnings | &survey.warnings })
     };
-    caller.console.compute(render).await
+    Ok(caller.console.compute(render).await)
 }
 
 pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
-    caller.require(ApiKey::DescribeGroups, Operation::Describe, ResourceType::Group, id)?;
-    let missing = || Error::not_found(format!("Group {id} does not exist."));
-    let topic = caller.image.topic_by_name(GROUP_METADATA_TOPIC).ok_or_else(missing)?;
-    let coordinator =
-        topic.partition(java_hash::partition_for(id, topic.partition_count())).ok_or_else(missing)?.leader;
-    let mut group =
-        groups_of(caller, coordinator).await?.into_iter().find(|it| it.listed.group_id == id).ok_or_else(missing)?;
-    read_offsets(caller, std::slice::from_mut(&mut group)).await?;
+    let mut group = Group::find(caller, id).await?;
+    read_offsets(caller, std::slice::from_mut(&mut group), None).await?;
     let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
-    let members = members::describe(caller, coordinator, &group.listed).await;
+    let members = members::describe(caller, group.coordinator, &group.listed).await;
     let members = members.map_err(|error| survey.warnings.insert(error.message)).ok();
     let render = move || {
         let offsets = group.offsets.iter().flatten().map(|committed| {
@@ -106,6 +124,29 @@ pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
     Ok(caller.console.compute(render).await)
 }
 
+pub(super) async fn delete(caller: &Caller<'_>, form: &Form) -> Result<()> {
+    let id = &form.get::<String>("name")?;
+    caller.require(ApiKey::DeleteGroups, Operation::Delete, ResourceType::Group, id)?;
+    let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
+    let code = caller.change(coordinator_of(caller, id)?, &request).await?.results.pop().map(|it| it.error_code);
+    outcome("delete the group", code.map(|code| (code, explain(code).map(Into::into))))
+}
+
+/// For the errors with which a coordinator refuses to change a group that is in use.
+pub(super) fn explain(error_code: i16) -> Option<&'static str> {
+    matches!(ErrorCode::from_wire(error_code), ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId)
+        .then_some("it has members. Stop its consumers first.")
+}
+
+fn missing(id: &str) -> Error {
+    Error::not_found(format!("Group {id} does not exist."))
+}
+
+fn coordinator_of(caller: &Caller<'_>, id: &str) -> Result<BrokerId> {
+    let topic = caller.image.topic_by_name(GROUP_METADATA_TOPIC).ok_or_else(|| missing(id))?;
+    leader_of(topic, java_hash::partition_for(id, topic.partition_count()))
+}
+
 /// Not filtered by the user's permissions.
 async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Group>> {
     if coordinator == BrokerId::NONE {
@@ -119,19 +160,18 @@ async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Gro
 }
 
 /// One group at a time, so that the coordinator serves its clients in between. Gives up if it does not respond.
-async fn read_offsets(caller: &Caller<'_>, groups: &mut [Group]) -> Result<()> {
-    let mut outcome = Ok(());
+pub(super) async fn read_offsets(caller: &Caller<'_>, groups: &mut [Group], only_topic: Option<Uuid>) -> Result<()> {
+    let mut result = Ok(());
     for group in groups {
-        let (error_code, offsets) = offsets_of(caller, group).await?;
+        let (error_code, mut offsets) = offsets_of(caller, group).await?;
+        offsets.retain(|it| only_topic.is_none_or(|id| id == it.topic.id));
+        offsets.shrink_to_fit();
         group.offsets = (error_code == 0).then_some(offsets);
-        outcome = outcome.and(Error::check(
-            &format!("read the offsets of group {}", group.listed.group_id),
-            error_code,
-            None,
-        ));
+        result =
+            result.and(Error::check(&format!("read the offsets of group {}", group.listed.group_id), error_code, None));
         runtime::yield_now().await;
     }
-    outcome
+    result
 }
 
 /// The group's error code, and its offsets in the topics that the user may describe.
@@ -144,7 +184,7 @@ async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Comm
             offsets.push(Committed { topic: topic.clone(), partition, offset, share_lag });
         }
     };
-    if group.listed.group_type.eq_ignore_ascii_case("share") {
+    if group.is_share_group() {
         let request = DescribeShareGroupOffsetsRequest {
             groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }],
         };

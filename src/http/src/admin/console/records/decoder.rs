@@ -1,0 +1,194 @@
+//! Keys and values as JSON: by their registered schema, or by the format of an internal topic. Decoding is pure, and
+//! belongs on the blocking pool.
+
+use bytes::Bytes;
+use corelog_base::varint;
+use corelog_protocol::MessageKind;
+use corelog_protocol::coordinator_log::CoordinatorLog;
+use corelog_protocol::shape::Shape;
+use corelog_record::Record;
+use corelog_registry::{Guid, Image, StoredSchema};
+use corelog_schema::wire::{self, Framed, SchemaId};
+use corelog_schema::{JsonStyle, Schema};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+const REMOTE_LOG_TOPIC: &str = "__remote_log_metadata";
+/// The parsed schemas that one decoder holds.
+const SCHEMAS_MAX: usize = 16;
+/// As JSON, a record of an internal topic can take a hundred times its size.
+const INTERNAL_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub fn of<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
+        match self {
+            Self::Key => record.key,
+            Self::Value => record.value,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        }
+    }
+}
+
+/// What is known about the format of a topic's records.
+#[derive(Clone, Default)]
+pub enum Schemas {
+    #[default]
+    None,
+    Coordinator(CoordinatorLog),
+    RemoteLog,
+    Registry {
+        image: Arc<Image>,
+        topic: Arc<str>,
+    },
+}
+
+pub struct Decoded {
+    pub json: String,
+    /// The type of the schema, or the name of an internal record.
+    pub format: String,
+    pub schema: Option<Arc<StoredSchema>>,
+}
+
+/// For the records of one job.
+pub struct Decoder<'a> {
+    schemas: &'a Schemas,
+    known: HashMap<(SchemaId, bool), Known>,
+}
+
+struct Known {
+    stored: Arc<StoredSchema>,
+    parsed: Result<Arc<Schema>, String>,
+    /// The latest word that [`Decoder::may_add`] was asked about, and its answer.
+    may_add: Option<(String, bool)>,
+}
+
+impl Schemas {
+    /// `None` for the topics of applications.
+    pub fn of_internal_topic(name: &str) -> Option<Self> {
+        CoordinatorLog::of_topic(name).map(Self::Coordinator).or((name == REMOTE_LOG_TOPIC).then_some(Self::RemoteLog))
+    }
+
+    pub fn decoder(&self) -> Decoder<'_> {
+        Decoder { schemas: self, known: HashMap::new() }
+    }
+}
+
+impl Decoder<'_> {
+    pub fn is_active(&self) -> bool {
+        !matches!(self.schemas, Schemas::None)
+    }
+
+    /// False if there is certainly nothing to decode. It is asked for every record of a search.
+    pub fn applies(&self, record: &Record<'_>) -> bool {
+        match self.schemas {
+            Schemas::None => false,
+            Schemas::Coordinator(_) | Schemas::RemoteLog => true,
+            Schemas::Registry { .. } => framed(record, Part::Value).is_some() || framed(record, Part::Key).is_some(),
+        }
+    }
+
+    /// `None` for null, and for bytes that claim no format.
+    pub(super) fn decode(&mut self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, String>> {
+        let bytes = part.of(record)?;
+        let internal = |(name, json): (&str, String)| Decoded { json, format: name.into(), schema: None };
+        match self.schemas {
+            Schemas::None => None,
+            Schemas::Registry { .. } => self.decode_by_schema(record, part),
+            _ if bytes.len() > INTERNAL_BYTES_MAX => Some(Err("it is larger than 1 MiB".into())),
+            Schemas::RemoteLog => remote_log_record(bytes).filter(|_| part == Part::Value).map(internal).map(Ok),
+            Schemas::Coordinator(log) => {
+                let key = log.key(record.key.filter(|key| key.len() <= INTERNAL_BYTES_MAX)?);
+                let decoded = if part == Part::Key { key } else { key.and_then(|key| log.value(key.number, bytes)) };
+                Some(decoded.map(|it| internal((it.name, it.fields.to_string()))).map_err(|why| why.to_string()))
+            }
+        }
+    }
+
+    /// Whether the JSON can contain `word` although the bytes do not. Avro and Protobuf store strings as they are, so a
+    /// word that can only be part of a string needs no decoding.
+    pub(super) fn may_add(&mut self, record: &Record<'_>, part: Part, word: &str) -> bool {
+        if !matches!(self.schemas, Schemas::Registry { .. }) {
+            return true;
+        }
+        let Some(known) = framed(record, part).and_then(|it| self.find(it.id, part)) else { return false };
+        known.may_add.take_if(|(asked, _)| asked != word);
+        let answer = || (word.into(), !known.stored.references().is_empty() || may_generate(known.stored.text(), word));
+        known.may_add.get_or_insert_with(answer).1
+    }
+
+    fn decode_by_schema(&mut self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, String>> {
+        let framed = framed(record, part)?;
+        let decoded = match self.find(framed.id, part) {
+            None => Err(format!("schema {} is not registered", framed.id)),
+            Some(Known { stored, parsed, .. }) => {
+                let parsed = parsed.as_ref().map_err(String::clone);
+                let json = parsed.and_then(|it| it.to_json(&framed, JsonStyle::Plain).map_err(|why| why.to_string()));
+                json.map(|json| Decoded { json, format: stored.schema_type().into(), schema: Some(stored.clone()) })
+            }
+        };
+        // A 64-bit number usually begins with a zero byte too.
+        (decoded.is_ok() || part.of(record)?.len() != size_of::<i64>()).then_some(decoded)
+    }
+
+    fn find(&mut self, id: SchemaId, part: Part) -> Option<&mut Known> {
+        let Schemas::Registry { image, topic } = self.schemas else { return None };
+        let key = (id, part == Part::Key);
+        if !self.known.contains_key(&key) {
+            let stored = match id {
+                SchemaId::Id(id) => {
+                    image.find_schema(id, None)?;
+                    image.find_schema(id, Some(&format!("{topic}-{}", part.name())))?
+                }
+                SchemaId::Guid(guid) => image.schema_by_guid(&Guid(guid))?,
+            };
+            if self.known.len() >= SCHEMAS_MAX {
+                self.known.clear();
+            }
+            let parsed = image.parse(stored).map_err(|why| why.to_string());
+            self.known.insert(key, Known { stored: stored.clone(), parsed, may_add: None });
+        }
+        self.known.get_mut(&key)
+    }
+}
+
+fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
+    let bytes = part.of(record)?;
+    let name = if part == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
+    let header = record.headers.iter().filter(|(key, _)| *key == name.as_bytes()).last();
+    wire::split(bytes, header.and_then(|(_, value)| value)).ok()
+}
+
+/// Whether decoding by `schema` can write `word` other than by copying it from a string.
+pub(super) fn may_generate(schema: &str, word: &str) -> bool {
+    let is_syntax = |c: char| c.is_control() || "\"\\{}[],:".contains(c);
+    let is_in_number_time_or_uuid = |c: char| c.is_ascii_hexdigit() || "+-.TZs ".contains(c);
+    word.contains(is_syntax)
+        || word.chars().all(is_in_number_time_or_uuid)
+        || "true false null NaN -Infinity".contains(word)
+        // Binary fields are printed in another encoding, and imported types bring names of their own.
+        || [word, "bytes", "fixed", "import"].iter().any(|it| schema.contains(it))
+}
+
+/// The frame has its own version, the record's type and the record's version.
+fn remote_log_record(mut bytes: &[u8]) -> Option<(&'static str, String)> {
+    let mut number = || {
+        let (number, len) = varint::read_u32(bytes).ok()?;
+        bytes = bytes.get(len..)?;
+        i16::try_from(number).ok()
+    };
+    let (1, record_type, version) = (number()?, number()?, number()?) else { return None };
+    let shape = Shape::of_key(MessageKind::RemoteLog, record_type)?;
+    Some((shape.name, shape.read(Bytes::copy_from_slice(bytes), version).ok()?.to_string()))
+}

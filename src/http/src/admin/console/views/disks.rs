@@ -1,0 +1,59 @@
+//! The log directories of all brokers.
+
+use super::{Caller, Error, Result};
+use corelog_base::local::join_all;
+use corelog_base::{BrokerId, ErrorCode};
+use corelog_protocol::ApiKey;
+use corelog_protocol::messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
+use corelog_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use corelog_security::acl::Operation;
+use serde_json::{Value, json};
+
+pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
+    caller.require_cluster(ApiKey::DescribeLogDirs, Operation::Describe)?;
+    let brokers = Vec::from_iter(caller.image.brokers().map(|broker| broker.id));
+    let responses = join_all(brokers.iter().map(|id| Box::pin(log_dirs(caller, *id, None))).collect()).await;
+    let render = move || {
+        let (mut disks, mut warnings) = (Vec::new(), Vec::new());
+        for (broker, dirs) in brokers.into_iter().zip(responses) {
+            match dirs {
+                Ok(dirs) => disks.extend(dirs.iter().map(|dir| describe(broker, dir))),
+                Err(error) => warnings.push(error.message),
+            }
+        }
+        json!({ "disks": disks, "warnings": warnings })
+    };
+    Ok(caller.compute(render).await)
+}
+
+/// With the logs of `topics`, or of all. The user may describe the cluster.
+pub(super) async fn log_dirs(
+    caller: &Caller<'_>,
+    broker: BrokerId,
+    topics: Option<Vec<DescribableLogDirTopic>>,
+) -> Result<Vec<DescribeLogDirsResult>> {
+    if broker != caller.node_id() && caller.image.broker(broker).is_none_or(|it| it.fenced) {
+        return Err(Error::unavailable(format!("Broker {} is fenced, so its disks are unknown.", broker.0)));
+    }
+    let response = caller.read(broker, &DescribeLogDirsRequest { topics }).await?;
+    Error::check(&format!("get the log directories{}", caller.via(broker)), response.error_code, None)?;
+    Ok(response.results)
+}
+
+fn describe(broker: BrokerId, dir: &DescribeLogDirsResult) -> Value {
+    let logs = || dir.topics.iter().flat_map(|topic| &topic.partitions);
+    let known = |bytes: i64| (bytes >= 0 && dir.error_code == 0).then_some(bytes);
+    json!({
+        "broker": broker.0,
+        "path": *dir.log_dir,
+        "state": match ErrorCode::from_wire(dir.error_code) {
+            ErrorCode::None if dir.is_cordoned => "Cordoned",
+            ErrorCode::None => "Online",
+            _ => "Offline",
+        },
+        "replicas": logs().filter(|log| !log.is_future_key).count(),
+        "size": known(logs().map(|log| log.partition_size).fold(0, i64::saturating_add)),
+        "free": known(dir.usable_bytes),
+        "total": known(dir.total_bytes),
+    })
+}

@@ -1,0 +1,112 @@
+//! Producing one record.
+
+use super::form::Form;
+use super::topic_changes::application_topic;
+use super::{Caller, Error, Result};
+use crate::admin::console::caller::CHANGE_TIMEOUT_MS;
+use crate::admin::console::partitions::leader_of;
+use crate::admin::console::records::{Part, registry_image};
+use corelog_base::{BrokerId, Offset, java_hash};
+use corelog_metadata::image::TopicImage;
+use corelog_protocol::ApiKey;
+use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use corelog_record::BatchBuilder;
+use corelog_registry::Subject;
+use corelog_schema::wire::SchemaId;
+use corelog_security::acl::Operation;
+use serde_json::{Value, json};
+
+const ALL_REPLICAS: i16 = -1;
+
+/// Returns the record's partition and offset.
+pub(super) async fn send(caller: &Caller<'_>, form: &Form) -> Result<Value> {
+    let topic = application_topic(caller, ApiKey::Produce, Operation::Write, form)?;
+    let key = encode(caller, &topic.name, form, Part::Key).await?;
+    let value = encode(caller, &topic.name, form, Part::Value).await?;
+    let index = form.optional("partition")?.unwrap_or_else(|| choose_partition(caller, &topic, key.as_deref()));
+    let mut batch = BatchBuilder::new(Offset(0));
+    let headers = headers(form.text("headers").unwrap_or_default());
+    batch.append(caller.node.now().wall, key.as_deref(), value.as_deref(), &headers);
+    let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()) }].into();
+    let topic_data = vec![TopicProduceData { name: (*topic.name).into(), topic_id: topic.id, partition_data }].into();
+    let request =
+        ProduceRequest { transactional_id: None, acks: ALL_REPLICAS, timeout_ms: CHANGE_TIMEOUT_MS, topic_data };
+    let response = caller.change(leader_of(&topic, index)?, &request).await?;
+    let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+    let result = result.ok_or(Error::unavailable("The leader's response was empty."))?;
+    let [key_bytes, value_bytes] = [key, value].map(|bytes| bytes.map(|bytes| bytes.len()));
+    let details =
+        json!({ "partition": index, "offset": result.base_offset, "key_bytes": key_bytes, "value_bytes": value_bytes });
+    caller.audit_produce(&topic.name, result.error_code, details);
+    let detail = result.record_errors.iter().find_map(|it| it.batch_index_error_message.as_deref());
+    Error::check("produce the record", result.error_code, detail.or(result.error_message.as_deref()))?;
+    Ok(json!({ "partition": index, "offset": result.base_offset.to_string() }))
+}
+
+/// A key goes where Java's producer would put it.
+fn choose_partition(caller: &Caller<'_>, topic: &TopicImage, key: Option<&[u8]>) -> i32 {
+    if let Some(key) = key {
+        return java_hash::partition_of_key(key, topic.partitions.len()) as i32;
+    }
+    let online = Vec::from_iter(topic.partitions.iter().filter(|(_, it)| it.leader != BrokerId::NONE));
+    online.get(caller.node.now().wall.0 as usize % online.len().max(1)).map_or(0, |(index, _)| **index)
+}
+
+/// `None` for null.
+async fn encode(caller: &Caller<'_>, topic: &str, form: &Form, part: Part) -> Result<Option<Vec<u8>>> {
+    let (name, text) = (part.name(), form.text(part.name()).unwrap_or_default());
+    let (bytes, expected) = match form.text(&format!("{name}_format")).unwrap_or("text") {
+        "null" => return Ok(None),
+        "text" => return Ok(Some(text.into())),
+        "schema" => return by_schema(caller, format!("{topic}-{name}"), text.into()).await.map(Some),
+        "hex" => (from_hex(text), "pairs of hexadecimal digits"),
+        "int" => (text.trim().parse().ok().map(|it: i32| it.to_be_bytes().into()), "a 32-bit integer"),
+        "long" => (text.trim().parse().ok().map(|it: i64| it.to_be_bytes().into()), "a 64-bit integer"),
+        _ => (None, "in a known format"),
+    };
+    bytes.map(Some).ok_or_else(|| Error::invalid(format!("The {name} must be {expected}.")))
+}
+
+/// By the subject's latest version. Who may write a topic may read its subjects.
+async fn by_schema(caller: &Caller<'_>, subject: String, json: String) -> Result<Vec<u8>> {
+    let missing = Error::invalid(format!("No schema is registered under the subject {subject}."));
+    let image = registry_image(caller).await?.ok_or(missing.clone())?;
+    let encode = move || {
+        let latest = image.subject(&subject).and_then(Subject::latest).ok_or(missing)?;
+        let invalid =
+            |why: String| Error::invalid(format!("Cannot encode by version {} of {subject}: {why}", latest.number));
+        let schema = image.parse(&latest.schema).map_err(|why| invalid(why.to_string()))?;
+        let payload = schema.encode(&json, None).map_err(|why| invalid(why.to_string()))?;
+        Ok(payload.with_prefix(SchemaId::Id(latest.schema.id())))
+    };
+    caller.compute(encode).await
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits = text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16).map(|digit| digit as u8));
+    let digits: Vec<_> = digits.collect::<Option<_>>()?;
+    digits.chunks(2).map(|pair| Some((pair.first()? << 4) | pair.get(1)?)).collect()
+}
+
+/// One `name=value` a line. A name alone has a null value.
+fn headers(text: &str) -> Vec<(&str, Option<&[u8]>)> {
+    let lines = text.lines().filter(|line| !line.trim().is_empty());
+    lines
+        .map(|line| line.split_once('=').map_or((line, None), |(name, value)| (name, Some(value.as_bytes()))))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hex_and_headers_are_read_as_typed() {
+        assert_eq!(from_hex("00 fF\r\n1a"), Some(vec![0, 255, 26]));
+        assert_eq!(["0", "0x00", "+1", "٣٣"].map(from_hex), [None, None, None, None]);
+        assert_eq!(
+            headers("a=b=c\r\n\r\nnull\nempty="),
+            [("a", Some(&b"b=c"[..])), ("null", None), ("empty", Some(&b""[..]))]
+        );
+    }
+}
