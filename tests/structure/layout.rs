@@ -40,6 +40,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "arguments",
             "doctor",
             "client",
+            "registry_client",
             "storage",
             "cluster_setup",
             "takeover",

@@ -11,6 +11,7 @@ mod config_file;
 pub mod container;
 pub mod control;
 pub mod doctor;
+pub mod registry_client;
 mod service;
 pub mod storage;
 pub mod takeover;

@@ -1,4 +1,4 @@
-//! A blocking HTTP client for OAuth providers. Its TLS is configured by Kafka's `ssl.*` keys.
+//! A blocking HTTP client for OAuth providers and the tools. Its TLS is configured by Kafka's `ssl.*` keys.
 
 use super::tls::{ClientTlsError, TlsError};
 use corelog_config::SecuritySettings;
@@ -15,13 +15,23 @@ use ureq::{Agent, Error};
 
 /// A client for `url`; `timeout` bounds a whole request. It follows no redirect to another scheme and uses no proxy.
 pub fn agent(url: &str, tls: &SecuritySettings, timeout: Duration) -> Result<Agent, ClientTlsError> {
+    agent_with_pool(url, tls, timeout, 0)
+}
+
+/// Like [`agent`], but it keeps up to `idle_max` connections for later requests.
+pub fn agent_with_pool(
+    url: &str,
+    tls: &SecuritySettings,
+    timeout: Duration,
+    idle_max: usize,
+) -> Result<Agent, ClientTlsError> {
     let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
     let tls = is_https.then(|| super::tls::client_config(tls)).transpose()?;
     let config = Agent::config_builder()
         .timeout_global(Some(timeout))
         .https_only(is_https)
         .proxy(None)
-        .max_idle_connections(0)
+        .max_idle_connections(idle_max)
         .user_agent(concat!("corelog/", env!("CARGO_PKG_VERSION")))
         .build();
     Ok(Agent::with_parts(

@@ -16,6 +16,7 @@ mod pattern;
 mod print;
 pub mod program;
 mod records;
+mod schemas;
 mod scripts;
 mod settings;
 mod table;
@@ -23,6 +24,7 @@ mod testing;
 mod top;
 
 use crate::client::ClientError;
+use crate::registry_client::RegistryError;
 use clap::{ArgMatches, Command};
 use corelog_ring::plain::stop_signal;
 use corelog_ring::process::Signal;
@@ -87,6 +89,12 @@ impl From<ClientError> for ToolError {
             ClientError::Interrupted => Self::Interrupted,
             other => Self::Failed(other.to_string()),
         }
+    }
+}
+
+impl From<RegistryError> for ToolError {
+    fn from(error: RegistryError) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

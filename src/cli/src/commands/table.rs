@@ -1,6 +1,6 @@
 //! The list of all commands.
 
-use super::{Tool, groups, local, nodes, partitions, records, scripts, settings, testing};
+use super::{Tool, groups, local, nodes, partitions, records, schemas, scripts, settings, testing};
 
 /// All commands, in the order of `corelog --help`.
 pub const TOOLS: &[Tool] = &[
@@ -26,6 +26,13 @@ pub const TOOLS: &[Tool] = &[
     partitions::delete_records::TOOL,
     records::console_producer::TOOL,
     records::console_consumer::TOOL,
+    schemas::TOOL,
+    records::schema_consoles::AVRO_PRODUCER,
+    records::schema_consoles::AVRO_CONSUMER,
+    records::schema_consoles::PROTOBUF_PRODUCER,
+    records::schema_consoles::PROTOBUF_CONSUMER,
+    records::schema_consoles::JSON_SCHEMA_PRODUCER,
+    records::schema_consoles::JSON_SCHEMA_CONSUMER,
     nodes::log_dirs::TOOL,
     partitions::leader_election::TOOL,
     nodes::cluster::TOOL,

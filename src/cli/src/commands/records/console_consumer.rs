@@ -1,12 +1,12 @@
 //! `corelog console-consumer` (`org.apache.kafka.tools.consumer.ConsoleConsumer`).
 
 use super::consumer_arguments::ConsumerArguments;
-use super::formatter::Formatter;
+use super::formatter::{Formatter, SCHEMA_FORMATTERS};
 use super::reading::{Reading, Wanted};
 use crate::commands::connect::{Properties, refuse_if};
 use crate::commands::pattern::Pattern;
 use crate::commands::{Streams, Style, Tool, ToolError};
-use clap::{Args, FromArgMatches};
+use clap::{ArgMatches, Args, FromArgMatches};
 use corelog_base::TopicPartition;
 
 pub const TOOL: Tool = Tool {
@@ -101,6 +101,16 @@ fn begin(arguments: &Arguments) -> Result<Reading, ToolError> {
         reading.seek(TopicPartition::new(topic.as_str(), partition), arguments.offset.as_deref().unwrap_or(default))?;
     }
     Ok(reading)
+}
+
+/// As Confluent's scripts, which name their formatter.
+pub(super) fn run_with_schemas(matches: &ArgMatches, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    let mut arguments = Arguments::from_arg_matches(matches)?;
+    let common = &mut arguments.common;
+    common.formatter.get_or_insert_with(|| SCHEMA_FORMATTERS[0].to_owned());
+    // Confluent's manuals use --property, and a notice about it would spoil the JSON.
+    common.formatter_property.append(&mut common.property);
+    run(&arguments, streams)
 }
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {

@@ -1,16 +1,20 @@
 //! `corelog console-producer` (`org.apache.kafka.tools.ConsoleProducer`).
 
 mod lines;
+mod schema_encoder;
 
-use crate::client::producer::{Failure, Producer, ProducerConfig};
+use crate::client::producer::{Failure, NewRecord, Producer, ProducerConfig};
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::{key_values, load};
 use crate::commands::{Connect, Streams, Style, Tool, ToolError};
-use clap::{Args, FromArgMatches};
+use crate::registry_client::URL_KEY;
+use clap::{ArgMatches, Args, FromArgMatches};
 use corelog_ring::clock;
 use corelog_ring::plain::{Input, stop_signal};
 use corelog_ring::process::{Signals, random_bytes};
+use corelog_schema::Format;
 use lines::{Line, LineReader, Lines};
+use schema_encoder::{READERS, SchemaEncoder};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -72,11 +76,15 @@ struct Arguments {
     /// Has no effect: the kernel tunes the send buffer
     #[arg(long, value_name = "bytes", hide = true)]
     socket_buffer_size: Option<String>,
-    /// Only org.apache.kafka.tools.LineMessageReader, there is no JVM to load another
+    /// org.apache.kafka.tools.LineMessageReader, or one of Confluent's readers for Avro, Protobuf and JSON Schema
     #[arg(long, value_name = "class")]
     line_reader: Option<String>,
+    /// Read values as JSON, and write them with a schema of this registry: by default the latest of TOPIC-value
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
     /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
-    /// headers.key.separator, ignore.error, null.marker
+    /// headers.key.separator, ignore.error, null.marker; with schemas also schema.registry.url, value.schema,
+    /// value.schema.file, value.schema.id, value.refs, the same for key, and key.serializer
     #[arg(long, value_name = "key=value")]
     reader_property: Vec<String>,
     /// Deprecated: use --reader-property
@@ -116,7 +124,9 @@ impl Arguments {
         if let Some((_, names)) = twice.iter().find(|(both, _)| *both) {
             return usage(&format!("Options {names} cannot be specified together."));
         }
-        if let Some(class) = self.line_reader.as_deref().filter(|class| *class != LINE_READER) {
+        if let Some(class) =
+            self.line_reader.as_deref().filter(|class| *class != LINE_READER && self.format().is_none())
+        {
             return usage(&format!("{class} cannot be loaded without a JVM; there is {LINE_READER}"));
         }
         let deprecated = [
@@ -139,6 +149,11 @@ impl Arguments {
             }
         }
         Ok(())
+    }
+
+    /// The format of Confluent's reader, if one is named.
+    fn format(&self) -> Option<Format> {
+        READERS.iter().find(|(class, _)| self.line_reader.as_deref() == Some(class)).map(|&(_, format)| format)
     }
 
     /// The producer's properties: a file's, then single ones, then those of the tool's own flags; the flags' defaults
@@ -174,17 +189,57 @@ impl Arguments {
     }
 }
 
+/// As Confluent's scripts, which name their reader.
+pub(super) fn run_with_format(
+    format: Format,
+    matches: &ArgMatches,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    let mut arguments = Arguments::from_arg_matches(matches)?;
+    let class = READERS.iter().find(|(_, known)| *known == format).map(|(class, _)| (*class).to_owned());
+    arguments.line_reader = arguments.line_reader.or(class);
+    // Confluent's manuals use --property, so it gets no notice.
+    arguments.reader_property.append(&mut arguments.property);
+    run(&arguments, streams)
+}
+
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     arguments.check(streams)?;
     let properties = arguments.properties()?;
     let mut reading = arguments.reader_config.as_deref().map_or(Ok(BTreeMap::new()), load)?;
     reading.extend(key_values(&arguments.reader_property));
     reading.extend(key_values(&arguments.property));
-    let reader = LineReader::of(&reading).map_err(ToolError::Failed)?;
+    reading.extend(arguments.schema_registry.clone().map(|url| (URL_KEY.to_owned(), url)));
+    let lines = LineReader::of(&reading).map_err(ToolError::Failed)?;
     let config = ProducerConfig::of(&properties)?;
     let cluster = arguments.connect.cluster_with("console-producer", &properties)?;
     let topic = arguments.topic.as_deref().unwrap_or_default();
-    produce(topic, arguments.sync, reader, producer(cluster, config), streams)
+    let mut encoder = None;
+    if arguments.format().is_some() || arguments.schema_registry.is_some() {
+        // The registry's URL and credentials may also be among the producer's properties.
+        let of_registry = properties.into_iter().filter(|(key, _)| !key.ends_with(".serializer"));
+        encoder = Some(SchemaEncoder::new(topic, arguments.format(), &of_registry.chain(reading).collect())?);
+    }
+    produce(topic, arguments.sync, RecordReader { lines, encoder }, producer(cluster, config), streams)
+}
+
+/// Turns lines into records.
+struct RecordReader {
+    lines: LineReader,
+    encoder: Option<SchemaEncoder>,
+}
+
+impl RecordReader {
+    /// `None` for a blank line between lines of JSON.
+    fn read(&mut self, line: &str) -> Result<Option<NewRecord>, String> {
+        let Some(encoder) = &mut self.encoder else { return self.lines.read(line).map(Some) };
+        if line.trim().is_empty() {
+            self.lines.pass_over();
+            return Ok(None);
+        }
+        let record = self.lines.read(line.trim_start_matches('\u{feff}'))?;
+        encoder.encode(record).map(Some).map_err(|why| format!("Line {}: {why}", self.lines.line_number()))
+    }
 }
 
 /// A producer with a seed of its own.
@@ -197,7 +252,7 @@ pub fn producer(cluster: Cluster, config: ProducerConfig) -> Producer {
 fn produce(
     topic: &str,
     sync: bool,
-    mut reader: LineReader,
+    mut reader: RecordReader,
     mut producer: Producer,
     streams: &mut Streams<'_>,
 ) -> Result<(), ToolError> {
@@ -224,14 +279,15 @@ fn produce(
             ask = prompt;
             let sent = match line {
                 Line::Text(line) => match reader.read(&line) {
-                    Ok(record) => producer.send(topic, &record, clock::now().wall),
+                    Ok(Some(record)) => producer.send(topic, &record, clock::now().wall),
+                    Ok(None) => continue,
                     Err(why) => {
                         result = Err(ToolError::Failed(why));
                         break 'all;
                     }
                 },
                 Line::TooLong(length) => {
-                    reader.pass_over();
+                    reader.lines.pass_over();
                     producer.check_size(length)
                 }
             };

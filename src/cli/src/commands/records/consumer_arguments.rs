@@ -2,6 +2,7 @@
 
 use crate::commands::connect::{key_values, load, refuse_if};
 use crate::commands::{Connect, Streams, ToolError};
+use crate::registry_client::URL_KEY;
 use clap::Args;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,12 +24,15 @@ pub struct ConsumerArguments {
     /// Exit when no record arrives for this long
     #[arg(long, value_name = "ms")]
     pub timeout_ms: Option<i64>,
-    /// The message formatter: one of Kafka's classes
+    /// The message formatter: one of Kafka's or Confluent's classes
     #[arg(long, value_name = "class")]
     pub formatter: Option<String>,
+    /// Print Avro, Protobuf and JSON Schema records as JSON, with the schemas of this registry
+    #[arg(long, value_name = "URL")]
+    pub schema_registry: Option<String>,
     /// print.timestamp, print.key, print.offset, print.partition, print.delivery, print.headers, print.value,
     /// key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer,
-    /// headers.deserializer
+    /// headers.deserializer; with schemas also schema.registry.url, print.schema.ids, json.style
     #[arg(long, value_name = "key=value")]
     pub formatter_property: Vec<String>,
     /// Deprecated: use --formatter-property
@@ -154,6 +158,7 @@ impl ConsumerArguments {
         }
         properties.extend(key_values(&self.property));
         properties.extend(key_values(&self.formatter_property));
+        properties.extend(self.schema_registry.clone().map(|url| (URL_KEY.to_owned(), url)));
         Ok(properties)
     }
 }

@@ -2,16 +2,26 @@
 
 use super::consumer_arguments::ConsumerArguments;
 use super::deserializer::Deserializer;
+use super::schema_decoder::{Part, SchemaDecoder};
 use crate::client::consumer::ConsumedRecord;
 use crate::commands::ToolError;
+use crate::commands::connect::{Properties, refuse_if};
 use crate::commands::print::text;
 use crate::tools::dump::Decoder;
 use bytes::Bytes;
 use corelog_protocol::MessageKind;
 use corelog_protocol::json::Json;
+use corelog_schema::wire::SchemaId;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+
+/// Confluent's formatters. Here each reads all three formats.
+pub const SCHEMA_FORMATTERS: [&str; 3] = [
+    "io.confluent.kafka.formatter.AvroMessageFormatter",
+    "io.confluent.kafka.formatter.protobuf.ProtobufMessageFormatter",
+    "io.confluent.kafka.formatter.json.JsonSchemaMessageFormatter",
+];
 
 /// A formatter.
 #[derive(Debug)]
@@ -24,6 +34,8 @@ pub enum Formatter {
     Coordinator(Decoder, &'static [i16]),
     /// A line of JSON a record.
     Json,
+    /// The same, with decoded keys and values.
+    DecodedJson(Box<Layout>),
 }
 
 /// What of a record is printed.
@@ -44,6 +56,17 @@ pub struct Layout {
     key_deserializer: Deserializer,
     value_deserializer: Deserializer,
     headers_deserializer: Deserializer,
+    schemas: Option<Schemas>,
+}
+
+/// How keys and values with a schema are printed.
+#[derive(Debug)]
+struct Schemas {
+    decoder: SchemaDecoder,
+    /// Those without a deserializer of Kafka's.
+    parts: Vec<Part>,
+    /// Between the JSON and its schema id, if ids are printed.
+    id_separator: Option<String>,
 }
 
 /// Why a record cannot be printed; the output's own errors stand outside.
@@ -55,6 +78,13 @@ impl Formatter {
     /// # Errors
     /// A class that only a JVM can load.
     pub fn of(arguments: &ConsumerArguments) -> Result<Self, ToolError> {
+        let is_confluent = arguments.formatter.as_deref().is_some_and(|class| SCHEMA_FORMATTERS.contains(&class));
+        if is_confluent || arguments.schema_registry.is_some() && arguments.formatter.is_none() {
+            let layout = Layout::with_schemas(arguments.formatting()?, arguments.properties()?);
+            let layout = Box::new(layout.map_err(ToolError::Usage)?);
+            return Ok(if arguments.connect.json() { Self::DecodedJson(layout) } else { Self::Default(layout) });
+        }
+        refuse_if(arguments.schema_registry.is_some(), "--schema-registry cannot be used with this --formatter")?;
         if arguments.connect.json() {
             return Ok(Self::Json);
         }
@@ -95,6 +125,10 @@ impl Formatter {
                 Err(why) => Ok(Err(format!("Could not read record at offset {} due to: {why}", record.offset))),
             },
             Self::Json => writeln!(out, "{}", item(record)).map(Ok),
+            Self::DecodedJson(layout) => match layout.decoded_item(record) {
+                Ok(line) => writeln!(out, "{line}").map(Ok),
+                Err(why) => Ok(Err(why)),
+            },
         }
     }
 }
@@ -125,7 +159,70 @@ impl Layout {
             key_deserializer: class("key.deserializer")?,
             value_deserializer: class("value.deserializer")?,
             headers_deserializer: class("headers.deserializer")?,
+            schemas: None,
         })
+    }
+
+    /// The registry's URL and credentials may also be among the consumer's properties.
+    fn with_schemas(mut properties: Properties, mut of_consumer: Properties) -> Result<Self, String> {
+        properties.retain(|key, class| {
+            !(key.ends_with(".deserializer") && class.starts_with("io.confluent.kafka.serializers."))
+        });
+        let has_schema = |part: &Part| !properties.contains_key(&format!("{}.deserializer", part.name()));
+        let prints_ids =
+            properties.get("print.schema.ids").is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"));
+        of_consumer.extend(properties.clone());
+        let schemas = Schemas {
+            decoder: SchemaDecoder::new(&of_consumer)?,
+            parts: [Part::Key, Part::Value].into_iter().filter(has_schema).collect(),
+            id_separator: prints_ids
+                .then(|| properties.get("schema.id.separator").map_or("\t", String::as_str).to_owned()),
+        };
+        Ok(Self { schemas: Some(schemas), ..Self::of(&properties)? })
+    }
+
+    fn schemas_for(&self, part: Part) -> Option<&Schemas> {
+        self.schemas.as_ref().filter(|schemas| schemas.parts.contains(&part))
+    }
+
+    /// The column of the key or the value.
+    fn part<'a>(&'a self, record: &'a ConsumedRecord, part: Part) -> Result<Cow<'a, [u8]>, String> {
+        let (deserializer, bytes) = match part {
+            Part::Key => (self.key_deserializer, record.key.as_ref()),
+            Part::Value => (self.value_deserializer, record.value.as_ref()),
+        };
+        let Some(schemas) = self.schemas_for(part) else {
+            // Confluent's formatters do not pass the literal for null to a deserializer.
+            return self
+                .read(if self.schemas.is_some() && bytes.is_none() { Deserializer::Raw } else { deserializer }, bytes);
+        };
+        let (mut column, id) = match schemas.decoder.decode(record, part)? {
+            Some((json, id)) => (json.into_bytes(), id.to_string()),
+            None => (self.read(deserializer, bytes)?.into_owned(), self.null_literal.clone()),
+        };
+        if let Some(separator) = &schemas.id_separator {
+            column.extend(separator.bytes().chain(id.bytes()));
+        }
+        Ok(Cow::Owned(column))
+    }
+
+    /// Like [`item`], with JSON in place of what has a schema.
+    fn decoded_item(&self, record: &ConsumedRecord) -> Result<String, String> {
+        let Json::Object(mut members) = item(record) else { return Ok(String::new()) };
+        let mut decoded = String::new();
+        for (part, id_name) in [(Part::Key, "keySchemaId"), (Part::Value, "valueSchemaId")] {
+            let Some(schemas) = self.schemas_for(part) else { continue };
+            let Some((json, id)) = schemas.decoder.decode(record, part)? else { continue };
+            members.retain(|(name, _)| *name != part.name());
+            members.push((
+                id_name,
+                if let SchemaId::Id(id) = id { Json::Int(id.into()) } else { Json::Text(id.to_string()) },
+            ));
+            decoded += &format!(",\"{}\":{json}", part.name());
+        }
+        let mut line = Json::Object(members).to_string();
+        line.insert_str(line.len() - 1, &decoded);
+        Ok(line)
     }
 
     fn read<'a>(&'a self, deserializer: Deserializer, bytes: Option<&'a Bytes>) -> Result<Cow<'a, [u8]>, String> {
@@ -159,10 +256,10 @@ impl Layout {
             columns.push(self.headers(record)?);
         }
         if self.key {
-            columns.push(self.read(self.key_deserializer, record.key.as_ref())?);
+            columns.push(self.part(record, Part::Key)?);
         }
         if self.value {
-            columns.push(self.read(self.value_deserializer, record.value.as_ref())?);
+            columns.push(self.part(record, Part::Value)?);
         }
         Ok(columns)
     }

@@ -7,4 +7,6 @@ mod consumer_arguments;
 mod deserializer;
 mod formatter;
 pub mod reading;
+pub mod schema_consoles;
+mod schema_decoder;
 pub mod settings;

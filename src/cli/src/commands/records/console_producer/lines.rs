@@ -150,6 +150,11 @@ impl LineReader {
         self.line += 1;
     }
 
+    /// The number of the last line, from 1.
+    pub fn line_number(&self) -> usize {
+        self.line
+    }
+
     /// The record of a line.
     ///
     /// # Errors
