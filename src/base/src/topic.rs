@@ -79,6 +79,8 @@ pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 /// The KRaft metadata log's topic, partition 0.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
+/// Records the segments in tiered storage. Kafka does not count it as internal.
+pub const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 
 /// The sessions of MQTT clients.
 pub const MQTT_SESSIONS_TOPIC: &str = "__mqtt_sessions";

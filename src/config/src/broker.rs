@@ -11,6 +11,7 @@ use super::log_dirs::check_cordoned;
 use super::logging::LoggingConfig;
 use super::member::MemberConfig;
 use super::mqtt::MqttConfig;
+use super::remote_log::RemoteLogConfig;
 use super::role::{self, Role};
 use super::settings::Settings;
 use super::share::ShareConfig;
@@ -74,6 +75,8 @@ pub struct Config {
     pub log: LogManagerConfig,
     /// How logs are compacted.
     pub cleaner: CleanerConfig,
+    /// Tiered storage; none where it is off.
+    pub remote_log: Option<RemoteLogConfig>,
     /// The topic-level defaults.
     pub log_defaults: TopicDefaults,
     /// How topics come and go.
@@ -330,6 +333,7 @@ impl Config {
             trust_compressed: s.flag("corelog.produce.trust.compressed"),
             log: log_manager_config(s),
             cleaner: CleanerConfig::of(s),
+            remote_log: RemoteLogConfig::read(s).map_err(|e| vec![e])?,
             log_defaults,
             topics: TopicPolicy {
                 auto_create: s.flag("auto.create.topics.enable"),

@@ -142,6 +142,7 @@ fn checked(
             settings.put(name, text).map_err(ConfigError::new)?;
         }
     }
+    super::remote_log::enable_for_url(&mut settings).map_err(ConfigError::new)?;
     errors.extend(rules::identity(&settings));
     let contradictions = Contradictions::of(&settings);
     errors.extend(contradictions.refused);

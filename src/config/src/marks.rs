@@ -35,7 +35,7 @@ const IN_CONFIG: &str = "/src/config/src/";
 const WHILE_READING: &[&str] = &["broker.id", "config.providers", "process.roles"];
 
 /// Topic keys that are stored and described, and do nothing.
-const TOPIC_KEYS_WITHOUT_EFFECT: &[&str] = &["local.retention.bytes", "local.retention.ms", "preallocate"];
+const TOPIC_KEYS_WITHOUT_EFFECT: &[&str] = &["preallocate"];
 
 #[test]
 fn a_key_acts_where_something_reads_it_and_only_there() {
@@ -124,6 +124,7 @@ fn every_dynamic_key_holds_after_a_restart_as_it_did_before() {
             "20000000",
             "0.25",
             "3",
+            "12",
             "5000",
             "false",
             "true",

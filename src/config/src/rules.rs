@@ -166,6 +166,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
             || key_of_listener(name).is_some()
             || authorizer::is_authorizer_key(name)
             || super::mqtt::is_tls_key(name)
+            || super::remote_log::is_plugin_key(settings, name)
     };
     let unknown = unknown().filter(|name| !told_or_acts(name));
     let (old, unknown): (Vec<_>, Vec<_>) = unknown.partition(|name| is_of_older_kafka(name));

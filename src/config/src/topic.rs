@@ -34,6 +34,10 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: i32,
+    /// `local.retention.bytes`, with -2 replaced by `retention.bytes`.
+    pub local_retention_bytes: i64,
+    /// `local.retention.ms`, with -2 replaced by `retention.ms`.
+    pub local_retention_ms: i64,
     /// `max.compaction.lag.ms`.
     pub max_compaction_lag_ms: i64,
     /// `max.message.bytes`: the largest batch as sent.
@@ -52,6 +56,10 @@ pub struct TopicConfig {
     pub min_insync_replicas: i32,
     /// `preallocate`.
     pub preallocate: bool,
+    /// `remote.log.copy.disable`.
+    pub remote_copy_disable: bool,
+    /// `remote.storage.enable`.
+    pub remote_storage_enable: bool,
     /// `retention.bytes`; -1 means no limit.
     pub retention_bytes: i64,
     /// `retention.ms`; -1 means no limit.
@@ -116,6 +124,8 @@ fn broker_keys(topic_key: &str) -> &'static [(&'static str, i64)] {
 pub struct TopicDefaults {
     /// In the order of [`Table::topic`].
     rows: Vec<DefaultRow>,
+    /// Topics may turn tiered storage on.
+    allows_tiering: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -139,7 +149,7 @@ impl TopicDefaults {
             let synonyms = first.map(|(name, _)| of_broker_key(name, start, dynamic)).unwrap_or_default();
             default_row(key, settings, synonyms)
         });
-        Ok(Self { rows: rows.collect::<Result<_, _>>()? })
+        Ok(Self { rows: rows.collect::<Result<_, _>>()?, allows_tiering: settings.flag(super::remote_log::ENABLE) })
     }
 
     /// The configuration of a topic without overrides.
@@ -201,7 +211,7 @@ pub enum TopicConfigError {
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     )]
     TieredStorageDisabled,
-    /// The topic has tiered storage already, and the change breaks one of Kafka's rules for it.
+    /// The change breaks one of Kafka's rules for a topic with tiered storage.
     #[error("{reason}")]
     TieredTopic { reason: String },
 }
@@ -211,8 +221,7 @@ pub fn validate(overrides: &[(&str, &str)], defaults: &TopicDefaults) -> Result<
     validate_change(&[], overrides, defaults)
 }
 
-/// [`validate`] for a topic that has the overrides `old`. Tiered storage cannot be turned on, but a topic may have it
-/// from a Java controller.
+/// [`validate`] for a topic that has the overrides `old`. A topic may have tiered storage from a controller that allowed it.
 pub fn validate_change(
     old: &[(&str, &str)],
     overrides: &[(&str, &str)],
@@ -222,7 +231,7 @@ pub fn validate_change(
     for (name, value) in overrides {
         let key = Table::topic().get(name).ok_or_else(|| TopicConfigError::UnknownKey((*name).into()))?;
         let value = key.parse(value)?;
-        if *name == "remote.storage.enable" && value == Value::Bool(true) && !is_tiered {
+        if *name == "remote.storage.enable" && value == Value::Bool(true) && !is_tiered && !defaults.allows_tiering {
             return Err(TopicConfigError::TieredStorageDisabled);
         }
     }
@@ -233,7 +242,7 @@ pub fn validate_change(
             max_ms: config.max_compaction_lag_ms,
         });
     }
-    if is_tiered {
+    if is_tiered || config.remote_storage_enable {
         tiered::check_change(&Resolved(&values(overrides.iter().copied(), defaults)))
             .map_err(|reason| TopicConfigError::TieredTopic { reason })
     } else {
@@ -326,6 +335,8 @@ impl Resolved<'_> {
             flush_messages: self.long("flush.messages"),
             flush_ms: self.long("flush.ms"),
             index_interval_bytes: self.int("index.interval.bytes"),
+            local_retention_bytes: tiered::local_limit(self, "local.retention.bytes", "retention.bytes"),
+            local_retention_ms: tiered::local_limit(self, "local.retention.ms", "retention.ms"),
             max_compaction_lag_ms: self.long("max.compaction.lag.ms"),
             max_message_bytes: self.int("max.message.bytes"),
             message_timestamp_after_max_ms: self.long("message.timestamp.after.max.ms"),
@@ -341,6 +352,8 @@ impl Resolved<'_> {
             min_compaction_lag_ms: self.long("min.compaction.lag.ms"),
             min_insync_replicas: self.int("min.insync.replicas"),
             preallocate: self.flag("preallocate"),
+            remote_copy_disable: self.flag("remote.log.copy.disable"),
+            remote_storage_enable: tiered::is_enabled(self),
             retention_bytes: self.long("retention.bytes"),
             retention_ms: self.long("retention.ms"),
             schema_validation: [

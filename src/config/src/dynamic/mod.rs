@@ -15,6 +15,7 @@ use super::broker::Config;
 use super::cleaner::CleanerConfig;
 use super::group_numbers;
 use super::log_dirs::LogDirSettings;
+use super::remote_log::RemoteLogLimits;
 use super::replication::ReplicationConfig;
 use super::settings::{ConfigSource, Settings};
 use super::table::Table;
@@ -57,6 +58,8 @@ pub struct LiveSettings {
     pub log_dirs: LogDirSettings,
     /// How a member replicates.
     pub replication: ReplicationConfig,
+    /// The limits of tiered storage.
+    pub remote_log: RemoteLogLimits,
     /// A sentence for each number that was set within bounds which the broker has no longer.
     pub capped: Vec<String>,
     own: Map,
@@ -76,7 +79,8 @@ impl LiveSettings {
         let cleaner = CleanerConfig::of(&settings);
         let log_dirs = LogDirSettings::of(&config.log_dirs, &settings, dynamic);
         let replication = ReplicationConfig::of(&settings, dynamic);
-        Self { settings, topic_defaults, cleaner, log_dirs, replication, capped, own, all }
+        let remote_log = RemoteLogLimits::of(&settings);
+        Self { settings, topic_defaults, cleaner, log_dirs, replication, remote_log, capped, own, all }
     }
 
     /// What is set for this broker, or for all, and heeded.

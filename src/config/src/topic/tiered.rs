@@ -1,4 +1,4 @@
-//! The rules for a topic that has tiered storage on Java brokers (KIP-405, KIP-950). A corelog controller has to apply them.
+//! The rules for a topic that has tiered storage (KIP-405, KIP-950).
 
 use super::Resolved;
 
@@ -11,7 +11,14 @@ pub(super) fn is_enabled(config: &Resolved<'_>) -> bool {
     config.flag(ENABLE)
 }
 
-/// Checks the next configuration of a topic that has tiered storage now.
+pub(super) fn local_limit(config: &Resolved<'_>, local_key: &str, total_key: &str) -> i64 {
+    match config.long(local_key) {
+        SAME_AS_TOTAL => config.long(total_key),
+        limit => limit,
+    }
+}
+
+/// Checks the next configuration of a topic that has tiered storage, or is to get it.
 pub(super) fn check_change(config: &Resolved<'_>) -> Result<(), String> {
     if !is_enabled(config) {
         return config.flag("remote.log.delete.on.disable").then_some(()).ok_or_else(|| {
