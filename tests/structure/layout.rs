@@ -87,6 +87,7 @@ pub const FOLDERS: &[(&str, &[&str])] = &[
             "maintenance",
             "log_dir_moves",
             "placement",
+            "remote",
             "replication",
             "coordination",
             "share",
@@ -110,5 +111,6 @@ pub const PURE: &[&str] = &[
     "cluster/controller",
     "cluster/health",
     "coordinator/share_partition",
+    "remote_log",
     "server/telemetry",
 ];

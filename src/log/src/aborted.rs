@@ -25,13 +25,21 @@ impl Log {
     pub fn aborted(&self, plan: &ReadPlan, from: Offset, upto: Offset) -> Option<AbortedLookup> {
         plan.range.as_ref()?;
         let first = self.segment_index(plan.segment);
+        // A range lies within one segment.
+        let end = self.segments.get(first + 1).map_or(upto, |next| next.base.min(upto));
+        self.aborted_in(first, from, plan.next_offset.unwrap_or(end).min(end))
+    }
+
+    /// The same for records from the remote tier, which end before `upto`, and the markers from `from` on.
+    pub fn aborted_after(&self, from: Offset, upto: Offset) -> Option<AbortedLookup> {
+        self.aborted_in(self.segment_index(from), from, upto)
+    }
+
+    fn aborted_in(&self, first: usize, from: Offset, upto: Offset) -> Option<AbortedLookup> {
         let has_some = |state| !matches!(state, TxnIndexState::Entries(0));
         let with_some = self.segments.range(first..).filter(|segment| has_some(segment.txn_index));
         let indexes: Vec<_> =
             with_some.map(|segment| (FileKind::TxnIndex.path(&self.dir, segment.base), segment.base)).collect();
-        // A range lies within one segment.
-        let end = self.segments.get(first + 1).map_or(upto, |next| next.base.min(upto));
-        let upto = plan.next_offset.unwrap_or(end).min(end);
         (!indexes.is_empty()).then_some(AbortedLookup { indexes, from, upto })
     }
 }

@@ -14,6 +14,17 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// The settings of a log with `remote.storage.enable=true`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TieredConfig {
+    /// Segments are uploaded, and stay until they are. False with `remote.log.copy.disable`.
+    pub copies: bool,
+    /// `retention.ms` of both tiers together; -1 means no limit.
+    pub retention_ms: i64,
+    /// `retention.bytes` of both tiers together; -1 means no limit.
+    pub retention_bytes: i64,
+}
+
 /// One partition's settings, under the names of Kafka's topic configurations.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
@@ -46,6 +57,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`; -1 means no limit.
     pub retention_bytes: i64,
+    /// While segments are uploaded, `retention_ms` and `retention_bytes` above are the local limits.
+    pub tiered: Option<TieredConfig>,
     /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: records older than this make the log due for compaction whatever its dirty ratio.
@@ -111,6 +124,7 @@ impl Default for LogConfig {
             compact: false,
             retention_ms: 7 * 24 * 3600 * 1000,
             retention_bytes: -1,
+            tiered: None,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,

@@ -10,6 +10,7 @@ use super::journal::JournalState;
 use super::mend::Suspects;
 use super::producers::Producers;
 use super::segment::{Segment, Tail};
+use super::tiered::TieredOffsets;
 use super::write::{Queued, QueuedBatch};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition};
@@ -27,6 +28,8 @@ pub struct Log {
     pub(super) segments: VecDeque<Segment>,
     /// The log start offset.
     pub(super) start: Offset,
+    /// Unknown until the metadata of the remote segments is read. Boxed, because most logs are not tiered.
+    pub(super) tiered: Option<Box<TieredOffsets>>,
     /// On the device up to here.
     pub(super) flushed: Offset,
     /// Boxed, because few logs use the journal.
@@ -103,6 +106,11 @@ impl Log {
 
     /// Takes new settings; they hold from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
+        if self.config.tiered.is_some() && config.tiered.is_none() {
+            // The remote segments are given up (KIP-950).
+            self.increment_start_offset(self.local_start_offset());
+            self.tiered = None;
+        }
         self.config = config;
         if !self.flushes_every_write() {
             self.journal.iter_mut().for_each(|journal| journal.release());
@@ -227,10 +235,11 @@ impl Log {
         batches
     }
 
-    /// Takes over what `other`, of which this is a copy, knows beside its batches: its producers, also those whose batches
+    /// Takes over what `other`, of which this is a copy, knows beside its batches: its settings, its producers, also those whose batches
     /// are gone, and the newest leader epoch.
     pub fn take_over(&mut self, other: &mut Self) {
         self.producers = std::mem::take(&mut other.producers);
+        (self.config, self.tiered) = (other.config.clone(), other.tiered.take());
         if let Some(latest) = other.epochs.latest().filter(|e| self.latest_epoch().is_none_or(|own| e.epoch > own)) {
             self.note_epoch(latest.epoch, latest.start.max(self.start));
         }

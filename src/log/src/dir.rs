@@ -290,8 +290,14 @@ impl LogDir {
         self.checkpoints.update(&entry.partition, |offsets| {
             offsets.set(RecoveryPoints, Some(entry.recovery_point));
             offsets.set(HighWatermarks, Some(entry.high_watermark));
-            offsets.set(LogStarts, Some(entry.log_start).filter(|start| *start > Offset::ZERO));
+            let lists_zero = offsets.get(LogStarts) == Some(Offset::ZERO);
+            offsets.set(LogStarts, Some(entry.log_start).filter(|start| *start > Offset::ZERO || lists_zero));
         });
+    }
+
+    /// Gives a partition a line in `log-start-offset-checkpoint` even at offset 0, as Kafka does for a tiered log.
+    pub(super) fn list_log_start(&self, partition: &TopicPartition) {
+        self.checkpoints.update(partition, |it| it.set(LogStarts, it.get(LogStarts).or(Some(Offset::ZERO))));
     }
 
     /// After a truncation: the partition is clean up to `offset` at most.

@@ -205,6 +205,9 @@ impl LogDirs {
     /// Takes newer offsets of an open log, to be written with the next [`LogDir::write_checkpoints`].
     pub fn set_checkpoint(&self, log: &Log, high_watermark: Offset) {
         if let Some(dir) = self.dir_of(log.dir()) {
+            if log.config().tiered.is_some() {
+                dir.list_log_start(log.partition());
+            }
             dir.set_checkpoint(CheckpointEntry {
                 partition: log.partition().clone(),
                 recovery_point: log.flushed_offset(),

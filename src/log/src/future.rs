@@ -9,6 +9,8 @@ use super::epochs::Epochs;
 use super::files::write_partition_metadata;
 use super::names::{self, FUTURE};
 use super::recover::{Recovery, UnrecoveredLog};
+use super::snapshot;
+use super::tiered::RemotePrefix;
 use corelog_base::{Now, Offset, TopicPartition, Uuid};
 use corelog_ring::fs;
 use std::io;
@@ -23,12 +25,45 @@ pub struct FutureOf {
     pub topic_id: Uuid,
     /// Its settings.
     pub config: LogConfig,
-    /// Where its log begins.
+    /// Where its local segments begin.
     pub start: Offset,
+    /// Its log start offset, which is lower if it has records in the remote tier.
+    pub log_start: Offset,
+    /// Its directory.
+    pub dir: PathBuf,
     /// Where it ends now.
     pub end: Offset,
     /// Its leader epochs: it may have been truncated since the copy was made.
     pub epochs: Epochs,
+}
+
+impl FutureOf {
+    /// What `log` is now.
+    pub fn new(log: &Log, topic_id: Uuid) -> Self {
+        Self {
+            name: log.partition().clone(),
+            topic_id,
+            config: log.config().clone(),
+            start: log.local_start_offset(),
+            log_start: log.start_offset(),
+            dir: log.dir().to_owned(),
+            end: log.written_offset(),
+            epochs: log.epochs().clone(),
+        }
+    }
+
+    /// Empties `copy`, which then starts where the local segments do.
+    pub fn restart(&self, copy: &mut Log) -> io::Result<()> {
+        copy.config = self.config.clone();
+        if self.log_start == self.start {
+            return copy.truncate_fully_and_start_at(self.start);
+        }
+        // If retention has just deleted the snapshot, the copy starts again anyway.
+        let producer_snapshot =
+            snapshot::read(&self.dir, self.start).unwrap_or_else(|| snapshot::encode(&Default::default()));
+        let epochs = self.epochs.clone();
+        copy.restart_after(&RemotePrefix { log_start: self.log_start, end: self.start, epochs, producer_snapshot })
+    }
 }
 
 impl LogDirs {
@@ -74,8 +109,8 @@ impl LogDirs {
         let mut log = unrecovered.recover(recovery, now)?;
         let last = log.end_offset().plus(-1);
         let diverges = log.epoch_at(last).zip(of.epochs.epoch_at(last)).is_some_and(|(copied, now)| copied != now);
-        if diverges || log.end_offset() < of.start || log.end_offset() > of.end || log.start_offset() > of.start {
-            log.truncate_fully_and_start_at(of.start)?;
+        if diverges || log.end_offset() < of.start || log.end_offset() > of.end || log.local_start_offset() > of.start {
+            of.restart(&mut log)?;
         }
         log.belongs_to(dir.health());
         Ok(log)

@@ -1,5 +1,6 @@
 //! Evidence that a log has lost records which were on the device, as after a mistaken `rm` or a file system repair.
 
+use super::config::LogConfig;
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir, random_id};
 use super::dirs::{LogDirs, locked};
@@ -53,12 +54,13 @@ pub(super) struct Expected {
 impl Expected {
     /// After an unclean shutdown a shorter log is normal. So is a later start than the checkpoint's, if segments were being
     /// deleted or the log was just emptied. Blocking.
-    pub(super) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, is_compacted: bool) -> Self {
+    pub(super) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, config: &LogConfig) -> Self {
         let first = found.segments.keys().next().copied().unwrap_or_default();
         let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
         let is_empty = found.segments.values().all(|segment| segment.size == 0);
-        let knows_start =
-            was_clean || !(is_compacted || is_empty || found.deleted_segments.range(..first).next().is_some());
+        let was_deleting = found.deleted_segments.range(..first).next().is_some();
+        // A tiered log starts before its first segment.
+        let knows_start = config.tiered.is_none() && (was_clean || !(config.compact || is_empty || was_deleting));
         // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
         let lacks_start =
             knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));

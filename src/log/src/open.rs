@@ -272,8 +272,11 @@ impl LogDirs {
         }
         let recovery =
             Recovery { clean: dir.was_clean(), recovery_point: known.recovery_point, log_start: known.log_start };
+        if wanted.config.tiered.is_some() {
+            dir.list_log_start(&wanted.name);
+        }
         let bytes_to_check = log.bytes_to_check(recovery);
-        let expected = Expected::of(&path, log.found(), &known, dir.was_clean(), wanted.config.compact);
+        let expected = Expected::of(&path, log.found(), &known, dir.was_clean(), &wanted.config);
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })
     }
 }

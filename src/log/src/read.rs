@@ -167,14 +167,15 @@ impl Log {
     /// inside a batch; with `at_least_one` the first batch is whole, however large.
     ///
     /// # Errors
-    /// `OutOfRange` when `from` is before the log start or after `upto`.
+    /// `OutOfRange` when `from` is before the local log start or after `upto`.
     pub fn read(&self, from: Offset, max_bytes: u32, upto: Offset, at_least_one: bool) -> Result<Read, ReadError> {
         if self.is_offline() {
             return Err(ReadError::Offline);
         }
         let upto = upto.min(self.written_offset());
-        if from < self.start || from > self.written_offset() {
-            return Err(ReadError::OutOfRange { offset: from, start: self.start, end: self.written_offset() });
+        let start = self.local_start_offset();
+        if from < start || from > self.written_offset() {
+            return Err(ReadError::OutOfRange { offset: from, start, end: self.written_offset() });
         }
         if from >= upto || (max_bytes == 0 && !at_least_one) {
             return Ok(Read::Ready(ReadPlan::empty(from)));

@@ -102,7 +102,9 @@ impl UnrecoveredLog {
         if on_disk.is_none() {
             epochs = read_epochs(&self.dir, segments.make_contiguous())?;
         }
-        let mut start = recovery.log_start.max(segments.front().map_or(Offset::ZERO, |s| s.base));
+        let first_base = segments.front().map_or(Offset::ZERO, |s| s.base);
+        // The records before a tiered log's first segment are in the remote tier.
+        let mut start = recovery.log_start.max(if self.config.tiered.is_some() { Offset::ZERO } else { first_base });
         if segments.back().is_some_and(|s| s.written.next < start) {
             tracing::warn!(
                 topic = %self.partition.topic, partition = %self.partition,
@@ -135,7 +137,7 @@ impl UnrecoveredLog {
         txn_rebuild::restore(&self.dir, segments.make_contiguous(), &snapshots)?;
         // Its directory was not made durable either: nobody wrote to it before the last stop, or the broker was killed.
         let never_flushed = recovery.recovery_point == Offset::ZERO && (end == Offset::ZERO || !recovery.clean);
-        let flushed = if recovery.clean { end } else { recovery.recovery_point.clamp(start, end) };
+        let flushed = if recovery.clean { end } else { recovery.recovery_point.max(first_base).clamp(start, end) };
         let active = segments.back().map_or_else(|| Segment::new(start, now.wall), Segment::clone);
         let mut log = Log {
             partition: self.partition,
@@ -144,6 +146,7 @@ impl UnrecoveredLog {
             segments,
             start,
             flushed,
+            tiered: None,
             journal: None,
             accepted_base: active.base,
             accepted: active.written,

@@ -5,6 +5,7 @@ use super::backup::BackupHold;
 use super::core::Log;
 use super::files::FileKind;
 use super::index::{Entry, TimeEntry};
+use super::segment::Segment;
 use corelog_base::{Now, Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -103,7 +104,9 @@ impl Log {
         let limit = self.retention_ms()?;
         let oldest_kept = TimestampMs(now.wall.0.saturating_sub(limit));
         let active = self.segments.len() - 1;
-        let known = |at: usize| if at == active { self.segments[at].largest_time() } else { self.segments[at].age() };
+        let known = |at: usize| {
+            if at == active { self.segments[at].largest_time() } else { self.age_of(&self.segments[at], now) }
+        };
         let old = (0..=active).take_while(|at| known(*at).is_none_or(|time| time < oldest_kept));
         // A closed segment without a record was compacted: it goes by when its file was written.
         let unknown = old.filter(|at| known(*at).is_none() && (self.segments[*at].written.size > 0 || *at != active));
@@ -127,7 +130,7 @@ impl Log {
     /// Until when the oldest segment holds up deletion by `retention.ms`, as it has a record dated in the future. `None`
     /// where it does not, or where less than [`CLOCK_SKEW_MS`] is missing.
     pub fn held_up_until(&self, now: Now) -> Option<TimestampMs> {
-        self.retention_ms()?;
+        self.retention_ms().filter(|_| !self.is_copied())?;
         let largest = self.segments.front()?.largest_time()?;
         (largest.0.saturating_sub(now.wall.0) > CLOCK_SKEW_MS).then_some(largest)
     }
@@ -142,7 +145,20 @@ impl Log {
                 (segments, found) = (more, Some(why));
             }
         }
-        found.map(|why| Expired { segments, all: segments == self.segments.len(), why })
+        let all = segments == self.segments.len();
+        if !self.is_copied() {
+            return found.map(|why| Expired { segments, all, why });
+        }
+        // An expired active segment is rolled so that it can be uploaded, but not while others wait for their upload.
+        let safe = self.segments_safe_to_delete();
+        let (segments, all) = (segments.min(safe), all && safe + 1 == self.segments.len());
+        found.filter(|_| segments > 0 || all).map(|why| Expired { segments, all, why })
+    }
+
+    /// A record from the future must not keep an uploaded segment on the disk.
+    fn age_of(&self, segment: &Segment, now: Now) -> Option<TimestampMs> {
+        let is_future = |age: TimestampMs| self.is_copied() && age.0.saturating_sub(now.wall.0) > CLOCK_SKEW_MS;
+        segment.age().map(|age| if is_future(age) { segment.written.created } else { age })
     }
 
     /// How many may go when `gone` go already.
@@ -162,9 +178,9 @@ impl Log {
             let goes = match why {
                 Breach::StartOffset => next.is_some_and(|next| next <= self.start),
                 Breach::Size => excess >= size,
-                Breach::Time => self
-                    .retention_ms()
-                    .is_some_and(|limit| segment.age().is_some_and(|age| now.wall.0.saturating_sub(age.0) > limit)),
+                Breach::Time => self.retention_ms().is_some_and(|limit| {
+                    self.age_of(segment, now).is_some_and(|age| now.wall.0.saturating_sub(age.0) > limit)
+                }),
             };
             let empty_end = at == last && (size == 0 || !self.queue.is_empty() || self.writing);
             if !goes || empty_end || high_watermark < next.unwrap_or(self.end_offset()) {
@@ -188,7 +204,7 @@ impl Log {
         }
     }
 
-    /// Takes the oldest `count` segments, never the active one, out of the log, which begins after them then. Gives
+    /// Takes the oldest `count` segments, never the active one, out of the log, which begins after them unless they are uploaded. Gives
     /// their base offsets, for [`delete_segments`](super::deleted::delete_segments); none while compacted segments take
     /// the place of others.
     pub fn remove_oldest(&mut self, count: usize) -> Vec<Offset> {
@@ -200,7 +216,9 @@ impl Log {
         if let (false, Some(first)) = (removed.is_empty(), self.segments.front()) {
             let start = first.base;
             self.hints.forget_before(start);
-            self.increment_start_offset(start);
+            if !self.is_copied() {
+                self.increment_start_offset(start);
+            }
         }
         removed
     }

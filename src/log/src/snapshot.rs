@@ -1,9 +1,12 @@
 //! Producer snapshots (`.snapshot`): the state of all producers as of the offset in the file's name.
 
+use super::files::FileKind;
 use super::producers::{ProducerBatch, ProducerEntry, Producers};
 use arrayvec::ArrayVec;
 use bytes::{Buf, BufMut};
 use corelog_base::{Offset, ProducerEpoch, ProducerId, TimestampMs};
+use corelog_ring::fs;
+use std::path::Path;
 
 const VERSION: i16 = 1;
 const HEAD_LEN: usize = 10;
@@ -43,6 +46,11 @@ pub fn decode(bytes: &[u8]) -> Option<Producers> {
         producers.load(id, entry);
     }
     Some(producers)
+}
+
+/// The bytes of the snapshot at `offset` in `dir`, if it is there and sound. Blocking.
+pub(super) fn read(dir: &Path, offset: Offset) -> Option<Vec<u8>> {
+    fs::read(&FileKind::Snapshot.path(dir, offset)).ok().filter(|bytes| entries(bytes).is_some())
 }
 
 /// The entries of a snapshot in the order of the file; `None` when it is malformed in any way.

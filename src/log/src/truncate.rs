@@ -9,8 +9,9 @@ use super::recover::{create_segment_file, delete_segment};
 use super::replace::SEGMENT_FILES;
 use super::scan::Scanner;
 use super::segment::{Segment, TxnIndexState};
-use super::write::write_index_tails;
-use super::{recent_batches, txn_rebuild};
+use super::tiered::RemotePrefix;
+use super::write::{write_index_tails, write_snapshot};
+use super::{recent_batches, snapshot, txn_rebuild};
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -18,12 +19,14 @@ use std::collections::VecDeque;
 use std::io;
 
 /// What a follower removes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Truncation {
     /// Everything from the batch that holds this offset on.
     To(Offset),
     /// Everything; the log starts again at this offset.
     StartAt(Offset),
+    /// Everything; the log starts again after the records in the remote tier.
+    StartAfter(Box<RemotePrefix>),
 }
 
 /// Must be given back to [`Log::complete_truncation`].
@@ -35,9 +38,10 @@ pub struct TruncationJob {
 impl TruncationJob {
     /// Truncates, durably: a deleted segment that came back after a power cut would overlap new records. Blocking.
     pub fn run(&mut self) -> io::Result<()> {
-        match self.truncation {
-            Truncation::To(offset) => drop(self.log.truncate_to(offset)?),
-            Truncation::StartAt(offset) => self.log.truncate_fully_and_start_at(offset)?,
+        match &self.truncation {
+            Truncation::To(offset) => drop(self.log.truncate_to(*offset)?),
+            Truncation::StartAt(offset) => self.log.truncate_fully_and_start_at(*offset)?,
+            Truncation::StartAfter(prefix) => self.log.restart_after(prefix)?,
         }
         fs::sync_dir(&self.log.dir)
     }
@@ -55,6 +59,7 @@ impl Log {
             dir: self.dir.clone(),
             config: self.config.clone(),
             segments: self.segments.clone(),
+            tiered: None,
             journal: self.journal.clone(),
             queue: VecDeque::new(),
             epochs: self.epochs.clone(),
@@ -75,8 +80,9 @@ impl Log {
             (self.writing, self.flushing, self.replacing) = (false, false, false);
             self.fail(error);
         } else {
-            *self =
-                Self { config: self.config.clone(), offline: self.offline, backup_hold: self.backup_hold, ..job.log };
+            let config = self.config.clone();
+            *self = Self { offline: self.offline, backup_hold: self.backup_hold, ..job.log };
+            self.set_config(config);
         }
         self.generation += 1;
     }
@@ -93,7 +99,8 @@ impl Log {
         }
         self.revoke_journal_marker()?;
         if self.segments.front().is_some_and(|s| s.base > target) {
-            self.truncate_fully_and_start_at(target)?;
+            // A tiered log keeps its start offset, or it would give up the remote records when it leads.
+            self.truncate_fully_and_start_at(target.min(self.start))?;
             return Ok(true);
         }
         while self.active().base > target {
@@ -134,16 +141,7 @@ impl Log {
 
     /// Deletes everything and begins anew, empty, at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> io::Result<()> {
-        self.assert_no_job("truncated")?;
-        self.queue.clear();
-        self.revoke_journal_marker()?;
-        // From the newest: a crash in between leaves a log without a hole.
-        for segment in std::mem::take(&mut self.segments).iter().rev() {
-            delete_segment(&self.dir, segment.base)?;
-        }
-        let mut segment = Segment::new(offset, TimestampMs::NONE);
-        segment.written.created = self.accepted.created;
-        self.segments.push_back(segment);
+        self.delete_all_segments(offset)?;
         self.active_mut().file = Some(create_segment_file(&self.dir.clone(), offset)?);
         self.epochs.clear();
         fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
@@ -155,7 +153,42 @@ impl Log {
         Ok(())
     }
 
+    /// Deletes everything and begins anew, empty, after the records in the remote tier. Blocking and durable: the segment
+    /// is created last, so that after a crash the log either has the state of `prefix` or ends before it.
+    pub fn restart_after(&mut self, prefix: &RemotePrefix) -> io::Result<()> {
+        let producers = snapshot::decode(&prefix.producer_snapshot)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the producer snapshot is malformed"))?;
+        self.delete_all_segments(prefix.end)?;
+        self.delete_snapshots_after(Offset(-1))?;
+        fs::sync_dir(&self.dir)?;
+        (self.start, self.flushed) = (prefix.log_start.min(prefix.end), prefix.end);
+        (self.epochs, self.producers) = (prefix.epochs.clone(), producers);
+        self.epochs.truncate_from_end(prefix.end);
+        self.epochs.truncate_from_start(self.start);
+        let snapshot_path = self.file_path(FileKind::Snapshot, prefix.end);
+        write_snapshot(&snapshot_path, &prefix.producer_snapshot)?;
+        fs::sync_file(&snapshot_path)?;
+        fs::write_atomic(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
+        self.active_mut().file = Some(create_segment_file(&self.dir.clone(), prefix.end)?);
+        self.after_truncation();
+        fs::sync_dir(&self.dir)
+    }
+
+    /// Leaves an empty segment at `offset`, which has no file yet.
+    fn delete_all_segments(&mut self, offset: Offset) -> io::Result<()> {
+        self.assert_no_job("truncated")?;
+        self.queue.clear();
+        self.revoke_journal_marker()?;
+        // From the newest: a crash in between leaves a log without a hole.
+        for segment in std::mem::take(&mut self.segments).iter().rev() {
+            delete_segment(&self.dir, segment.base)?;
+        }
+        self.segments.push_back(Segment::new(offset, self.accepted.created));
+        Ok(())
+    }
+
     fn after_truncation(&mut self) {
+        self.tiered = None;
         self.epochs_unwritten = false;
         self.epoch_begun = false;
         (self.unsynced.dir, self.unsynced.epochs) = (true, true);

@@ -1,5 +1,5 @@
-//! Topics with tiered storage, which corelog must not open. It would raise a log's start offset to the first local segment,
-//! and Apache Kafka deletes the remote segments below that offset.
+//! Topics with tiered storage, which a node without an object store must not serve: it could neither read their older
+//! records nor upload new ones.
 
 use corelog_config::value::is_true;
 use corelog_metadata::{MetadataImage, ResourceType, TopicImage};
@@ -7,7 +7,7 @@ use corelog_metadata::{MetadataImage, ResourceType, TopicImage};
 pub const KEY: &str = "remote.storage.enable";
 
 /// Why a member keeps a replica of such a topic offline.
-pub const TIERED_CAUSE: &str = "the topic has remote.storage.enable=true, but corelog has no tiered storage";
+pub const TIERED_CAUSE: &str = "the topic has remote.storage.enable=true, but tiered storage is off on this broker";
 
 /// Whether `topic` has tiered storage switched on.
 pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
@@ -27,11 +27,11 @@ pub(super) fn check_standalone(image: &MetadataImage) -> Result<(), String> {
     topics(image).next().map_or(Ok(()), |topic| Err(refusal(&topic.name)))
 }
 
-/// Why a standalone node cannot have `topic`.
+/// Why a node without tiered storage cannot have `topic`.
 pub fn refusal(topic: &str) -> String {
     format!(
-        "topic {topic} has {KEY}=true, but corelog has no tiered storage, and a start would lose the records in the remote \
-         tier. Under Apache Kafka, delete the topic, or give up those records with {KEY}=false and \
-         remote.log.delete.on.disable=true. No log was changed"
+        "topic {topic} has {KEY}=true, but tiered storage is off, so its records in the remote tier could not be read. \
+         Set corelog.remote.url, or remote.log.storage.system.enable=true with the keys of the object store. No log \
+         was changed"
     )
 }

@@ -13,6 +13,7 @@ use corelog_log_dirs::takeover::topic_configs::TopicConfigs;
 use corelog_log_dirs::takeover::zookeeper;
 use corelog_log_dirs::takeover::{look, security};
 use corelog_log_dirs::tiered;
+use corelog_remote_storage::StorageConfig;
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
 
@@ -83,12 +84,16 @@ pub fn run(
     }
     if let Some(config) = &config {
         security::check(config, &mut report);
+        if let Some(Err(error)) = config.remote_log.as_ref().map(|_| StorageConfig::from_settings(&config.settings)) {
+            report.against(error.to_string());
+        }
     }
     // A file that cannot be read is reported where it is needed.
     if let Some(Ok(configs)) = arguments.topic_configs.as_deref().map(TopicConfigs::read) {
         let is_tiered =
             |topic: &&str| configs.of(topic).and_then(|own| own.get(tiered::KEY)).is_some_and(|it| is_true(it));
-        configs.topics().filter(is_tiered).for_each(|topic| report.against(tiered::refusal(topic)));
+        let refused = configs.topics().filter(is_tiered).filter(|_| !subject.has_tiered_storage);
+        refused.for_each(|topic| report.against(tiered::refusal(topic)));
     }
     if arguments.check || !report.is_clear() {
         return Ok(ended(

@@ -108,6 +108,7 @@ fn a_tiered_topic_stops_a_start_a_restart_and_the_check_in_every_spelling() {
             "{value:?}"
         );
         assert_eq!(clean.exists(), is_tiered, "a refused start leaves the directory as it was");
+        assert!(check_start(&load(dir.path(), &[("corelog.remote.url", "file:///tier")]).unwrap()).is_ok());
     }
 }
 
@@ -132,7 +133,7 @@ fn a_zookeeper_era_node_with_a_tiered_topic_is_not_converted() {
     let file = dir.path().join("configs.txt");
     std::fs::write(&file, "a remote.storage.enable=True\n").unwrap();
     let done = takeover(dir.path(), &[], &["--topic-configs", file.to_str().unwrap()]).unwrap();
-    assert!(!done.clear && done.lines.iter().any(|line| line.contains("no tiered storage")), "{:?}", done.lines);
+    assert!(!done.clear && done.lines.iter().any(|line| line.contains("tiered storage is off")), "{:?}", done.lines);
     assert!(!dir.path().join("data/meta.properties.zookeeper").exists());
 }
 

@@ -21,7 +21,7 @@ pub enum ReplicaFault {
     Incomplete,
     /// A new log is being copied from the leader. The controller knows that it is behind.
     Rebuilding,
-    /// The topic has tiered storage.
+    /// The topic has tiered storage, which is off on this broker.
     Tiered,
 }
 

@@ -6,7 +6,7 @@ use corelog_base::BrokerId;
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
-use corelog_server::monitor::{FaultRecord, Standing};
+use corelog_server::monitor::{FaultRecord, RemoteFacts, Standing};
 use std::rc::Rc;
 
 /// Partitions of the image that are read before other tasks get their turn.
@@ -19,7 +19,7 @@ const FAULTS_LISTED_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Ok,
-    /// It serves, but some log directories take no writes, some replicas have a fault, or it has split off from its
+    /// It serves, but some log directories take no writes, some replicas have a fault, tiered storage fails, or it has split off from its
     /// cluster.
     Degraded,
     /// It does not serve, or takes no writes at all.
@@ -77,8 +77,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
     let (fault_count, faults) = node.shared().replica_faults.sample(FAULTS_LISTED_MAX);
     let cluster = admin.cluster.latest();
-    let status =
-        if status == Status::Ok && (fault_count > 0 || cluster.is_split_off()) { Status::Degraded } else { status };
+    let remote = monitor.remote_storage();
+    let has_problem = fault_count > 0 || cluster.is_split_off() || remote.as_ref().is_some_and(|it| it.error.is_some());
+    let status = if status == Status::Ok && has_problem { Status::Degraded } else { status };
     let identity = &node.shared().identity;
     let mut report = serde_json::json!({
         "status": status.name(),
@@ -92,6 +93,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "full_log_dirs": full,
         "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
+    if let Some(remote) = &remote {
+        report["remote_storage"] = remote_json(remote);
+    }
     if node.is_member() || node.is_controller() {
         report["voters"] = cluster.voters.as_ref().map(|voters| Vec::from_iter(voters.iter().map(voter_json))).into();
     }
@@ -110,6 +114,17 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
             .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&node.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, format!("{report}\n"))
+}
+
+fn remote_json(facts: &RemoteFacts) -> serde_json::Value {
+    serde_json::json!({
+        "location": facts.location,
+        "ready": facts.is_ready,
+        "copy_lag_bytes": facts.total.sizes.copy_lag_bytes,
+        "copy_lag_segments": facts.total.sizes.copy_lag_segments,
+        "failing_partitions": facts.failing_partitions,
+        "error": facts.error,
+    })
 }
 
 fn fault_json(record: &FaultRecord) -> serde_json::Value {

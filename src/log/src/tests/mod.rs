@@ -13,4 +13,5 @@ mod read;
 mod recovery;
 mod recreate;
 mod retention;
+mod tiered;
 mod truncate;

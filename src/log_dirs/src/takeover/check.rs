@@ -31,6 +31,8 @@ pub struct Subject {
     pub static_voters: Vec<i32>,
     /// True where the properties file configures the authorizer.
     pub has_authorizer: bool,
+    /// True where the properties file turns tiered storage on.
+    pub has_tiered_storage: bool,
     /// The role in the properties file; standalone without one.
     pub role: Role,
 }
@@ -45,6 +47,7 @@ impl Subject {
             node_id: Some(config.node.node_id),
             static_voters: store.static_voters.iter().map(|id| id.0).collect(),
             has_authorizer: config.authorizer.is_some(),
+            has_tiered_storage: config.remote_log.is_some(),
             role: config.role,
         }
     }
@@ -54,7 +57,15 @@ impl Subject {
         let with_log = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
         let metadata_dir = with_log.or(dirs.first()).cloned().unwrap_or_default();
         let static_voters = store::stored_voters(&metadata_dir);
-        Self { dirs, metadata_dir, node_id: None, static_voters, has_authorizer: false, role: Role::Standalone }
+        Self {
+            dirs,
+            metadata_dir,
+            node_id: None,
+            static_voters,
+            has_authorizer: false,
+            has_tiered_storage: false,
+            role: Role::Standalone,
+        }
     }
 }
 
@@ -127,7 +138,7 @@ fn metadata(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report
     }
     let partitions: i32 = image.topics().map(|topic| topic.partition_count()).sum();
     report.fact(format!("{} topics with {partitions} partitions", image.topic_count()));
-    tiered(image, report);
+    tiered(subject, image, report);
     match member {
         Some(node) => member::check(subject, node, look, image, report),
         None => placements(look, image, report),
@@ -181,11 +192,12 @@ fn quorum(subject: &Subject, look: &Look, peeked: &Peeked, report: &mut Report) 
     own.filter(|_| subject.role != Role::Standalone || others_vote || has_other_brokers).map(BrokerId)
 }
 
-/// What lies in another system's store cannot be fetched.
-fn tiered(image: &MetadataImage, report: &mut Report) {
-    for topic in crate::tiered::topics(image) {
-        report.against(format!("topic {} keeps its old data in a remote tier, which corelog cannot read", topic.name));
+fn tiered(subject: &Subject, image: &MetadataImage, report: &mut Report) {
+    let topics = crate::tiered::topics(image);
+    if !subject.has_tiered_storage {
+        return topics.for_each(|topic| report.against(crate::tiered::refusal(&topic.name)));
     }
+    report.fact(format!("{} tiered topics, whose remote segments stay where they are", topics.count()));
 }
 
 /// The metadata's partitions against the directories.

@@ -1,4 +1,4 @@
-//! What in the metadata refuses a start: topics with tiered storage, and ACLs without an authorizer, which would let in
+//! What in the metadata refuses a start: tiered topics without an object store, and ACLs without an authorizer, which would let in
 //! every client that they keep out.
 
 use super::report::Report;
@@ -58,6 +58,7 @@ pub fn check_start(config: &Config) -> Result<(Vec<String>, Option<Peeked>), Sta
     // The metadata may show that the node belongs to a cluster, where only its own replicas count.
     let is_standalone = || resolve_role(config.clone(), peeked.as_ref()).is_ok_and(|it| it.role == Role::Standalone);
     if let Some(Err(reason)) = peeked.as_ref().map(|peeked| tiered::check_standalone(peeked.image()))
+        && config.remote_log.is_none()
         && is_standalone()
     {
         return Err(StartRefusal::TieredTopic { reason });

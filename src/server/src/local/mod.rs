@@ -28,6 +28,7 @@ use crate::shard::Shard;
 use corelog_base::Now;
 use corelog_config::LiveSettings;
 use corelog_metadata::MetadataImage;
+use corelog_remote_storage::RemoteStorage;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -82,6 +83,11 @@ impl LocalNode {
     /// Whether the node has stopped taking requests.
     pub fn is_stopping(&self) -> bool {
         self.shard.is_stopping()
+    }
+
+    /// The object store of a broker with tiered storage, once it is ready.
+    pub fn remote_storage(&self) -> Option<RemoteStorage> {
+        self.shard.shared.remote_logs.get().map(|logs| logs.storage.clone())
     }
 
     /// Metrics and health.

@@ -9,6 +9,7 @@ mod member;
 mod survey;
 
 pub use crate::partition::{PartitionFacts, ReplicationFacts};
+pub use crate::shard::remote::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub use crate::shard::repair::{FaultRecord, ReplicaFaults};
 pub use crate::shard::replication::{FetcherFacts, ReplicationStats};
 pub use crate::shard::security::authentication::AuthenticationEvent;
@@ -89,6 +90,11 @@ impl Monitor<'_> {
     /// `None` unless the node is a broker of a cluster.
     pub fn member(self) -> Option<Member> {
         Member::of(self.0)
+    }
+
+    /// `None` unless the node is a broker with tiered storage.
+    pub fn remote_storage(self) -> Option<RemoteFacts> {
+        self.0.shared.remote_logs.get().map(|logs| logs.facts())
     }
 
     /// Cheap however many partitions there are. `None` once a core has stopped.

@@ -103,6 +103,7 @@ impl Server {
             subscription_patterns: Arc::default(),
             state_budget: state_budget(&config),
             moves: MoveLimits::default(),
+            remote_logs: Default::default(),
             quotas: quota_registry(&config),
             audit,
             metadata_dir,

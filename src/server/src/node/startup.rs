@@ -6,7 +6,7 @@ use crate::local::LocalNode;
 use crate::network::{self, BoundListener};
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
-use crate::shard::{Shard, ShardIndex, wanted_logs};
+use crate::shard::{Shard, ShardIndex, remote, wanted_logs};
 use corelog_log::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
@@ -83,10 +83,14 @@ pub async fn open_metadata_log<T>(
     retry_while_full(shard, &config.dir, StoreError::lacks_space, attempt).await
 }
 
-/// Starts the services of other crates, such as the admin listener, and loads the keys.
+/// Starts the services of other crates, such as the admin listener, loads the keys and opens the object store.
 pub async fn begin(shard: &Rc<Shard>, startup: &Startup) -> Result<(), Failure> {
     (startup.hooks.start_services)(&LocalNode::new(shard.clone(), startup.ready.clone()));
-    if let Err(failure) = load_keys(shard).await {
+    let load = async {
+        load_keys(shard).await?;
+        remote::open_store(shard).await.map_err(Failure::of)
+    };
+    if let Err(failure) = load.await {
         let dirs = shard.shared.log_dirs.clone();
         runtime::blocking(move || dirs.dirs().iter().for_each(LogDir::restore_clean_shutdown)).await;
         return Err(failure);
@@ -146,6 +150,7 @@ impl Startup {
             shard.post(core, |shard| shard.log_dir_mover.resume(shard));
         }
         shard.maintenance.cleaner.start(shard);
+        remote::start_manager(shard);
         // Opening the logs has left free pages in the heaps of several threads.
         runtime::spawn_background(allocator::release_free_memory()).detach();
         Ok(())

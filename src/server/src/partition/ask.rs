@@ -144,6 +144,8 @@ pub struct Fetched {
     pub log_start_offset: i64,
     /// The bytes to send; none when there is nothing to read yet.
     pub records: Option<FileRange>,
+    /// Instead of `records`, for an offset in the remote tier: whole batches, or none while they are being downloaded.
+    pub remote: Option<Box<Bytes>>,
     /// Where the reader's log leaves ours: epoch and its end offset.
     pub diverging: Option<(i32, i64)>,
     /// Aborted transactions in the range: producer id and first offset; `None` unless asked for.
@@ -163,6 +165,7 @@ impl Fetched {
             last_stable_offset: -1,
             log_start_offset: -1,
             records: None,
+            remote: None,
             diverging: None,
             aborted: None,
             preferred_replica: None,
@@ -172,7 +175,28 @@ impl Fetched {
 
     /// Bytes read.
     pub fn len(&self) -> u32 {
-        self.records.as_ref().map_or(0, |range| range.len)
+        let remote = || self.remote.as_ref().map_or(0, |records| records.len() as u32);
+        self.records.as_ref().map_or_else(remote, |range| range.len)
+    }
+
+    /// True where the offset is in the remote tier, which the partition does not read itself.
+    pub fn is_moved(&self) -> bool {
+        self.error == ErrorCode::OffsetMovedToTieredStorage
+    }
+
+    /// Keeps the remote batches that fit into `max_bytes`, and with `at_least_one` the first in any case.
+    pub fn limit_remote(&mut self, max_bytes: u32, at_least_one: bool) {
+        let Some(records) = self.remote.as_mut().filter(|records| records.len() > max_bytes as usize) else { return };
+        let mut len = 0;
+        // In every message format the length follows the offset.
+        while let Some(length) = records.get(len + 8..).and_then(<[u8]>::first_chunk) {
+            let end = len + 12 + u32::from_be_bytes(*length) as usize;
+            if end > max_bytes as usize && (len > 0 || !at_least_one) {
+                break;
+            }
+            len = end;
+        }
+        records.truncate(len);
     }
 
     /// True when no bytes were read.

@@ -40,7 +40,7 @@ fn is_electable(state: &State, node: BrokerId) -> bool {
 }
 
 pub(super) fn is_empty(state: &State) -> bool {
-    state.log.end_offset() <= state.log.start_offset()
+    state.log.end_offset() <= state.log.local_start_offset()
 }
 
 /// Whether `records`, from which compaction has removed offsets, may be appended.

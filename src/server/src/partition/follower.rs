@@ -135,7 +135,7 @@ impl Partition {
     /// The disk's: the log dir must go offline.
     pub async fn truncate(&self, truncation: Truncation) -> io::Result<()> {
         let mut job = loop {
-            match self.with_log(|log| log.begin_truncation(truncation)) {
+            match self.with_log(|log| log.begin_truncation(truncation.clone())) {
                 Some(job) => break job,
                 None => runtime::sleep(IDLE_POLL).await,
             }
@@ -143,7 +143,7 @@ impl Partition {
         let (result, job) = runtime::blocking(move || (job.run(), job)).await;
         let mut state = self.state.borrow_mut();
         state.log.complete_truncation(job, &result);
-        state.high_watermark = state.high_watermark.clamp(state.log.start_offset(), state.log.written_offset());
+        state.high_watermark = state.high_watermark.clamp(state.log.local_start_offset(), state.log.written_offset());
         drop(state);
         self.replaced.notify();
         self.watches.fire();

@@ -172,7 +172,7 @@ impl Partition {
             Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Damaged(error.to_string()),
             Err(ReadError::Io(_) | ReadError::Offline | ReadError::OutOfRange { .. }) => Verdict::Unknown,
         };
-        let has_changed = self.settled_generation().await != generation || offset < self.start_offset();
+        let has_changed = self.settled_generation().await != generation || offset < self.local_start_offset();
         if has_changed { Verdict::Unknown } else { verdict }
     }
 

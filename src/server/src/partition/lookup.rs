@@ -6,7 +6,7 @@ use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TimestampMs};
-use corelog_log::timestamp::TimestampLookup;
+use corelog_log::timestamp::{TimestampLookup, TimestampOffset};
 
 /// The replica id of tools that look at any replica.
 pub const DEBUGGING_REPLICA: BrokerId = BrokerId(-2);
@@ -14,10 +14,13 @@ pub const DEBUGGING_REPLICA: BrokerId = BrokerId(-2);
 pub const LATEST: i64 = -1;
 /// The `timestamp` that asks for the log start offset.
 pub const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
+/// The `timestamp` that asks for the record with the largest one.
+pub const MAX_TIMESTAMP: i64 = -3;
+/// The `timestamp` that asks for the first offset on the broker's disk.
+pub const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The `timestamp` that asks for the first offset that is not uploaded.
+pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// What is asked of one partition.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +31,13 @@ pub struct OffsetAsk {
     pub current_leader_epoch: LeaderEpoch,
     /// Who asks.
     pub reader: Reader,
+}
+
+impl OffsetAsk {
+    /// True where records have to be looked at.
+    pub fn is_search(&self) -> bool {
+        self.timestamp >= 0 || self.timestamp == MAX_TIMESTAMP
+    }
 }
 
 /// An offset, the timestamp found there and the epoch it was written in; each -1 where there is none.
@@ -77,8 +87,10 @@ impl Partition {
                 Begin::Answer(answer) => return answer,
                 Begin::Search(lookup) => lookup,
             };
+            let local_start = self.local_start_offset();
             let found = lookup.run().await;
-            if self.settled_generation().await == generation {
+            let was_deleted = found.is_err() && self.local_start_offset() > local_start;
+            if self.settled_generation().await == generation && !was_deleted {
                 break found;
             }
         };
@@ -86,24 +98,27 @@ impl Partition {
             self.note_read(Place::Time(ask.timestamp));
         }
         match found {
-            Ok(Some(found)) => {
-                let state = self.state.borrow();
-                // What a consumer may not read yet does not exist for it.
-                if found.offset >= upto(&state, ask.reader) {
-                    return not_available(&state, ask.reader).unwrap_or(OffsetAnswer::NOTHING);
-                }
-                OffsetAnswer {
-                    error: ErrorCode::None,
-                    timestamp: found.timestamp.0,
-                    offset: found.offset.0,
-                    leader_epoch: state.log.epoch_at(found.offset).unwrap_or(LeaderEpoch::UNKNOWN).0,
-                }
-            }
+            Ok(Some(found)) => self.answer_with(found, ask.reader),
             Ok(None) => not_available(&self.state.borrow(), ask.reader).unwrap_or(OffsetAnswer::NOTHING),
             Err(error) => {
                 self.note_failed(Place::Time(ask.timestamp), &error);
                 OffsetAnswer::failed(read_code(&error))
             }
+        }
+    }
+
+    /// The answer to a search that has found a record.
+    pub fn answer_with(&self, found: TimestampOffset, reader: Reader) -> OffsetAnswer {
+        let state = self.state.borrow();
+        // What a consumer may not read yet does not exist for it.
+        if found.offset >= upto(&state, reader) {
+            return not_available(&state, reader).unwrap_or(OffsetAnswer::NOTHING);
+        }
+        OffsetAnswer {
+            error: ErrorCode::None,
+            timestamp: found.timestamp.0,
+            offset: found.offset.0,
+            leader_epoch: state.log.epoch_at(found.offset).unwrap_or(LeaderEpoch::UNKNOWN).0,
         }
     }
 
@@ -119,13 +134,16 @@ impl Partition {
         let answer = |offset: corelog_base::Offset, epoch: LeaderEpoch| {
             Begin::Answer(OffsetAnswer { offset: offset.0, leader_epoch: epoch.0, ..OffsetAnswer::NOTHING })
         };
+        let at = |offset: Option<corelog_base::Offset>| match offset {
+            Some(offset) => answer(offset, state.log.epoch_at(offset).unwrap_or(LeaderEpoch::UNKNOWN)),
+            None => Begin::Answer(OffsetAnswer::NOTHING),
+        };
         match ask.timestamp {
             LATEST => answer(upto(&state, ask.reader), state.leader_epoch()),
-            EARLIEST | EARLIEST_LOCAL => {
-                let start = state.log.start_offset();
-                answer(start, state.log.epoch_at(start).unwrap_or(LeaderEpoch::UNKNOWN))
-            }
-            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Begin::Answer(OffsetAnswer::NOTHING),
+            EARLIEST => at(Some(state.log.start_offset())),
+            EARLIEST_LOCAL => at(Some(state.log.local_start_offset())),
+            LATEST_TIERED => at(state.log.tiered_offsets().and_then(|tiered| tiered.highest)),
+            EARLIEST_PENDING_UPLOAD => at(state.log.tiered_offsets().map(|tiered| tiered.end)),
             MAX_TIMESTAMP => Begin::Search(state.log.max_timestamp()),
             timestamp if timestamp >= 0 => Begin::Search(state.log.offset_for_timestamp(TimestampMs(timestamp))),
             _ => Begin::Answer(OffsetAnswer::failed(ErrorCode::UnsupportedVersion)),

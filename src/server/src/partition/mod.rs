@@ -31,6 +31,7 @@ mod state;
 mod swap;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod tracked;
 mod transfer;
 mod unreadable;
@@ -46,7 +47,10 @@ pub use facts::{PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
 pub use integrity::{SuspectLogs, Verdict};
 pub use known_schemas::Approval;
-pub use lookup::{DEBUGGING_REPLICA, EARLIEST, EpochAnswer, LATEST, OffsetAnswer, OffsetAsk};
+pub use lookup::{
+    DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, EpochAnswer, LATEST, MAX_TIMESTAMP,
+    OffsetAnswer, OffsetAsk,
+};
 pub use prefetch::{PREFETCHED_MAX, prefetch_all};
 pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
@@ -147,7 +151,7 @@ impl Partition {
     /// In a cluster, before the first registration: what lies above the checkpoint may not be committed.
     pub fn restore_high_watermark(&self, checkpoint: Offset) {
         let mut state = self.state.borrow_mut();
-        state.high_watermark = checkpoint.clamp(state.log.start_offset(), state.log.written_offset());
+        state.high_watermark = checkpoint.clamp(state.log.local_start_offset(), state.log.written_offset());
     }
 
     /// True where an offset of the checkpoint files has changed since the last call.

@@ -51,6 +51,8 @@ impl Partition {
             };
             let plan = match looked {
                 Ok(plan) => plan,
+                // Local retention was faster.
+                Err(_) if self.is_remote(ask.offset) => continue,
                 Err(error) => return self.failed_read(ask.offset, &error),
             };
             if let Some(range) = &plan.range
@@ -75,7 +77,7 @@ impl Partition {
             };
             let Some(lookup) = lookup else { return with_records(fetched, plan) };
             let aborted = Box::pin(lookup.run()).await;
-            if self.settled_generation().await != generation {
+            if self.settled_generation().await != generation || self.is_remote(ask.offset) {
                 continue; // the same: an index without what the old bytes still hold would let it through
             }
             return match aborted {
@@ -128,6 +130,9 @@ impl Partition {
         if ask.offset >= upto || (ask.max_bytes == 0 && !at_least_one) {
             return Begin::Answer(base);
         }
+        if state.log.is_remote(ask.offset) {
+            return Begin::Answer(moved(&state, ask.reader));
+        }
         match state.log.read(ask.offset, ask.max_bytes, upto, at_least_one) {
             Ok(Read::Ready(plan)) => Begin::Planned(plan, base),
             Ok(Read::Lookup(lookup)) => Begin::Look(lookup, base),
@@ -156,7 +161,14 @@ pub(super) fn refusal(state: &State, ask: &ReadAsk, or_follower: bool) -> Option
     if let Some(diverging) = diverging(state, ask) {
         return Some(Fetched { diverging: Some(diverging), ..told(state, ask.reader) });
     }
+    if matches!(ask.reader, Reader::Replica { .. }) && state.log.is_remote(ask.offset) {
+        return Some(moved(state, ask.reader));
+    }
     (ask.offset < start || ask.offset > end).then(|| Fetched::failed(ErrorCode::OffsetOutOfRange))
+}
+
+fn moved(state: &State, reader: Reader) -> Fetched {
+    Fetched { error: ErrorCode::OffsetMovedToTieredStorage, ..told(state, reader) }
 }
 
 fn with_records(fetched: Fetched, plan: ReadPlan) -> Fetched {
@@ -170,6 +182,7 @@ fn told(state: &State, reader: Reader) -> Fetched {
         last_stable_offset: state.last_stable_offset().0,
         log_start_offset: state.log.start_offset().0,
         records: None,
+        remote: None,
         diverging: None,
         aborted: (reader == Reader::CommittedConsumer).then(Vec::new),
         current_leader: None,

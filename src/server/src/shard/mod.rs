@@ -26,6 +26,7 @@ mod partitions;
 pub mod placement;
 mod producer_ids;
 pub mod registry;
+pub mod remote;
 mod removal;
 pub mod repair;
 pub mod replication;
@@ -112,6 +113,8 @@ pub(crate) struct Shard {
     pub maintenance: maintenance::Maintenance,
     /// Fetchers, sessions of followers and ISR changes.
     pub replication: replication::Replication,
+    /// Reads from the remote tier.
+    pub remote: remote::Remote,
     /// Fetches that wait for records.
     pub waits: waits::Waits,
     /// The group, transaction and share coordinators of this core.
@@ -177,6 +180,7 @@ impl Shard {
             offline: RefCell::default(),
             maintenance: maintenance::Maintenance::default(),
             replication: replication::Replication::default(),
+            remote: remote::Remote::default(),
             waits: waits::Waits::default(),
             coordinators: coordination::coordinators::Coordinators::default(),
             share_queues: share::ShareQueues::new(index, share_sessions, share_budget),

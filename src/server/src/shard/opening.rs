@@ -8,7 +8,7 @@ use corelog_config::TopicConfig;
 use corelog_log::Log;
 use corelog_log::dir::LogDir;
 use corelog_log::dirs::{LogDirs, Wanted};
-use corelog_log_dirs::member::{TIERED_CAUSE, is_tiered};
+use corelog_log_dirs::member::TIERED_CAUSE;
 use corelog_metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
 use corelog_ring::{errno, runtime};
 use std::rc::Rc;
@@ -23,7 +23,8 @@ pub fn wanted_logs(shard: &Shard, image: &MetadataImage) -> Vec<Wanted> {
     // Logs are opened before this core takes the image.
     shard.settle(image);
     let all = MetadataDelta::all_of(image);
-    let is_wanted = |(_, name, r): &Gained| r.replicas.contains(&node) && !is_tiered(image, &name.topic);
+    let is_wanted =
+        |(_, name, r): &Gained| r.replicas.contains(&node) && !shard.shared.lacks_remote_tier(image, &name.topic);
     let here = all.changed_partitions(image).filter(is_wanted).collect();
     with_settings(shard, image, here)
         .into_iter()
@@ -40,7 +41,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
             shard.offline.borrow_mut().insert(gained.0);
             continue;
         }
-        if is_tiered(image, &gained.1.topic) {
+        if shard.shared.lacks_remote_tier(image, &gained.1.topic) {
             // The log was not recovered, so this process cannot vouch for it.
             let unrecovered = shard.shared.log_dirs.of_partition(&gained.1).filter(|dir| !dir.was_clean());
             unrecovered.into_iter().for_each(LogDir::leave_unclean);

@@ -1,6 +1,7 @@
 //! What the cores share (read-only) and what single cores hold.
 
 use super::Job;
+use super::remote::RemoteLogs;
 use super::repair::ReplicaFaults;
 use super::security::connection_limits::ConnectionLimits;
 use super::slots::Slots;
@@ -10,6 +11,7 @@ use corelog_base::request_budget::RequestBudget;
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, Uuid};
 use corelog_config::{Config, TopicDefaults, dynamic};
+use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::MetadataImage;
 use corelog_ring::mailbox::Sender;
 use corelog_security::audit::AuditLog;
@@ -18,8 +20,8 @@ use corelog_security::quota::QuotaRegistry;
 use corelog_security::sasl::SaslConfig;
 use corelog_security::tls::TlsListeners;
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 /// Who this node is. One value, also on a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +95,8 @@ pub struct SharedServices {
     pub sasl: SaslConfig,
     /// Moves between log dirs.
     pub moves: MoveLimits,
+    /// Set during the start of a broker with tiered storage.
+    pub remote_logs: OnceLock<Arc<RemoteLogs>>,
 }
 
 impl SharedServices {
@@ -100,6 +104,11 @@ impl SharedServices {
     pub fn topic_defaults(&self, image: &MetadataImage) -> Cow<'_, TopicDefaults> {
         let (own, all) = image.broker_configs(self.identity.node_id);
         dynamic::topic_defaults(&self.config, &own, &all)
+    }
+
+    /// True for a tiered topic on a broker without tiered storage, which must not open its logs.
+    pub fn lacks_remote_tier(&self, image: &MetadataImage, topic: &str) -> bool {
+        self.config.remote_log.is_none() && is_tiered(image, topic)
     }
 
     /// `telemetry.max.bytes`: how much a client's metrics may be at once.

@@ -5,8 +5,9 @@ use super::security::certificates::configure_tls;
 use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
 use corelog_base::state_budget::StateKind;
+use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
 use corelog_config::{LiveSettings, TopicConfig, topic};
-use corelog_log::{LogConfig, TimestampType};
+use corelog_log::{LogConfig, TieredConfig, TimestampType};
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use corelog_ring::runtime;
 use std::rc::Rc;
@@ -63,12 +64,18 @@ impl Shard {
 
     /// A topic's settings: its own over the broker's in force.
     pub fn topic_config(&self, image: &MetadataImage, name: &str) -> TopicConfig {
-        topic::resolve(image.topic_overrides(name), &self.live.borrow().topic_defaults)
+        let mut config = topic::resolve(image.topic_overrides(name), &self.live.borrow().topic_defaults);
+        if name == REMOTE_LOG_METADATA_TOPIC {
+            // Its records let replicas delete their segments, so a power cut must not take them.
+            config.flush_messages = 1;
+        }
+        config.remote_storage_enable &= !is_internal(name) && name != REMOTE_LOG_METADATA_TOPIC;
+        config
     }
 
     /// The part of them that a log acts on.
     pub(super) fn log_config(&self, topic: &TopicConfig) -> LogConfig {
-        LogConfig {
+        let config = LogConfig {
             segment_bytes: topic.segment_bytes.unsigned_abs(),
             // A compacted log closes its segments in time for max.compaction.lag.ms.
             segment_ms: match topic.max_compaction_lag_ms {
@@ -90,6 +97,7 @@ impl Shard {
             compact: topic.cleanup_compact,
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
+            tiered: None,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
@@ -106,6 +114,24 @@ impl Shard {
             min_insync_replicas: topic.min_insync_replicas,
             producer_id_expiration_ms: self.live.borrow().settings.number("producer.id.expiration.ms"),
             producer_budget: self.shared.state_budget.of(StateKind::Producers).clone(),
-        }
+        };
+        if topic.remote_storage_enable { with_tiering(config, topic) } else { config }
+    }
+}
+
+/// A tiered log is never compacted, even if the broker's default has become `compact` since.
+fn with_tiering(config: LogConfig, topic: &TopicConfig) -> LogConfig {
+    let total = |limit| if topic.cleanup_delete { limit } else { -1 };
+    let (retention_ms, retention_bytes) = (total(topic.retention_ms), total(topic.retention_bytes));
+    let tiered = Some(TieredConfig { copies: !topic.remote_copy_disable, retention_ms, retention_bytes });
+    let config = LogConfig { tiered, compact: false, ..config };
+    if topic.remote_copy_disable {
+        return config;
+    }
+    LogConfig {
+        delete: true,
+        retention_ms: topic.local_retention_ms,
+        retention_bytes: topic.local_retention_bytes,
+        ..config
     }
 }

@@ -15,6 +15,7 @@ mod quorum;
 mod quotas;
 mod recent;
 mod registry;
+mod remote;
 mod replica_faults;
 mod replication;
 mod requests;
@@ -40,7 +41,7 @@ use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
-use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, Standing};
+use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -80,6 +81,7 @@ pub(super) struct Snapshot {
     image: Arc<MetadataImage>,
     dirs: Vec<DirFacts>,
     replica_faults: replica_faults::FaultCounts,
+    remote: Option<RemoteFacts>,
     /// Logs and bytes.
     left_to_recover: (usize, u64),
     certificates: certificates::CertificateFacts,
@@ -105,6 +107,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
+    let remote = monitor.remote_storage();
     let cluster_health = admin.cluster.latest();
     let history = admin.history.clone();
     let registry = admin.registry.facts();
@@ -126,6 +129,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             image,
             dirs: dirs(&shared.log_dirs),
             replica_faults,
+            remote,
             left_to_recover: shared.log_dirs.left_to_recover(),
             certificates: certificates::CertificateFacts::of(&shared.tls),
             machine: super::machine::ask(),
@@ -195,6 +199,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
         groups::write(&snapshot.cores, &mut out);
         coordinators::write(&snapshot.cores, &mut out);
         share::write(snapshot, &mut out);
+        remote::write(snapshot, &mut out);
         cores::write_fetch_sessions(&snapshot.cores, &mut out);
         quotas::write_recent(&snapshot.quotas, recent, &mut out);
     }

@@ -120,6 +120,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         DirFacts { path: "/data".into(), failed: true, full: false, stalled: false, free_bytes: 1, total_bytes: 2 };
     Snapshot {
         node: BrokerId(1),
+        remote: None,
         replica_faults: Default::default(),
         cluster_id: "c".into(),
         started: TimestampMs(1_700_000_000_000),

@@ -8,13 +8,19 @@ use crate::partition::{DEBUGGING_REPLICA, OffsetAnswer, OffsetAsk, Reader};
 use crate::router::{self, Item};
 use crate::shard::Shard;
 use crate::shard::maintenance::repair_damaged_indexes;
-use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
+use crate::shard::remote::search_both_tiers;
+use corelog_base::local::join_all;
+use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use corelog_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use std::collections::HashSet;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// For one request on one core.
+const REMOTE_SEARCHES_AT_ONCE: usize = 16;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ListOffsetsRequest) -> Result<ListOffsetsResponse, Close> {
@@ -52,7 +58,12 @@ pub async fn handle(ctx: &RequestContext, request: ListOffsetsRequest) -> Result
             }
         }
     }
-    router::ask_into(&ctx.shard, items, &mut answers, look_up_here).await;
+    let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+    let received = ctx.now.mono;
+    router::ask_into(&ctx.shard, items, &mut answers, move |owner, items| {
+        look_up_here(owner, items, received, timeout)
+    })
+    .await;
     let gone = OffsetAnswer::failed(ErrorCode::NotLeaderOrFollower);
     let mut answers = answers.into_iter().map(|answer| answer.unwrap_or(gone));
     let topics = topics
@@ -99,14 +110,24 @@ fn ask(partition: &ListOffsetsPartition, reader: Reader) -> OffsetAsk {
     }
 }
 
-async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usize, OffsetAnswer)> {
+/// `timeout` is for searches in the remote tier.
+async fn look_up_here(
+    shard: Rc<Shard>,
+    items: Vec<Item<OffsetAsk>>,
+    received: Instant,
+    timeout: Option<Duration>,
+) -> Vec<(usize, OffsetAnswer)> {
     // Those that are here when the request comes stay until all are answered.
     let items: Vec<_> = items.into_iter().map(|item| (shard.partition(&item.id), item)).collect();
-    let mut answers = Vec::with_capacity(items.len());
+    let (mut answers, mut tiered) = (Vec::with_capacity(items.len()), Vec::new());
     let mut pace = Pace::default();
     for (partition, item) in items {
         pace.yield_if_due().await;
         let answer = match partition {
+            Some(partition) if item.ask.is_search() && partition.is_tiered() => {
+                tiered.push(item);
+                continue;
+            }
             Some(partition) => {
                 let answer = partition.list_offset(item.ask).await;
                 repair_damaged_indexes(&shard, &partition);
@@ -115,6 +136,11 @@ async fn look_up_here(shard: Rc<Shard>, items: Vec<Item<OffsetAsk>>) -> Vec<(usi
             None => OffsetAnswer::failed(shard.why_absent(&item.id)),
         };
         answers.push((item.slot, answer));
+    }
+    for items in tiered.chunks(REMOTE_SEARCHES_AT_ONCE) {
+        let deadline = received.plus(timeout.unwrap_or(shard.live().remote_log.list_offsets_timeout));
+        let searches = items.iter().map(|item| Box::pin(search_both_tiers(&shard, item.id, item.ask, deadline)));
+        answers.extend(items.iter().map(|item| item.slot).zip(join_all(searches.collect()).await));
     }
     answers
 }

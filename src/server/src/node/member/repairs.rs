@@ -6,7 +6,7 @@ use corelog_base::local::join_all;
 use corelog_base::{Instant, PartitionEpoch, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
 use corelog_log::dir::LogDir;
-use corelog_log_dirs::member::{TIERED_CAUSE, is_tiered};
+use corelog_log_dirs::member::TIERED_CAUSE;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use corelog_ring::{clock, runtime};
 use std::collections::BTreeMap;
@@ -95,7 +95,8 @@ fn next_repair(
     if health.is_some_and(|it| it.is_full()) {
         faults.delete_old_log(&id);
     }
-    let repair = ReplicaStanding::of(image, partition, node).next_repair(fault, is_tiered(image, &topic.name))?;
+    let is_tiered = shard.shared.lacks_remote_tier(image, &topic.name);
+    let repair = ReplicaStanding::of(image, partition, node).next_repair(fault, is_tiered)?;
     let is_blocked =
         health.is_some_and(|it| it.has_failed() || it.is_stalled() || (it.is_full() && repair == Repair::Rebuild));
     (!is_blocked).then_some((repair, partition.partition_epoch))
@@ -106,9 +107,11 @@ fn dir_of<'a>(shard: &'a Shard, image: &MetadataImage, id: TopicIdPartition) -> 
     shard.shared.log_dirs.of_partition(&TopicPartition::new(topic.name.clone(), id.partition))
 }
 
-/// Takes the replicas of topics offline whose tiered storage was switched on.
+/// Takes the replicas of topics offline whose tiered storage was switched on, if this broker has none.
 pub fn follow_tiered_topics(shard: &Shard, image: &MetadataImage, delta: &MetadataDelta) {
-    let changed = delta.changed_configs().filter(|(kind, name)| *kind == ResourceType::Topic && is_tiered(image, name));
+    let changed = delta
+        .changed_configs()
+        .filter(|(kind, name)| *kind == ResourceType::Topic && shard.shared.lacks_remote_tier(image, name));
     for topic in changed.filter_map(|(_, name)| image.topic_by_name(name)) {
         for (&partition, _) in
             topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&shard.shared.identity.node_id))

@@ -7,6 +7,8 @@ mod producer_ids;
 
 pub use connections::{ControllerChannel, broker_connection, broker_node, controller_connection};
 
+pub(super) use producer_ids::until_image_is_current;
+
 use super::{Shard, ShardIndex};
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_cluster::peer::{ActiveController, Node};

@@ -64,6 +64,26 @@ async fn refill_producer_ids(shard: Rc<Shard>) {
     state.request_ended.notify();
 }
 
+/// On the first core: waits until its image has all that the controller had committed before this call.
+///
+/// A block of producer ids is the one change that any broker may ask of any controller and can recognise in its image. A read
+/// would not do, since a deposed controller may answer it.
+pub(in crate::shard) async fn until_image_is_current(shard: &Shard) -> Result<(), String> {
+    if !shard.is_member() {
+        drop(shard.metadata_writer.publishing_lock().lock().await);
+        return Ok(());
+    }
+    let block =
+        allocate_producer_id_block(shard).await.map_err(|why| format!("the controller does not answer: {why}"))?;
+    let applied = async {
+        while shard.with_image(|image| image.producer_ids().is_none_or(|known| known.next.0 < block.end)) {
+            shard.image_taken.listen().await;
+        }
+    };
+    let deadline = shard.now().mono.plus(REQUEST_TIMEOUT);
+    corelog_cluster::peer::before(deadline, applied).await.ok_or_else(|| "this broker's metadata is behind".into())
+}
+
 async fn allocate_producer_id_block(shard: &Shard) -> Result<Range<i64>, String> {
     let request = AllocateProducerIdsRequest {
         broker_id: shard.shared.identity.node_id.0,

@@ -98,7 +98,7 @@ impl Mover {
         }
         let one = Rc::new(Move {
             target,
-            end: Cell::new(partition.start_offset()),
+            end: Cell::new(partition.local_start_offset()),
             bytes: Cell::new(0),
             copied: Cell::new(0),
             cancelled: Cell::new(false),
@@ -197,15 +197,7 @@ impl Move {
 
     async fn open_copy(&self, shared: &SharedServices, partition: &Weak<Partition>) -> Result<Option<Log>, Ended> {
         let (dirs, now, target) = (shared.log_dirs.clone(), clock::now(), self.target);
-        let of = partition.upgrade().ok_or(Ended::ShardStopped)?;
-        let of = of.with_log(|log| FutureOf {
-            name: log.partition().clone(),
-            topic_id: of.id.topic_id,
-            config: log.config().clone(),
-            start: log.start_offset(),
-            end: log.written_offset(),
-            epochs: log.epochs().clone(),
-        });
+        let of = future_of(partition)?;
         let opened = runtime::blocking(move || dirs.open_future(target, &of, now)).await;
         opened.map(Some).map_err(Ended::Target)
     }
@@ -253,13 +245,13 @@ impl Move {
             let partition = partition.upgrade().filter(|_| !shard.is_stopping()).ok_or(Ended::ShardStopped)?;
             partition.with_log(|log| {
                 let end = log.written_offset();
-                (log.read(from, most, end, true), log.start_offset(), end)
+                (log.read(from, most, end, true), log.local_start_offset(), end)
             })
         };
         if from < start {
             // Retention was faster.
-            let log = copy.take().ok_or(Ended::ShardStopped)?;
-            *copy = Some(begin_at(log, start).await?);
+            let of = future_of(partition)?;
+            *copy = Some(restart(copy.take().ok_or(Ended::ShardStopped)?, of).await?);
             return Ok(end.since(start) + 1);
         }
         let plan = match read.map_err(|e| failed_read(&e))? {
@@ -418,9 +410,14 @@ async fn record_directory(shard: &Rc<Shard>, id: TopicIdPartition, target: usize
     Ok(())
 }
 
-async fn begin_at(mut log: Log, start: Offset) -> Result<Log, Ended> {
+fn future_of(partition: &Weak<Partition>) -> Result<FutureOf, Ended> {
+    let partition = partition.upgrade().ok_or(Ended::ShardStopped)?;
+    Ok(partition.with_log(|log| FutureOf::new(log, partition.id.topic_id)))
+}
+
+async fn restart(mut log: Log, of: FutureOf) -> Result<Log, Ended> {
     let (log, cut) = runtime::blocking(move || {
-        let cut = log.truncate_fully_and_start_at(start);
+        let cut = of.restart(&mut log);
         (log, cut)
     })
     .await;

@@ -3,6 +3,7 @@
 //! up while another waits for its disk.
 
 use super::disk_full::handle_disk_full;
+use super::flush::flush;
 use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
@@ -70,6 +71,9 @@ async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
 }
 
 async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_to_delete()) {
+        flush(shard.clone(), partition.clone()).await;
+    }
     let looked = look_at_ages(partition).await;
     warn_of_future_timestamp(partition);
     let deleted = match looked {
@@ -125,10 +129,10 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
     if bases.is_empty() {
         return Ok(());
     }
-    let start = partition.start_offset();
+    let (start, tier) = (partition.local_start_offset(), if partition.is_tiered() { "local " } else { "" });
     tracing::info!(
         topic = %partition.name.topic, partition = %partition.name,
-        "deleting {} segments due to {}; the log start offset is now {start}",
+        "deleting {} segments due to {}; the {tier}log start offset is now {start}",
         bases.len(),
         expired.why
     );

@@ -2,9 +2,11 @@
 
 use super::by_topic;
 use super::fetcher::Fetcher;
+use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
+use crate::shard::remote::PrefixRequest;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::local::Event;
@@ -62,6 +64,9 @@ impl Fetcher {
                 };
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                     out_of_range.push((id, position));
+                } else if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
+                    let (name, log_start) = (partition.name.clone(), Offset(data.log_start_offset.max(0)));
+                    start_restart(shard, PrefixRequest { id, name, leader: self.leader, position, log_start });
                 }
                 let appended = self.take_partition_data(shard, &partition, data);
                 if appended > 0 {
@@ -131,14 +136,14 @@ impl Fetcher {
     }
 }
 
-fn follower_at(shard: &Shard, (id, position): Requested) -> Option<Rc<Partition>> {
+pub(super) fn follower_at(shard: &Shard, (id, position): Requested) -> Option<Rc<Partition>> {
     shard.partition(&id).filter(|partition| partition.is_at(position) && !shard.is_stopping())
 }
 
 fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
     let name = &partition.name;
     let cleaned = shard.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
-    let widened = partition.widen_truncation(truncation, cleaned, shard.shared.identity.node_id);
+    let widened = partition.widen_truncation(truncation.clone(), cleaned, shard.shared.identity.node_id);
     if widened != truncation {
         tracing::warn!(
             topic = %name.topic, partition = %name,

@@ -7,6 +7,7 @@ mod fetch_response;
 mod fetcher;
 mod follower_reads;
 mod follower_session;
+mod remote_restart;
 mod throttles;
 mod truncation;
 

@@ -17,7 +17,7 @@ pub(super) fn start_truncation(
     truncation: Truncation,
     fetched: Option<(Bytes, LeaderOffsets)>,
 ) {
-    log_truncation(&partition, truncation);
+    log_truncation(&partition, &truncation);
     shard.replication.stats.truncations.update(|n| n + 1);
     partition.begin_truncation();
     // Its copy may hold what is removed now.
@@ -60,10 +60,10 @@ async fn truncate(shard: &Shard, partition: &Rc<Partition>, truncation: Truncati
     Ok(())
 }
 
-fn log_truncation(partition: &Partition, truncation: Truncation) {
+fn log_truncation(partition: &Partition, truncation: &Truncation) {
     let (name, end, high_watermark) = (&partition.name, partition.end_offset(), partition.high_watermark());
     match truncation {
-        Truncation::To(offset) if offset < high_watermark => tracing::warn!(
+        Truncation::To(offset) if *offset < high_watermark => tracing::warn!(
             topic = %name.topic, partition = %name,
             "truncating from offset {end} to {offset}, below the high watermark {high_watermark}: the leader lacks \
              committed records, as after an unclean election"
@@ -74,6 +74,11 @@ fn log_truncation(partition: &Partition, truncation: Truncation) {
                 "truncating from offset {end} to {offset} to match the leader"
             )
         }
+        Truncation::StartAfter(prefix) => tracing::info!(
+            topic = %name.topic, partition = %name,
+            "discarding the log, which ends at offset {end}, to restart at offset {}: earlier records are in the remote tier",
+            prefix.end
+        ),
         Truncation::StartAt(offset) => {
             tracing::info!(
                 topic = %name.topic, partition = %name,

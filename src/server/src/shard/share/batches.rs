@@ -51,6 +51,12 @@ pub async fn batches_in(range: &FileRange, upto: Offset) -> io::Result<Vec<Place
     Ok(found)
 }
 
+/// The same for whole batches from the remote tier.
+pub fn batches_in_memory(records: &[u8], upto: Offset) -> Vec<Placed> {
+    let place_at = |at: u32| place(records.get(at as usize..)?, at).filter(|it| it.end as usize <= records.len());
+    std::iter::successors(place_at(0), |before| place_at(before.end)).take_while(|it| it.batch.base <= upto).collect()
+}
+
 fn place(head: &[u8], at: u32) -> Option<Placed> {
     if *head.get(MAGIC_AT)? < 2 {
         let entry = LegacyEntry::parse_head(head).ok()?;

@@ -1,11 +1,13 @@
 //! A share fetch on the owner: the log is read, records are acquired, the bytes leave from the file
 //! (`DelayedShareFetch`, `ShareFetchUtils`).
 
-use super::batches::{Placed, aborted_batches, batches_in};
+use super::batches::{Placed, aborted_batches, batches_in, batches_in_memory};
 use super::queue::Queue;
 use super::session::SessionId;
 use super::{Shard, ShareError, share_settings};
 use crate::partition::{Fetched, Partition, ReadAsk, Reader, Watch};
+use crate::shard::remote::{ReadLimits, read_remote};
+use bytes::Bytes;
 use corelog_base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
@@ -15,6 +17,9 @@ use corelog_ring::clock;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A share fetch takes few of the records that it reads, so it asks the remote tier for no more than this.
+const REMOTE_READ_BYTES_MAX: u32 = 1 << 20;
 
 /// Who fetches, and how.
 #[derive(Clone, Debug)]
@@ -47,6 +52,8 @@ pub struct ShareFetched {
     pub error: Option<ShareError>,
     /// The bytes of the batches that hold the acquired records.
     pub records: Option<FileRange>,
+    /// Instead of `records`, where they are from the remote tier.
+    pub remote: Bytes,
     /// What was acquired.
     pub acquired: Vec<Acquired>,
 }
@@ -55,6 +62,11 @@ impl ShareFetched {
     /// Nothing acquired, because of `error`.
     pub fn failed(error: impl Into<ShareError>) -> Self {
         Self { error: Some(error.into()), ..Self::default() }
+    }
+
+    /// Bytes of records.
+    pub fn bytes(&self) -> u32 {
+        self.records.as_ref().map_or(self.remote.len() as u32, |range| range.len)
     }
 
     /// True where the answer need not wait.
@@ -100,7 +112,7 @@ pub async fn share_fetch(
             Err(error) => ShareFetched::failed(error),
         };
         budget.records -= fetched.acquired.iter().map(Acquired::count).sum::<i64>();
-        budget.bytes = budget.bytes.saturating_sub(fetched.records.as_ref().map_or(0, |range| range.len));
+        budget.bytes = budget.bytes.saturating_sub(fetched.bytes());
         if fetched.is_something() {
             answers.push((slot, fetched));
         }
@@ -181,7 +193,12 @@ async fn read(
     let reader = if settings.read_committed { Reader::CommittedConsumer } else { Reader::Consumer };
     let unknown = LeaderEpoch::UNKNOWN;
     let ask = ReadAsk { offset, max_bytes, current_leader_epoch: unknown, last_fetched_epoch: unknown, reader };
-    let fetched = partition.read(ask, true).await;
+    let mut fetched = partition.read(ask.clone(), true).await;
+    if fetched.is_moved() {
+        let ask = ReadAsk { max_bytes: max_bytes.min(REMOTE_READ_BYTES_MAX), ..ask };
+        let limits = ReadLimits { at_least_one: true, or_follower: false, pending_bytes_left: &mut { max_bytes } };
+        fetched = Box::pin(read_remote(shard, partition, ask, fetched, limits)).await;
+    }
     shard.maintenance.open_files.track(&shard.shared, partition);
     fetched
 }
@@ -194,10 +211,17 @@ async fn acquire(
     budget: ShareBudget,
     fetched: Fetched,
 ) -> Result<ShareFetched, ShareError> {
-    let Some(range) = fetched.records.filter(|range| range.len > 0) else { return Ok(ShareFetched::default()) };
+    if fetched.is_empty() {
+        return Ok(ShareFetched::default());
+    }
     // Between `from` and what is new there may be records that others hold.
     let Some(new_from) = queue.with(|share| share.end_offset()) else { return Ok(ShareFetched::default()) };
-    let placed = batches_in(&range, from.max(new_from).plus(budget.records)).await.map_err(|error| {
+    let (upto, remote) = (from.max(new_from).plus(budget.records), fetched.remote.unwrap_or_default());
+    let placed = match &fetched.records {
+        Some(range) => batches_in(range, upto).await,
+        None => Ok(batches_in_memory(&remote, upto)),
+    };
+    let placed = placed.map_err(|error| {
         tracing::error!(
             topic = %partition.name.topic, partition = %partition.name, %error,
             "share fetch failed: cannot read a segment"
@@ -224,15 +248,21 @@ async fn acquire(
         share.acquire(ask, now)
     });
     let acquired = acquired.unwrap_or_default();
-    let records = around(range, &placed, &acquired);
-    Ok(ShareFetched { error: None, records, acquired })
+    let mut answer = ShareFetched::default();
+    match (around(&placed, &acquired), fetched.records) {
+        (None, _) => {}
+        (Some((at, len)), Some(range)) => {
+            answer.records = Some(FileRange::new(range.file, range.position + u64::from(at), len))
+        }
+        (Some((at, len)), None) => answer.remote = remote.slice(at as usize..(at + len) as usize),
+    }
+    Ok(ShareFetched { acquired, ..answer })
 }
 
-/// The part of `range` with the batches from the first acquired record to the last.
-fn around(range: FileRange, placed: &[Placed], acquired: &[Acquired]) -> Option<FileRange> {
+/// Position and length of the batches from the first acquired record to the last.
+fn around(placed: &[Placed], acquired: &[Acquired]) -> Option<(u32, u32)> {
     let (first, last) = (acquired.first()?.first, acquired.last()?.last);
     let begin = placed.iter().find(|p| p.batch.last >= first)?.at;
     let end = placed.iter().rev().find(|p| p.batch.base <= last)?.end;
-    let len = end.checked_sub(begin)?;
-    Some(FileRange::new(range.file, range.position + u64::from(begin), len))
+    Some((begin, end.checked_sub(begin)?))
 }

@@ -6,6 +6,7 @@ use super::queue::Queue;
 use super::{Shard, share_settings};
 use crate::partition::{OffsetAsk, Partition, Reader};
 use crate::shard::coordination::ask_share_coordinator;
+use crate::shard::remote::search_both_tiers;
 use corelog_base::{ErrorCode, Offset};
 use corelog_config::ShareOffsetReset;
 use corelog_coordinator::share::{Answer, Request};
@@ -15,6 +16,8 @@ use std::rc::Rc;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+/// Short, because the partition is held meanwhile. A download goes on into the cache for the next attempt.
+const REMOTE_SEARCH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub(super) fn start_queue(shard: &Rc<Shard>, queue: Rc<Queue>, partition: &Rc<Partition>) {
     let (shard, partition) = (shard.clone(), Rc::downgrade(partition));
@@ -58,7 +61,7 @@ async fn begin_at(
     let Answer::State(state_epoch, start, batches) = state else { return Err(ErrorCode::UnknownServerError) };
     queue.state_epoch.set(state_epoch);
     let settings = share_settings(shard, &queue.key.group);
-    let start = if start == -1 { first_offset(partition, settings.auto_offset_reset).await? } else { start };
+    let start = if start == -1 { first_offset(shard, partition, settings.auto_offset_reset).await? } else { start };
     let limits = super::fetch::limits(&settings);
     SharePartition::new(limits, Offset(start), &batches).ok_or_else(|| {
         tracing::error!(
@@ -70,15 +73,15 @@ async fn begin_at(
 }
 
 /// Where consumption begins.
-async fn first_offset(partition: &Partition, reset: ShareOffsetReset) -> Result<i64, ErrorCode> {
+async fn first_offset(shard: &Shard, partition: &Partition, reset: ShareOffsetReset) -> Result<i64, ErrorCode> {
     let timestamp = match reset {
         ShareOffsetReset::Latest => LATEST,
         ShareOffsetReset::Earliest => EARLIEST,
         ShareOffsetReset::ByDuration(ms) => (clock::now().wall.0 - ms).max(0),
     };
-    let found = lookup(partition, timestamp).await?;
+    let found = lookup(shard, partition, timestamp).await?;
     // Nothing is that young: what comes is.
-    if found == -1 { lookup(partition, LATEST).await } else { Ok(found) }
+    if found == -1 { lookup(shard, partition, LATEST).await } else { Ok(found) }
 }
 
 /// Frees what is held too long, until the queue ends.
@@ -101,14 +104,19 @@ async fn watch_locks(shard: &Rc<Shard>, queue: Rc<Queue>) {
     }
 }
 
-async fn lookup(partition: &Partition, timestamp: i64) -> Result<i64, ErrorCode> {
+async fn lookup(shard: &Shard, partition: &Partition, timestamp: i64) -> Result<i64, ErrorCode> {
     let ask =
         OffsetAsk { timestamp, current_leader_epoch: corelog_base::LeaderEpoch::UNKNOWN, reader: Reader::Consumer };
-    let answer = partition.list_offset(ask).await;
+    let answer = match ask.is_search() && partition.is_tiered() {
+        true => search_both_tiers(shard, partition.id, ask, clock::mono().plus(REMOTE_SEARCH_TIMEOUT)).await,
+        false => partition.list_offset(ask).await,
+    };
     match answer.error {
         ErrorCode::None => Ok(answer.offset),
-        // A new leader's high watermark is catching up. Share consumers retry only the second code.
-        ErrorCode::OffsetNotAvailable => Err(ErrorCode::NotLeaderOrFollower),
+        // A new leader's high watermark is catching up, or the remote tier is. Share consumers retry only the last code.
+        ErrorCode::OffsetNotAvailable | ErrorCode::ReplicaNotAvailable | ErrorCode::RequestTimedOut => {
+            Err(ErrorCode::NotLeaderOrFollower)
+        }
         error => Err(error),
     }
 }

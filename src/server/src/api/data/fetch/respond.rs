@@ -93,7 +93,7 @@ impl ResponseBuilder {
         tracing::debug!(
             target: REQUEST,
             partition = format_args!("{}-{}", key.topic, key.partition),
-            bytes = fetched.records.as_ref().map_or(0, |range| range.len),
+            bytes = fetched.len(),
             high_watermark = fetched.high_watermark,
             error = fetched.error.name(),
             "fetch result"
@@ -144,12 +144,15 @@ fn trim(plan: &mut Plan, max_bytes: u32) {
     let mut left = max_bytes;
     let mut first = true;
     for Planned { cached, answer, .. } in &mut plan.partitions {
-        let Some(range) = answer.records.as_mut().filter(|range| range.len > 0) else { continue };
-        if !first {
-            range.len = range.len.min(left).min(cached.max_bytes.max(0) as u32);
+        if answer.is_empty() {
+            continue;
         }
-        first = false;
-        left = left.saturating_sub(range.len);
+        if !std::mem::take(&mut first) {
+            let limit = left.min(cached.max_bytes.max(0) as u32);
+            answer.records.iter_mut().for_each(|range| range.len = range.len.min(limit));
+            answer.limit_remote(limit, false);
+        }
+        left = left.saturating_sub(answer.len());
     }
 }
 
@@ -178,9 +181,10 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
                 .collect()
         }),
         // Empty, not null, where there is nothing: librdkafka refuses null.
-        records: Some(match fetched.len() {
-            0 => Records::Bytes(Bytes::new()),
-            len => Records::Gap(len),
+        records: Some(match (&fetched.remote, fetched.len()) {
+            (_, 0) => Records::Bytes(Bytes::new()),
+            (Some(remote), _) => Records::Bytes(Bytes::clone(remote)),
+            (None, len) => Records::Gap(len),
         }),
         ..PartitionData::default()
     };

@@ -5,10 +5,11 @@
 use super::plan::Plan;
 use crate::api::RequestContext;
 use crate::api::pace::Pace;
-use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Watch};
+use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Reader, Watch};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
 use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
+use crate::shard::remote::{ReadLimits, read_remote};
 use crate::shard::replication::current_leader;
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
@@ -44,27 +45,42 @@ pub async fn run(ctx: &RequestContext, plan: &mut Plan, mut watch: Option<&mut F
     // Local reads cost no hop, so a fetch that will probably not wait reads before it registers a watch.
     if watch.is_none() && (at_once || is_local_with_records(shard, plan)) {
         read(ctx, plan, None, None, limits).await;
-        if at_once || is_satisfied(plan, limits) {
+        if wait_until(ctx, plan, limits, at_once).is_none() {
             return;
         }
     }
     let mut own = None;
     let watch = watch.take().unwrap_or_else(|| own.insert(FetchWatch::new(shard)));
     read(ctx, plan, None, Some(watch), limits).await;
-    while !at_once && !is_satisfied(plan, limits) {
+    while let Some(deadline) = wait_until(ctx, plan, limits, at_once) {
         let now = clock::mono();
-        if now >= limits.deadline {
+        if now >= deadline {
             return;
         }
         ctx.marks.begin_wait(now);
         let timeout = async {
-            runtime::sleep_until(limits.deadline).await;
+            runtime::sleep_until(deadline).await;
             None
         };
         let changed = future::or(async { Some(watch.changed(shard).await) }, timeout).await;
         let Some(due) = changed.and_then(|slots| plan.take_changes(ctx, &slots)) else { return };
         read(ctx, plan, Some(due), Some(watch), limits).await;
     }
+}
+
+/// `None` where the fetch is answered now. One that has nothing to tell waits for the remote tier even if its own time is
+/// shorter. Remote records do not wait for `min_bytes`, as in Kafka.
+fn wait_until(ctx: &RequestContext, plan: &Plan, limits: Limits, at_once: bool) -> Option<Instant> {
+    let answers = || plan.partitions.iter().map(|planned| &planned.answer);
+    if ctx.shard.shared.config.remote_log.is_some() && answers().any(|it| it.remote.is_some()) {
+        if answers().any(|it| it.remote.is_some() && !it.is_empty()) {
+            return None;
+        }
+        if answers().all(|it| it.is_empty() && !it.is_urgent()) {
+            return Some(limits.deadline.max(ctx.now.mono.plus(ctx.shard.live().remote_log.fetch_wait_max)));
+        }
+    }
+    (!at_once && !is_satisfied(plan, limits)).then_some(limits.deadline)
 }
 
 fn is_local_with_records(shard: &Shard, plan: &Plan) -> bool {
@@ -144,7 +160,7 @@ async fn read_here(
     watch: Option<Rc<Watch>>,
     max_bytes: u32,
 ) -> Vec<(usize, Option<Fetched>)> {
-    let (mut left, mut nothing_yet) = (max_bytes, true);
+    let (mut left, mut pending_bytes_left, mut nothing_yet) = (max_bytes, max_bytes, true);
     let mut answers = Vec::with_capacity(items.len());
     let mut pace = Pace::default();
     let load = |group: &[Item<PartitionRead>]| prefetch_partitions(shard, group.iter().map(|it| (it.id, &[][..])));
@@ -163,7 +179,13 @@ async fn read_here(
         }
         let mut ask = read.ask;
         ask.read.max_bytes = ask.read.max_bytes.min(left);
-        let fetched = partition.read_for_consumer(ask, nothing_yet).await;
+        let (asked, or_follower) = (ask.read.clone(), ask.or_follower);
+        let mut fetched = partition.read_for_consumer(ask, nothing_yet).await;
+        if fetched.is_moved() && !matches!(asked.reader, Reader::Replica { .. }) {
+            let limits =
+                ReadLimits { at_least_one: nothing_yet, or_follower, pending_bytes_left: &mut pending_bytes_left };
+            fetched = Box::pin(read_remote(shard, &partition, asked, fetched, limits)).await;
+        }
         shard.placement.meter.record(&partition, fetched.len() as usize);
         shard.maintenance.open_files.track(&shard.shared, &partition);
         repair_damaged_indexes(shard, &partition);

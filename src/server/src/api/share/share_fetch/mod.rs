@@ -83,7 +83,7 @@ fn count(ctx: &RequestContext, fetched: &[(TopicIdPartition, ShareFetched)]) {
     let failed = fetched.iter().map(|(id, fetched)| (*id, fetched.error.is_some()));
     stats.share.fetched(failed, |topic| image.topic_by_id(topic).is_some());
     for (id, fetched) in fetched {
-        let bytes = fetched.records.as_ref().map_or(0, |range| u64::from(range.len));
+        let bytes = u64::from(fetched.bytes());
         if bytes > 0 {
             stats.fetched.count(id.topic_id, Fetches { bytes, ..Fetches::default() });
         }

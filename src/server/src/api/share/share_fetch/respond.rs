@@ -4,7 +4,6 @@ use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
 use crate::api::share::share_member::{self, told};
 use crate::shard::share::{ShareError, ShareFetched};
-use bytes::Bytes;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_protocol::Records;
 use corelog_protocol::messages::ShareFetchResponse;
@@ -64,7 +63,7 @@ fn partition_data(id: TopicIdPartition, fetched: &ShareFetched) -> PartitionData
         error_code,
         error_message,
         records: match fetched.records.as_ref().map_or(0, |range| range.len) {
-            0 => Records::Bytes(Bytes::new()),
+            0 => Records::Bytes(fetched.remote.clone()),
             len => Records::Gap(len),
         },
         acquired_records: fetched

@@ -1,0 +1,121 @@
+//! A log whose older records are in the remote tier.
+
+use crate::deleted::{Snapshots, rename_segments};
+use crate::files::FileKind;
+use crate::test_support::*;
+use crate::tiered::RemotePrefix;
+use crate::{Log, LogConfig, TieredConfig, snapshot};
+use corelog_base::{Instant, Now, Offset, ProducerId, TimestampMs};
+use std::path::Path;
+
+const LATER: Now = Now { mono: Instant(0), wall: TimestampMs(NOW_MS + 60_000) };
+
+/// Each batch is a segment of its own, and has expired locally at [`LATER`].
+fn config() -> LogConfig {
+    let tiered = Some(TieredConfig { copies: true, retention_ms: -1, retention_bytes: -1 });
+    LogConfig { segment_bytes: 140, retention_ms: 1000, tiered, ..LogConfig::default() }
+}
+
+/// Four segments with one record each, of producer 7.
+fn filled(dir: &Path) -> Log {
+    let mut log = open(dir, &config(), CLEAN);
+    for sequence in 0..4 {
+        append(&mut log, idempotent(7, 0, sequence, 1));
+        log.roll(now());
+        write(&mut log);
+    }
+    assert_eq!(log.segment_count(), 5);
+    log
+}
+
+fn enforce_retention(log: &mut Log) -> usize {
+    let count = log.expired(log.written_offset(), LATER).map_or(0, |expired| expired.segments);
+    let bases = log.remove_oldest(count);
+    rename_segments(log.dir(), &bases, Snapshots::Go).unwrap();
+    bases.len()
+}
+
+fn with_two_remote_segments(dir: &Path) -> Log {
+    let mut log = filled(dir);
+    flush(&mut log);
+    log.set_tiered_end(Offset(2));
+    assert_eq!(enforce_retention(&mut log), 2);
+    log
+}
+
+fn starts(log: &Log) -> (i64, i64) {
+    (log.start_offset().0, log.local_start_offset().0)
+}
+
+#[test]
+fn retention_deletes_only_segments_that_are_uploaded_and_flushed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = filled(dir.path());
+    assert_eq!(enforce_retention(&mut log), 0);
+    log.set_tiered_end(Offset(3));
+    assert!(enforce_retention(&mut log) == 0 && log.awaits_flush_to_delete());
+    flush(&mut log);
+    assert_eq!(enforce_retention(&mut log), 3);
+    assert_eq!((starts(&log), log.copy_lag().0), ((0, 3), 1));
+    assert!(log.is_remote(Offset(2)) && read(&mut log, 2, 1000, 4, true).is_err());
+}
+
+#[test]
+fn a_start_keeps_the_log_start_offset_and_the_epochs_of_the_remote_records() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(with_two_remote_segments(dir.path()));
+    let log = open(dir.path(), &config(), UNCLEAN);
+    assert_eq!(starts(&log), (0, 2));
+    assert!(log.epoch_at(Offset(0)).is_some() && log.tiered_offsets().is_none());
+}
+
+#[test]
+fn turning_tiered_storage_off_gives_up_the_remote_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = with_two_remote_segments(dir.path());
+    log.set_config(LogConfig { tiered: None, ..config() });
+    assert_eq!(starts(&log), (2, 2));
+}
+
+#[test]
+fn a_truncation_below_the_local_segments_does_not_raise_the_log_start_offset() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = with_two_remote_segments(dir.path());
+    log.truncate_to(Offset(1)).unwrap();
+    assert_eq!((starts(&log), log.end_offset(), log.tiered_offsets()), ((0, 0), Offset(0), None));
+}
+
+#[test]
+fn a_lost_producer_snapshot_is_rebuilt_for_the_upload() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = filled(dir.path());
+    log.set_tiered_end(Offset(1));
+    assert!(log.next_upload(Offset(1)).is_none(), "the segment is not stable");
+    let source = log.next_upload(Offset(2)).unwrap();
+    let written = source.read().unwrap().producer_snapshot;
+    std::fs::remove_file(FileKind::Snapshot.path(log.dir(), Offset(2))).unwrap();
+    assert_eq!(source.read().unwrap().producer_snapshot, written);
+    assert_eq!(snapshot::entries(&written).unwrap()[0].1.last_sequence(), 1);
+}
+
+#[test]
+fn a_log_that_starts_after_the_remote_records_knows_their_producers_and_epochs() {
+    let (source, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut leader = filled(source.path());
+    leader.set_tiered_end(Offset(2));
+    let upload = leader.next_upload(Offset(4)).unwrap();
+    let producer_snapshot = upload.read().unwrap().producer_snapshot;
+    let mut log = filled(dir.path());
+    log.restart_after(&RemotePrefix {
+        log_start: Offset(0),
+        end: upload.next,
+        epochs: upload.epochs,
+        producer_snapshot,
+    })
+    .unwrap();
+    for log in [log, open(dir.path(), &config(), UNCLEAN)] {
+        assert_eq!((starts(&log), log.end_offset()), ((0, 3), Offset(3)));
+        assert_eq!(log.epoch_at(Offset(0)), leader.epoch_at(Offset(0)));
+        assert_eq!(log.producers().get(ProducerId(7)).unwrap().last_sequence(), 2);
+    }
+}

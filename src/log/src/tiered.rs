@@ -1,0 +1,109 @@
+//! A log whose older records are in the remote tier (KIP-405). The log start offset and the leader epochs cover both tiers.
+//!
+//! ```text
+//! log start <= local log start <= tiered end <= written
+//! ```
+
+use super::core::Log;
+use super::epochs::{EpochStart, Epochs};
+use corelog_base::Offset;
+
+/// How far the log is uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TieredOffsets {
+    /// All local records before this offset are in the remote tier too.
+    pub end: Offset,
+    /// The last offset that was uploaded. Deletion does not lower it.
+    pub highest: Option<Offset>,
+}
+
+/// What an empty log has to know about the records before it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemotePrefix {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// Where the local log begins.
+    pub end: Offset,
+    /// The leader epochs up to there.
+    pub epochs: Epochs,
+    /// The producers at that offset, as a `.snapshot` file.
+    pub producer_snapshot: Vec<u8>,
+}
+
+impl Log {
+    /// The first offset that can be read from this broker's disk.
+    #[inline]
+    pub fn local_start_offset(&self) -> Offset {
+        match self.config.tiered {
+            None => self.start,
+            Some(_) => self.start.max(self.segments[0].base),
+        }
+    }
+
+    /// True where `offset` can be read only from the remote tier.
+    #[inline]
+    pub fn is_remote(&self, offset: Offset) -> bool {
+        (self.start..self.local_start_offset()).contains(&offset)
+    }
+
+    /// `None` until [`Self::set_tiered_end`], and again after a truncation.
+    pub fn tiered_offsets(&self) -> Option<TieredOffsets> {
+        self.tiered.as_deref().map(|known| TieredOffsets { end: known.end.max(self.start), ..*known })
+    }
+
+    /// Notes that finished remote segments hold all local records before `end`, so that retention may delete those.
+    pub fn set_tiered_end(&mut self, end: Offset) {
+        if self.config.tiered.is_none() {
+            return;
+        }
+        let end = end.min(self.written_offset());
+        let highest =
+            if end > self.start { Some(end.plus(-1)) } else { self.tiered.as_ref().and_then(|it| it.highest) };
+        self.tiered = Some(Box::new(TieredOffsets { end, highest }));
+    }
+
+    /// Puts `earlier` before the leader epochs. An epoch file that a power cut took is rebuilt from the local segments alone.
+    pub fn prepend_epochs(&mut self, earlier: &[EpochStart]) {
+        let mut epochs = Epochs::default();
+        for entry in earlier.iter().chain(self.epochs.entries()) {
+            epochs.note(entry.epoch, entry.start);
+        }
+        epochs.truncate_from_start(self.start);
+        (self.epochs, self.epochs_unwritten) = (epochs, true);
+    }
+
+    /// Bytes of the local segments that are not uploaded completely, the active one included.
+    pub fn bytes_not_tiered(&self) -> u64 {
+        let from = self.segment_index(self.uploaded_end());
+        self.segments.range(from..).map(|segment| u64::from(segment.written.size)).sum()
+    }
+
+    /// Segments and bytes that wait for their upload. The active segment does not count.
+    pub fn copy_lag(&self) -> (usize, u64) {
+        if !self.is_copied() {
+            return (0, 0);
+        }
+        let segments = self.segments.len() - 1 - self.segment_index(self.uploaded_end());
+        (segments, self.bytes_not_tiered() - u64::from(self.active().written.size))
+    }
+
+    /// True where an uploaded segment has to be flushed before retention may delete it.
+    pub fn awaits_flush_to_delete(&self) -> bool {
+        self.is_copied() && self.segments_safe_to_delete() < self.segment_index(self.uploaded_end())
+    }
+
+    /// True where a segment has to be uploaded before it may be deleted.
+    pub(super) fn is_copied(&self) -> bool {
+        self.config.tiered.is_some_and(|tiered| tiered.copies)
+    }
+
+    pub(super) fn uploaded_end(&self) -> Offset {
+        self.tiered_offsets().map_or(self.start, |known| known.end)
+    }
+
+    /// The oldest segments that are uploaded or before the log start offset. They must be flushed too, since that makes
+    /// the next segment's file durable: a log without any segment would start again at its log start offset.
+    pub(super) fn segments_safe_to_delete(&self) -> usize {
+        self.segments.range(..self.segment_index(self.uploaded_end())).take_while(|segment| segment.synced).count()
+    }
+}

@@ -1,0 +1,59 @@
+//! Where a leader's log has to start, and which remote segments it deletes.
+
+use crate::{Lineage, Segment, SegmentState};
+use corelog_base::{Offset, TimestampMs};
+
+/// The limits for both tiers together.
+#[derive(Clone, Copy, Debug)]
+pub struct RetentionLimits {
+    /// A segment without a record since then has expired.
+    pub oldest_kept: Option<TimestampMs>,
+    /// `retention.bytes`.
+    pub bytes_max: Option<u64>,
+    /// The bytes that are only in local segments.
+    pub local_bytes: u64,
+}
+
+impl<'a> Lineage<'a> {
+    /// The first offset that still exists. A former leader may have deleted segments before this replica learned of the
+    /// new log start offset. Epochs do not count here, so that a wrong history cannot give up any segment.
+    pub fn first_existing(self, log_start: Offset, local_start: Offset) -> Offset {
+        let first = self.segments.finished_from(log_start).next();
+        first.map_or(local_start, |segment| segment.start.clamp(log_start, local_start))
+    }
+
+    /// The log start offset that `limits` ask for. As in Kafka, a segment goes only if the excess is at least its size.
+    pub fn retained_from(self, log_start: Offset, limits: RetentionLimits) -> Offset {
+        let excess_of =
+            |remote: u64| limits.bytes_max.map_or(0, |max| (remote + limits.local_bytes).saturating_sub(max));
+        let mut excess = match excess_of(self.segments.finished_bytes()) {
+            0 => 0,
+            _ => excess_of(self.spans(log_start).map(|span| u64::from(span.segment.size_bytes)).sum()),
+        };
+        let mut start = log_start;
+        for span in self.spans(log_start) {
+            let size = u64::from(span.segment.size_bytes);
+            let is_old = limits.oldest_kept.is_some_and(|oldest| span.segment.max_timestamp < oldest);
+            let is_expired = is_old || (excess > 0 && excess >= size);
+            // Beyond a gap in the remote tier, local records that are not uploaded would be given up too.
+            if span.from > start || !(is_expired || span.end <= start) {
+                break;
+            }
+            (start, excess) = (start.max(span.end), excess.saturating_sub(size));
+        }
+        start
+    }
+
+    /// The segments to delete: those before `log_start`, those whose deletion has begun, and abandoned uploads.
+    ///
+    /// An upload counts as abandoned only when finished segments hold all its offsets. A former leader may still finish
+    /// it, and replicas could then delete their copies of records that no other segment has.
+    pub fn deletable(self, log_start: Offset) -> impl Iterator<Item = &'a Segment> {
+        let oldest = self.segments.iter().take_while(move |segment| segment.start < log_start);
+        let is_replaced = move |it: &Segment| self.chain(it.start.max(log_start)).any(|span| span.end >= it.end);
+        let unfinished = self.segments.unfinished().filter(move |segment| {
+            segment.end > log_start && (segment.state == SegmentState::DeleteStarted || is_replaced(segment))
+        });
+        oldest.filter(move |segment| segment.end <= log_start).chain(unfinished)
+    }
+}

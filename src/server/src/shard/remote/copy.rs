@@ -1,0 +1,178 @@
+//! Uploads one segment: records that it starts, uploads it, records that it has finished.
+
+use super::manager::Manager;
+use super::metadata::Metadata;
+use super::scan::refresh;
+use super::{RemoteLogs, on_owner};
+use crate::partition::Partition;
+use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
+use corelog_log::Log;
+use corelog_log::upload::{UploadFiles, UploadSource};
+use corelog_log_dirs::random_uuid;
+use corelog_remote_log::{SegmentState, encode_segment};
+use corelog_remote_storage::{RemoteSegment, SegmentData, SegmentMetadata};
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often an upload checks that this broker still leads the partition.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// No further upload starts while so many failed ones of a partition cannot be deleted. Otherwise a long outage would fill
+/// the metadata topic.
+const FAILED_UPLOADS_MAX: usize = 4;
+
+/// A segment that its leader has chosen.
+struct Upload {
+    id: TopicIdPartition,
+    topic: Arc<str>,
+    source: UploadSource,
+    /// The leader epoch, and the log's generation.
+    chosen_in: (LeaderEpoch, u64),
+}
+
+/// `None` unless this replica leads and uploads.
+fn uploading_in(partition: &Partition) -> Option<(LeaderEpoch, u64)> {
+    let generation = |log: &mut Log| log.config().tiered.filter(|it| it.copies).map(|_| log.generation());
+    partition.leads().zip(partition.with_log(generation))
+}
+
+fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
+    let (chosen_in, last_stable, index) = (uploading_in(partition)?, partition.last_stable_offset(), logs.index());
+    let segments = index.segments(partition.id)?;
+    let source = partition.with_log(|log| {
+        refresh(log, segments);
+        log.next_upload(last_stable)
+    })?;
+    Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, chosen_in })
+}
+
+impl Manager {
+    /// True if a segment was uploaded, so that there may be another.
+    pub(super) async fn copy_next(&self, id: TopicIdPartition) -> Result<bool, String> {
+        let Metadata { shard, logs } = &self.metadata;
+        // A former leader may have uploaded more.
+        self.metadata.catch_up(id).await?;
+        let shared = logs.clone();
+        let chosen = on_owner(shard, id, move |_, partition| ready(choose(&shared, &partition))).await;
+        let Some(upload) = chosen.flatten() else { return Ok(false) };
+        self.delete_failed_uploads(id, upload.source.base).await?;
+        let rate = || shard.live().remote_log.copy_rate;
+        logs.copy_quota.until_allowed(rate).await;
+        logs.copy_quota.charge(upload.source.size.into(), rate());
+
+        let (files, upload) = runtime::blocking(move || (upload.source.read(), upload)).await;
+        if !self.is_wanted(&upload).await {
+            return Ok(false);
+        }
+        let files = files.map_err(|error| format!("cannot read segment {}: {error}", upload.source.base))?;
+        let (metadata, data) = self.describe(&upload, files);
+        let (segment_id, size) = (metadata.segment.id, u64::from(metadata.size_bytes));
+        self.uploading.borrow_mut().insert(segment_id);
+        let outcome = self.upload(&upload, metadata, data).await;
+        self.uploading.borrow_mut().remove(&segment_id);
+        logs.status.count(id.topic_id, |counts| {
+            counts.copies += 1;
+            counts.copy_errors += u64::from(outcome.is_err());
+            counts.copied_bytes += if outcome == Ok(true) { size } else { 0 };
+        });
+        outcome
+    }
+
+    async fn delete_failed_uploads(&self, id: TopicIdPartition, from: Offset) -> Result<(), String> {
+        let failed: Vec<_> = self.metadata.logs.index().segments(id).map_or_else(Vec::new, |segments| {
+            let failed = segments.unfinished().filter(|it| it.state == SegmentState::DeleteStarted && it.start >= from);
+            failed.take(FAILED_UPLOADS_MAX).map(|segment| (segments.locate(segment), segment.state)).collect()
+        });
+        if failed.len() < FAILED_UPLOADS_MAX { Ok(()) } else { self.delete(&failed).await }
+    }
+
+    /// False once the leader has changed, or the log has given up the segment.
+    async fn is_wanted(&self, upload: &Upload) -> bool {
+        let (chosen_in, next) = (upload.chosen_in, upload.source.next);
+        let check = on_owner(&self.metadata.shard, upload.id, move |_, partition| {
+            ready(uploading_in(&partition) == Some(chosen_in) && partition.start_offset() < next)
+        });
+        check.await == Some(true)
+    }
+
+    fn describe(&self, upload: &Upload, files: UploadFiles) -> (SegmentMetadata, SegmentData) {
+        let (shard, source) = (&self.metadata.shard, &upload.source);
+        let mut epochs = source.epochs.clone();
+        epochs.truncate_from_start(source.base);
+        let mut leader_epochs: Vec<_> = epochs.entries().iter().map(|entry| (entry.epoch, entry.start)).collect();
+        // Kafka demands an epoch for the first offset, also of records that are older than leader epochs.
+        match leader_epochs.first_mut() {
+            Some((_, start)) => *start = source.base,
+            None => leader_epochs.push((LeaderEpoch(0), source.base)),
+        }
+        let metadata = SegmentMetadata {
+            segment: RemoteSegment {
+                topic: upload.topic.clone(),
+                partition: upload.id,
+                id: random_uuid(),
+                start_offset: source.base,
+                custom_metadata: None,
+            },
+            end_offset: source.next.plus(-1),
+            max_timestamp: files.max_timestamp,
+            broker_id: shard.shared.identity.node_id,
+            event_timestamp: shard.now().wall,
+            leader_epochs,
+            size_bytes: source.size,
+            txn_index_empty: files.txn_index.is_none(),
+        };
+        let data = SegmentData {
+            log: files.log,
+            offset_index: files.offset_index.into(),
+            time_index: files.time_index.into(),
+            producer_snapshot: files.producer_snapshot.into(),
+            leader_epochs: source.epochs.encode().into(),
+            transaction_index: files.txn_index.map(Into::into),
+        };
+        (metadata, data)
+    }
+
+    /// False if the upload was given up.
+    async fn upload(&self, upload: &Upload, metadata: SegmentMetadata, data: SegmentData) -> Result<bool, String> {
+        let (logs, mut segment) = (&self.metadata.logs, metadata.segment.clone());
+        let started = encode_segment(&metadata).map_err(|error| error.to_string())?;
+        self.metadata.append(upload.id, &[started]).await?;
+        let unwanted = async {
+            loop {
+                runtime::sleep(LEADER_CHECK_INTERVAL).await;
+                if !self.is_wanted(upload).await {
+                    return None;
+                }
+            }
+        };
+        match or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await {
+            Some(Ok(custom_metadata)) if self.is_wanted(upload).await => segment.custom_metadata = custom_metadata,
+            ended => {
+                self.discard(segment).await;
+                return ended.transpose().map(|_| false).map_err(|error| error.to_string());
+            }
+        }
+        // After an error here the record may still arrive, so the objects have to stay.
+        self.metadata.update(&[&segment], SegmentState::CopyFinished).await?;
+        let is_finished =
+            logs.index().segments(upload.id).map(|it| it.get(segment.id).is_some_and(|it| it.is_finished()));
+        if is_finished == Some(false) {
+            // Another broker has deleted it, perhaps before its objects were there.
+            return logs.storage.delete_segment(segment).await.map(|()| false).map_err(|error| error.to_string());
+        }
+        let name = format!("{}-{}", upload.topic, upload.id.partition);
+        tracing::debug!(topic = %upload.topic, partition = %name, "uploaded segment {}", segment.start_offset);
+        Ok(true)
+    }
+
+    /// Nobody has recorded the segment as finished, so its objects can go even if the metadata topic takes no writes.
+    /// What is left is found again by its record.
+    async fn discard(&self, segment: RemoteSegment) {
+        let is_marked = self.metadata.update(&[&segment], SegmentState::DeleteStarted).await.is_ok();
+        if self.metadata.logs.storage.delete_segment(segment.clone()).await.is_ok() && is_marked {
+            drop(self.metadata.update(&[&segment], SegmentState::DeleteFinished).await);
+        }
+    }
+}

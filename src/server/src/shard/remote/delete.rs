@@ -1,0 +1,169 @@
+//! Deletes remote segments. The metadata topic names every segment until its objects are gone, so a deletion that an
+//! outage or a kill interrupts is taken up again.
+
+use super::manager::Manager;
+use super::metadata::Metadata;
+use super::{on_owner, with_lineage};
+use crate::shard::Shard;
+use crate::shard::cluster::until_image_is_current;
+use corelog_base::local::join_all;
+use corelog_base::{BrokerId, TopicIdPartition, Uuid};
+use corelog_config::value::is_true;
+use corelog_log_dirs::tiered::is_tiered;
+use corelog_metadata::{MetadataImage, ResourceType};
+use corelog_remote_log::SegmentState;
+use corelog_remote_storage::{ErrorKind, RemoteSegment};
+use corelog_ring::runtime;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+
+/// One job takes so many segments, and deletes the next number at once.
+const SEGMENTS_PER_JOB: usize = 1024;
+const SEGMENTS_AT_ONCE: usize = 32;
+const PARTITIONS_PER_TURN: usize = 512;
+/// The segments of a deleted topic are for the broker that uploaded the last one. After so many scans without progress the
+/// leader of their metadata partition joins in, and after the next number every broker.
+const SCANS_BEFORE_LEADER: u32 = 3;
+const SCANS_BEFORE_ANY: u32 = 10;
+
+type Doomed = (RemoteSegment, SegmentState);
+
+/// Finds the partitions all of whose segments have to go.
+#[derive(Default)]
+pub(super) struct Purges {
+    /// For the partitions of unknown topics: their segments, and in how many scans in a row they had as many.
+    unknown: RefCell<BTreeMap<TopicIdPartition, (usize, u32)>>,
+    /// The unknown topics that are certainly deleted, and not too new for this broker's image.
+    deleted: RefCell<BTreeSet<Uuid>>,
+}
+
+impl Purges {
+    pub(super) async fn due(&self, Metadata { shard, logs }: &Metadata) -> Vec<TopicIdPartition> {
+        let ids: Vec<_> = logs.index().partitions().collect();
+        let (node, before, mut due) = (shard.shared.identity.node_id, self.unknown.take(), Vec::new());
+        for ids in ids.chunks(PARTITIONS_PER_TURN) {
+            runtime::yield_now().await;
+            let (image, index) = (shard.image(), logs.index());
+            for (id, segments) in ids.iter().filter_map(|id| Some((*id, index.segments(*id)?))) {
+                if image.topic_by_id(&id.topic_id).is_some() {
+                    due.extend(leads_disabled(&image, id, node).then_some(id));
+                    continue;
+                }
+                let count = segments.iter().len();
+                let scans = before.get(&id).filter(|(known, _)| *known == count).map_or(0, |(_, scans)| scans + 1);
+                self.unknown.borrow_mut().insert(id, (count, scans.min(SCANS_BEFORE_ANY)));
+                let has_uploaded = segments.iter().next_back().is_some_and(|last| last.broker == node);
+                let leads = index.source_of(id).and_then(|it| image.partition(&it)).is_some_and(|it| it.leader == node);
+                let is_due = has_uploaded || scans >= if leads { SCANS_BEFORE_LEADER } else { SCANS_BEFORE_ANY };
+                due.extend(is_due.then_some(id));
+            }
+        }
+        let topics: BTreeSet<_> = self.unknown.borrow().keys().map(|id| id.topic_id).collect();
+        self.deleted.borrow_mut().retain(|topic| topics.contains(topic));
+        due
+    }
+}
+
+/// Whether `node` leads a partition whose tiered storage was turned off with the deletion of its segments (KIP-950).
+fn leads_disabled(image: &MetadataImage, id: TopicIdPartition, node: BrokerId) -> bool {
+    image.topic_by_id(&id.topic_id).is_some_and(|topic| {
+        topic.partition(id.partition).is_some_and(|partition| partition.leader == node)
+            && !is_tiered(image, &topic.name)
+            && image.config_value(ResourceType::Topic, &topic.name, "remote.log.delete.on.disable").is_some_and(is_true)
+    })
+}
+
+fn is_deleted(shard: &Shard, id: TopicIdPartition) -> bool {
+    shard.with_image(|image| image.topic_by_id(&id.topic_id).is_none())
+}
+
+impl Manager {
+    /// Deletes what the partition's leader no longer needs. True if there may be more.
+    pub(super) async fn expire(&self, id: TopicIdPartition) -> Result<bool, String> {
+        let logs = self.metadata.logs.clone();
+        let list = on_owner(&self.metadata.shard, id, move |owner, partition| {
+            let list = with_lineage(owner, &logs, id, |log, lineage| {
+                let deletable = lineage.deletable(log.start_offset()).take(SEGMENTS_PER_JOB);
+                deletable.map(|segment| (lineage.segments.locate(segment), segment.state)).collect::<Vec<_>>()
+            });
+            ready(list.ok().filter(|_| partition.leads().is_some()))
+        });
+        let mut doomed = list.await.flatten().unwrap_or_default();
+        doomed.retain(|(segment, _)| !self.uploading.borrow().contains(&segment.id));
+        for doomed in doomed.chunks(SEGMENTS_AT_ONCE) {
+            self.delete(doomed).await?;
+        }
+        Ok(doomed.len() == SEGMENTS_PER_JOB)
+    }
+
+    /// Deletes the segments of a topic that is gone or no longer tiered. True if there may be more.
+    pub(super) async fn purge(&self, id: TopicIdPartition) -> Result<bool, String> {
+        let Metadata { shard, logs } = &self.metadata;
+        let doomed: Vec<Doomed> = logs.index().segments(id).map_or_else(Vec::new, |segments| {
+            segments.iter().take(SEGMENTS_PER_JOB).map(|segment| (segments.locate(segment), segment.state)).collect()
+        });
+        // The image has to be newer than these segments: an older one lacks a new topic, or its tiered storage.
+        if !self.purges.deleted.borrow().contains(&id.topic_id) {
+            until_image_is_current(shard).await?;
+        }
+        let (is_deleted, has_more) = (is_deleted(shard, id), doomed.len() == SEGMENTS_PER_JOB);
+        if is_deleted {
+            self.purges.deleted.borrow_mut().insert(id.topic_id);
+        }
+        if is_deleted && !has_more {
+            self.delete_unrecorded(&doomed).await?;
+        }
+        for doomed in doomed.chunks(SEGMENTS_AT_ONCE) {
+            if !is_deleted && !self.has_given_up(id).await {
+                return Ok(false);
+            }
+            self.delete(doomed).await?;
+        }
+        Ok(has_more)
+    }
+
+    /// Whether this broker leads the partition, and its log no longer reaches into the remote tier.
+    async fn has_given_up(&self, id: TopicIdPartition) -> bool {
+        let shard = &self.metadata.shard;
+        on_owner(shard, id, |_, partition| ready(!partition.is_tiered())).await == Some(true)
+            && shard.with_image(|image| leads_disabled(image, id, shard.shared.identity.node_id))
+    }
+
+    /// Deletes the objects of a deleted partition that no record names. It comes before the last records go, which are
+    /// what makes a broker try again.
+    async fn delete_unrecorded(&self, recorded: &[Doomed]) -> Result<(), String> {
+        let (storage, Some((first, _))) = (&self.metadata.logs.storage, recorded.first()) else { return Ok(()) };
+        let listed = match storage.list_segments(&first.topic, first.partition).await {
+            // The credentials need not allow a listing.
+            Err(error) if error.kind == ErrorKind::Misconfigured => Vec::new(),
+            listed => listed.map_err(|error| error.to_string())?,
+        };
+        let known: BTreeSet<_> = recorded.iter().map(|(segment, _)| segment.id).collect();
+        for orphan in listed.into_iter().filter(|listed| !known.contains(&listed.segment.id)) {
+            storage.delete_segment(orphan.segment).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes segments of one partition.
+    pub(super) async fn delete(&self, doomed: &[Doomed]) -> Result<(), String> {
+        let logs = &self.metadata.logs;
+        let unmarked = doomed.iter().filter(|(_, state)| *state != SegmentState::DeleteStarted);
+        self.metadata
+            .update(&Vec::from_iter(unmarked.map(|(segment, _)| segment)), SegmentState::DeleteStarted)
+            .await?;
+        let outcomes =
+            join_all(doomed.iter().map(|(segment, _)| logs.storage.delete_segment(segment.clone())).collect()).await;
+        let mut deleted = Vec::new();
+        for ((segment, _), outcome) in doomed.iter().zip(&outcomes) {
+            logs.status.count(segment.partition.topic_id, |counts| {
+                counts.deletions += 1;
+                counts.deletion_errors += u64::from(outcome.is_err());
+            });
+            deleted.extend(outcome.is_ok().then_some(segment));
+        }
+        self.metadata.update(&deleted, SegmentState::DeleteFinished).await?;
+        outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,202 @@
+//! Schedules the uploads and deletions of a broker, on its first core.
+
+use super::delete::Purges;
+use super::metadata::Metadata;
+use super::scan::{Scanned, scan_core};
+use super::{RemoteSizes, metadata_topic};
+use crate::shard::{Shard, ShardIndex};
+use corelog_base::local::join_all;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
+use corelog_base::{Instant, TopicIdPartition, Uuid};
+use corelog_config::RemoteLogConfig;
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The first pause while the metadata topic cannot be read. It doubles up to the next, or the task interval.
+const UNREADY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const UNREADY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// After failures in a row a job leaves out up to so many intervals, but waits no longer than the next.
+const BACKOFF_INTERVALS_MAX: u32 = 8;
+const BACKOFF_MAX: Duration = Duration::from_secs(120);
+
+/// What is done for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Work {
+    Copy,
+    /// Deletes the segments that its leader no longer needs.
+    Expire,
+    /// Deletes all segments: its topic is gone, or no longer tiered.
+    Purge,
+}
+
+type Job = (TopicIdPartition, Work);
+
+struct Failure {
+    in_a_row: u32,
+    retry_at: Instant,
+    message: String,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: RefCell<VecDeque<Job>>,
+    workers: Cell<usize>,
+}
+
+pub(super) struct Manager {
+    pub metadata: Metadata,
+    pub purges: Purges,
+    /// The ids of the segments that this broker is uploading.
+    pub uploading: RefCell<BTreeSet<Uuid>>,
+    config: RemoteLogConfig,
+    /// Apart, so that neither a quota nor a slow store lets one kind hold up the other.
+    copies: Queue,
+    deletions: Queue,
+    /// Waiting or running.
+    active: RefCell<BTreeSet<Job>>,
+    failures: RefCell<BTreeMap<Job, Failure>>,
+}
+
+/// Does nothing on a node without tiered storage.
+pub fn start_manager(shard: &Rc<Shard>) {
+    let Some((logs, config)) = shard.shared.remote_logs.get().zip(shard.shared.config.remote_log.as_ref()) else {
+        return;
+    };
+    let (metadata, config) = (Metadata { shard: shard.clone(), logs: logs.clone() }, config.clone());
+    let (purges, uploading, copies, deletions, active, failures) = Default::default();
+    let manager = Rc::new(Manager { metadata, purges, uploading, config, copies, deletions, active, failures });
+    spawn_until_stop(shard, manager.run());
+}
+
+fn spawn_until_stop(shard: &Rc<Shard>, work: impl Future<Output = ()> + 'static) {
+    let shard = shard.clone();
+    runtime::spawn(async move { or(shard.until_stopping(), work).await }).detach();
+}
+
+impl Manager {
+    async fn run(self: Rc<Self>) {
+        let mut pause = UNREADY_PAUSE_MIN;
+        loop {
+            let read = self.read_metadata().await;
+            let has_replicas = self.scan().await;
+            // Brokers that start one after the other cannot create the topic at once, and nothing needs it yet.
+            self.report(read.err().filter(|_| has_replicas));
+            self.metadata.save_when_due().await;
+            let is_ready = self.metadata.logs.index().is_ready();
+            runtime::sleep(if is_ready { self.config.task_interval } else { pause.min(self.config.task_interval) })
+                .await;
+            pause = (pause * 2).min(UNREADY_PAUSE_MAX);
+        }
+    }
+
+    async fn read_metadata(&self) -> Result<(), String> {
+        let shard = &self.metadata.shard;
+        if shard.with_image(|image| image.topic_by_name(REMOTE_LOG_METADATA_TOPIC).is_none()) {
+            metadata_topic::create(shard, &self.config).await?;
+        }
+        self.metadata.catch_up_all().await
+    }
+
+    /// Submits the jobs that are due. True if this broker has tiered replicas.
+    async fn scan(self: &Rc<Self>) -> bool {
+        let scanned = self.scan_cores().await;
+        let (mut sizes, mut due) = (BTreeMap::<Uuid, RemoteSizes>::new(), BTreeSet::new());
+        for one in &scanned {
+            sizes.entry(one.id.topic_id).or_default().add(one.sizes);
+            due.extend(one.has_upload.then_some((one.id, Work::Copy)));
+            due.extend((one.sizes.delete_lag_segments > 0).then_some((one.id, Work::Expire)));
+        }
+        self.metadata.logs.status.set_sizes(&sizes);
+        let purges = self.purges.due(&self.metadata).await.into_iter();
+        due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
+        self.failures.borrow_mut().retain(|job, _| due.contains(job));
+        let now = self.metadata.shard.now().mono;
+        due.retain(|job| self.failures.borrow().get(job).is_none_or(|failure| failure.retry_at <= now));
+        due.into_iter().for_each(|job| self.submit(job));
+        !scanned.is_empty()
+    }
+
+    async fn scan_cores(&self) -> Vec<Scanned> {
+        let Metadata { shard, logs } = &self.metadata;
+        let purged = self.active.borrow().iter().filter(|(_, work)| *work == Work::Purge).map(|(id, _)| *id).collect();
+        let purged: Arc<BTreeSet<_>> = Arc::new(purged);
+        // A partition that changes its core meanwhile would be missed, or seen twice.
+        let _held = shard.placement.locations.hold().await;
+        let scans = (0..shard.shard_count()).map(|core| {
+            let (logs, purged) = (logs.clone(), purged.clone());
+            shard.call(ShardIndex(core), move |owner| scan_core(owner, logs, purged))
+        });
+        join_all(scans.collect()).await.into_iter().flatten().flatten().collect()
+    }
+
+    fn report(&self, metadata_error: Option<String>) {
+        if let Some(error) = &metadata_error {
+            tracing::warn!("{error}");
+        }
+        let failures = self.failures.borrow();
+        let partitions: BTreeSet<_> = failures.keys().map(|(id, _)| id).collect();
+        let error = failures.values().max_by_key(|failure| failure.retry_at).map(|failure| failure.message.clone());
+        self.metadata.logs.status.set_task_error(partitions.len(), metadata_error.or(error));
+    }
+
+    /// The queue for `work`, and how many of its jobs may run at once.
+    fn queue(&self, work: Work) -> (&Queue, usize) {
+        let limits = self.metadata.shard.live().remote_log;
+        match work {
+            Work::Copy => (&self.copies, limits.copies_max),
+            Work::Expire | Work::Purge => (&self.deletions, limits.deletions_max),
+        }
+    }
+
+    fn submit(self: &Rc<Self>, job: Job) {
+        if !self.active.borrow_mut().insert(job) {
+            return;
+        }
+        let (queue, workers_max) = self.queue(job.1);
+        queue.waiting.borrow_mut().push_back(job);
+        if queue.workers.get() < workers_max {
+            queue.workers.update(|workers| workers + 1);
+            spawn_until_stop(&self.metadata.shard, self.clone().work_off(job.1));
+        }
+    }
+
+    async fn work_off(self: Rc<Self>, kind: Work) {
+        loop {
+            let (queue, workers_max) = self.queue(kind);
+            let next = (queue.workers.get() <= workers_max).then(|| queue.waiting.borrow_mut().pop_front()).flatten();
+            let Some(job @ (id, work)) = next else { return queue.workers.update(|workers| workers - 1) };
+            let outcome = match work {
+                Work::Copy => self.copy_next(id).await,
+                Work::Expire => self.expire(id).await,
+                Work::Purge => self.purge(id).await,
+            };
+            // A partition with more to do queues behind the others.
+            if outcome == Ok(true) {
+                queue.waiting.borrow_mut().push_back(job);
+            } else {
+                self.active.borrow_mut().remove(&job);
+            }
+            self.note_outcome(job, outcome.err());
+        }
+    }
+
+    fn note_outcome(&self, job: Job, error: Option<String>) {
+        let before = self.failures.borrow_mut().remove(&job).map_or(0, |failure| failure.in_a_row);
+        let Some(error) = error else { return };
+        let (shard, (id, work)) = (&self.metadata.shard, job);
+        let topic = shard.with_image(|image| image.topic_by_id(&id.topic_id).map(|topic| topic.name.to_string()));
+        let name =
+            format!("{}-{}", topic.unwrap_or_else(|| format!("the deleted topic {}", id.topic_id)), id.partition);
+        let action = if work == Work::Copy { "upload a segment" } else { "delete remote segments" };
+        let message = format!("cannot {action} of {name}: {error}");
+        tracing::warn!("{message}");
+        let intervals = (2u32.saturating_pow(before) - 1).min(BACKOFF_INTERVALS_MAX);
+        let retry_at = shard.now().mono.plus(self.config.task_interval.saturating_mul(intervals).min(BACKOFF_MAX));
+        self.failures.borrow_mut().insert(job, Failure { in_a_row: before.saturating_add(1), retry_at, message });
+    }
+}

@@ -1,0 +1,182 @@
+//! Requests to one partition of `__remote_log_metadata`: to its core if this broker leads it, else to its leader over the
+//! inter-broker listener.
+
+use super::on_owner;
+use crate::partition::{OffsetAsk, ReadAsk, Reader};
+use crate::shard::{Requester, Shard, create_topics_for};
+use bytes::Bytes;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC as TOPIC;
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_cluster::peer::PeerError;
+use corelog_config::RemoteLogConfig;
+use corelog_log::{AppendOrigin, Verification};
+use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use corelog_protocol::{Records, Request};
+use std::rc::Rc;
+use std::time::Duration;
+
+const FETCH_BYTES: u32 = 1 << 20;
+const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+
+/// Why a request has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("{0}")]
+    Refused(ErrorCode),
+    #[error("{0}")]
+    Peer(PeerError),
+    #[error(transparent)]
+    Disk(#[from] std::io::Error),
+}
+
+const ABSENT: RequestError = RequestError::Refused(ErrorCode::NotLeaderOrFollower);
+
+pub(super) fn check(code: i16) -> Result<(), RequestError> {
+    if code == 0 { Ok(()) } else { Err(RequestError::Refused(ErrorCode::from_wire(code))) }
+}
+
+/// The leader of a partition, as this core knows it.
+pub(super) struct Leader<'a> {
+    pub shard: &'a Rc<Shard>,
+    pub topic: &'a str,
+    pub id: TopicIdPartition,
+    pub broker: BrokerId,
+    pub epoch: LeaderEpoch,
+}
+
+impl<'a> Leader<'a> {
+    pub(super) fn of_metadata(shard: &'a Rc<Shard>, id: TopicIdPartition) -> Result<Self, RequestError> {
+        let known = shard.with_image(|image| image.partition(&id).map(|it| (it.leader, it.leader_epoch)));
+        let led = known.filter(|(broker, _)| *broker != BrokerId::NONE);
+        let (broker, epoch) = led.ok_or(RequestError::Refused(ErrorCode::LeaderNotAvailable))?;
+        Ok(Self { shard, topic: TOPIC, id, broker, epoch })
+    }
+
+    fn is_local(&self) -> bool {
+        self.broker == self.shard.shared.identity.node_id
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.shard.shared.config.settings.number("request.timeout.ms")).min(TIMEOUT_MAX)
+    }
+
+    pub(super) async fn send<R: Request>(&self, request: &R) -> Result<R::Response, RequestError> {
+        self.shard
+            .cluster
+            .send_to_broker(self.shard, self.broker, request, self.timeout())
+            .await
+            .map_err(RequestError::Peer)
+    }
+
+    /// ListOffsets for a marker. A consumer's `replica_id` makes a new leader wait for its high watermark (KIP-207).
+    pub(super) async fn list_offset(&self, timestamp: i64, replica_id: BrokerId) -> Result<Offset, RequestError> {
+        if self.is_local() {
+            let ask = OffsetAsk { timestamp, current_leader_epoch: self.epoch, reader: Reader::Consumer };
+            let answer = on_owner(self.shard, self.id, move |_, it| async move { it.list_offset(ask).await });
+            let answer = answer.await.ok_or(ABSENT)?;
+            return check(answer.error.code()).map(|()| Offset(answer.offset));
+        }
+        let partition = ListOffsetsPartition {
+            partition_index: self.id.partition,
+            current_leader_epoch: self.epoch.0,
+            timestamp,
+            ..ListOffsetsPartition::default()
+        };
+        let topics = vec![ListOffsetsTopic { name: self.topic.into(), partitions: vec![partition] }];
+        let response =
+            self.send(&ListOffsetsRequest { replica_id: replica_id.0, topics, ..Default::default() }).await?;
+        let answer = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or(ABSENT)?;
+        check(answer.error_code).map(|()| Offset(answer.offset))
+    }
+
+    /// Committed batches from `offset` on. It does not wait for any.
+    pub(super) async fn fetch(&self, offset: Offset) -> Result<Bytes, RequestError> {
+        if self.is_local() {
+            return self.read_locally(offset).await;
+        }
+        let partition = FetchPartition {
+            partition: self.id.partition,
+            current_leader_epoch: self.epoch.0,
+            fetch_offset: offset.0,
+            partition_max_bytes: FETCH_BYTES as i32,
+            ..FetchPartition::default()
+        };
+        let topic =
+            FetchTopic { topic: self.topic.into(), topic_id: self.id.topic_id, partitions: vec![partition].into() };
+        let response = self.send(&FetchRequest { topics: vec![topic].into(), ..FetchRequest::default() }).await?;
+        check(response.error_code)?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ABSENT)?;
+        check(data.error_code)?;
+        Ok(if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() })
+    }
+
+    async fn read_locally(&self, offset: Offset) -> Result<Bytes, RequestError> {
+        let ask = ReadAsk {
+            offset,
+            max_bytes: FETCH_BYTES,
+            current_leader_epoch: self.epoch,
+            last_fetched_epoch: LeaderEpoch::UNKNOWN,
+            reader: Reader::Consumer,
+        };
+        let read = on_owner(self.shard, self.id, move |owner, partition| {
+            let owner = owner.clone();
+            async move {
+                let fetched = partition.read(ask, true).await;
+                owner.maintenance.open_files.track(&owner.shared, &partition);
+                check(fetched.error.code())?;
+                let Some(range) = fetched.records else { return Ok(Bytes::new()) };
+                Ok(range.file.read(range.position, range.len as usize).await?)
+            }
+        });
+        read.await.ok_or(ABSENT)?
+    }
+
+    /// Appends with `acks=all`, and returns the base offset. After an error the batch may still have been appended.
+    pub(super) async fn append(&self, batch: Bytes) -> Result<Offset, RequestError> {
+        let (id, timeout) = (self.id, self.timeout());
+        if self.is_local() {
+            let append = on_owner(self.shard, id, move |owner, _| {
+                let terms = (AppendOrigin::Coordinator, Verification::Off);
+                owner.append_internal(&id, batch, terms, owner.now().mono.plus(timeout)).finish()
+            });
+            let outcome = append.await.ok_or(ABSENT)?;
+            return check(outcome.error.code()).map(|()| Offset(outcome.base_offset));
+        }
+        let partition_data = vec![PartitionProduceData { index: id.partition, records: Some(batch) }].into();
+        let topic_data =
+            vec![TopicProduceData { name: self.topic.into(), topic_id: id.topic_id, partition_data }].into();
+        let request =
+            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: timeout.as_millis() as i32, topic_data };
+        let response = self.send(&request).await?;
+        let answer = response.responses.first().and_then(|topic| topic.partition_responses.first()).ok_or(ABSENT)?;
+        check(answer.error_code).map(|()| Offset(answer.base_offset))
+    }
+}
+
+/// Asks the controller for the topic. It may not be in this core's image yet when this returns.
+pub(super) async fn create(shard: &Rc<Shard>, config: &RemoteLogConfig) -> Result<(), String> {
+    let entry = |(name, value): (&str, String)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
+    let topic = CreatableTopic {
+        name: TOPIC.into(),
+        num_partitions: config.topic_partitions,
+        replication_factor: config.topic_replication_factor,
+        assignments: Vec::new(),
+        configs: config.topic_configs().into_iter().map(entry).collect(),
+    };
+    let cause = match create_topics_for(shard, Requester::BROKER, vec![topic]).await {
+        Ok(refused) => match refused.first() {
+            None => return Ok(()),
+            Some(result) if result.error_code == ErrorCode::InvalidReplicationFactor.code() => format!(
+                "fewer than {} brokers are running. Start more, or lower \
+                 rlmm.config.remote.log.metadata.topic.replication.factor",
+                config.topic_replication_factor
+            ),
+            Some(result) => ErrorCode::from_wire(result.error_code).to_string(),
+        },
+        Err(error) => error.to_string(),
+    };
+    Err(format!("cannot create {TOPIC}: {cause}"))
+}

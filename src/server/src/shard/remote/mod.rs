@@ -1,0 +1,147 @@
+//! Tiered storage on a broker (KIP-405). See docs/internals/TIERED_STORAGE.md.
+//!
+//! The first core reads and writes `__remote_log_metadata`, and uploads and deletes segments for all cores. It reaches a
+//! partition through its owner for each step, so partitions move between cores as always. The owner serves remote reads.
+
+mod aborted;
+mod copy;
+mod delete;
+mod follower;
+mod manager;
+mod metadata;
+mod metadata_topic;
+mod offsets;
+mod quota;
+mod read;
+mod scan;
+mod status;
+
+pub(super) use follower::{PrefixRequest, find_prefix};
+pub use manager::start_manager;
+pub use offsets::search_both_tiers;
+pub use read::{ReadLimits, read_remote};
+pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
+
+use super::Shard;
+use crate::partition::Partition;
+use corelog_base::local::Lock;
+use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_config::ConfigError;
+use corelog_log::Log;
+use corelog_remote_log::{Lineage, RemoteIndex};
+use corelog_remote_storage::{RemoteStorage, StorageConfig, StorageError};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+/// What the cores of a broker with tiered storage share. Only work on tiered partitions takes its locks.
+pub struct RemoteLogs {
+    /// The object store.
+    pub storage: RemoteStorage,
+    index: RwLock<RemoteIndex>,
+    status: status::Status,
+    copy_quota: quota::Quota,
+    fetch_quota: quota::Quota,
+    /// Of remote records that are being read or sent.
+    read_bytes: Arc<AtomicUsize>,
+}
+
+/// One core's part.
+#[derive(Default)]
+pub struct Remote {
+    reads: read::Reads,
+    /// The followers that look for their start in the remote tier.
+    pub(super) restarting: RefCell<BTreeSet<TopicIdPartition>>,
+    /// On the first core: held while the index is changed or saved. A writer that waited for the end of a snapshot would
+    /// block the readers on all cores.
+    index_turn: Lock,
+    is_snapshot_loaded: Cell<bool>,
+    /// Records of the metadata topic that the snapshot lacks.
+    unsaved_records: Cell<usize>,
+}
+
+impl RemoteLogs {
+    fn index(&self) -> RwLockReadGuard<'_, RemoteIndex> {
+        self.index.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn index_mut(&self) -> RwLockWriteGuard<'_, RemoteIndex> {
+        self.index.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Starts the threads of the object store, if this is a broker with tiered storage. It sends no request.
+pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
+    if shard.shared.config.remote_log.is_none() || shard.is_controller() {
+        return Ok(());
+    }
+    let config = StorageConfig::from_settings(&shard.shared.config.settings)?;
+    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let storage = RemoteStorage::start(config).await?;
+    tracing::info!("tiered storage is at {}", storage.location());
+    let (index, status, copy_quota, fetch_quota, read_bytes) = Default::default();
+    let logs = RemoteLogs { storage, index, status, copy_quota, fetch_quota, read_bytes };
+    shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
+    Ok(())
+}
+
+/// Why the remote tier cannot answer a client. None of these is OFFSET_OUT_OF_RANGE, on which a consumer skips records.
+#[derive(Debug, thiserror::Error)]
+enum ReadFailure {
+    #[error("the partition is no longer here")]
+    Absent,
+    #[error("the metadata of remote segments has not been read yet")]
+    NotReady,
+    #[error("__remote_log_metadata has no segment with offset {0}")]
+    NoSegment(corelog_base::Offset),
+    #[error("a transaction index cannot be read: {0}")]
+    TransactionIndex(String),
+    #[error("the object store does not answer in time")]
+    TimedOut,
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl ReadFailure {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Absent => ErrorCode::NotLeaderOrFollower,
+            Self::NotReady => ErrorCode::ReplicaNotAvailable,
+            Self::NoSegment(_) | Self::TransactionIndex(_) | Self::TimedOut | Self::Storage(_) => {
+                ErrorCode::KafkaStorageError
+            }
+        }
+    }
+}
+
+/// Looks at a log of this core together with its remote segments.
+fn with_lineage<R>(
+    shard: &Shard,
+    logs: &RemoteLogs,
+    id: TopicIdPartition,
+    look: impl FnOnce(&Log, Lineage<'_>) -> R,
+) -> Result<R, ReadFailure> {
+    let (partition, index) = (shard.partition(&id).ok_or(ReadFailure::Absent)?, logs.index());
+    let segments = index.segments(id).ok_or(ReadFailure::NotReady)?;
+    Ok(partition.with_log(|log| look(log, Lineage { segments, epochs: log.epochs() })))
+}
+
+/// Starts `work` on the core that owns the partition. `None` where this broker does not have it open.
+async fn on_owner<R, F>(
+    shard: &Rc<Shard>,
+    id: TopicIdPartition,
+    work: impl FnOnce(&Rc<Shard>, Rc<Partition>) -> F + Send + 'static,
+) -> Option<R>
+where
+    R: Send + 'static,
+    F: Future<Output = R> + 'static,
+{
+    shard.placement.locations.until_settled([id].into_iter()).await;
+    let call = shard.call(shard.placement.owner_of(&id), move |owner| {
+        let started = owner.partition(&id).map(|partition| work(&owner, partition));
+        async move { Some(started?.await) }
+    });
+    call.await.ok().flatten()
+}

@@ -1,0 +1,146 @@
+//! What metrics and health tell of tiered storage.
+
+use super::RemoteLogs;
+use corelog_base::{Instant, Uuid};
+use corelog_remote_storage::StorageStats;
+use corelog_ring::clock;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// A failed read counts as a problem this long, unless a later read succeeds.
+const READ_ERROR_SHOWN_FOR: Duration = Duration::from_secs(60);
+
+/// Counters since the start. Bytes are those of the segments, before compression.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RemoteCounts {
+    pub copies: u64,
+    pub copy_errors: u64,
+    pub copied_bytes: u64,
+    pub fetches: u64,
+    pub fetch_errors: u64,
+    pub fetched_bytes: u64,
+    pub deletions: u64,
+    pub deletion_errors: u64,
+    /// Attempts of followers to start after the remote segments.
+    pub restarts: u64,
+    pub restart_errors: u64,
+}
+
+/// Of the partitions that this broker leads, as of the last scan.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RemoteSizes {
+    pub bytes: u64,
+    pub segments: u64,
+    pub copy_lag_bytes: u64,
+    pub copy_lag_segments: u64,
+    pub delete_lag_bytes: u64,
+    pub delete_lag_segments: u64,
+}
+
+impl RemoteSizes {
+    pub(super) fn add(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.segments += other.segments;
+        self.copy_lag_bytes += other.copy_lag_bytes;
+        self.copy_lag_segments += other.copy_lag_segments;
+        self.delete_lag_bytes += other.delete_lag_bytes;
+        self.delete_lag_segments += other.delete_lag_segments;
+    }
+}
+
+/// Of one topic, or of all.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RemoteTopicFacts {
+    pub counts: RemoteCounts,
+    pub sizes: RemoteSizes,
+}
+
+/// Tiered storage on one broker, at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct RemoteFacts {
+    /// The bucket or directory.
+    pub location: String,
+    /// The metadata topic has been read.
+    pub is_ready: bool,
+    /// The remote segments of the whole cluster.
+    pub known_segments: usize,
+    pub total: RemoteTopicFacts,
+    /// Of the tiered topics that have a replica here.
+    pub topics: BTreeMap<Uuid, RemoteTopicFacts>,
+    /// Partitions whose last upload or deletion failed.
+    pub failing_partitions: usize,
+    /// What is wrong now.
+    pub error: Option<String>,
+    /// The memory for remote records that are being read or sent.
+    pub read_bytes: usize,
+    pub storage: StorageStats,
+}
+
+#[derive(Default)]
+pub(super) struct Status(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    total: RemoteTopicFacts,
+    topics: BTreeMap<Uuid, RemoteTopicFacts>,
+    failing_partitions: usize,
+    task_error: Option<String>,
+    read_error: Option<(Instant, String)>,
+}
+
+impl Status {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn count(&self, topic: Uuid, change: impl Fn(&mut RemoteCounts)) {
+        let mut state = self.state();
+        change(&mut state.total.counts);
+        change(&mut state.topics.entry(topic).or_default().counts);
+    }
+
+    /// The result of a scan. Other topics are forgotten.
+    pub(super) fn set_sizes(&self, sizes: &BTreeMap<Uuid, RemoteSizes>) {
+        let mut state = self.state();
+        state.topics.retain(|topic, _| sizes.contains_key(topic));
+        state.total.sizes = RemoteSizes::default();
+        for (topic, sizes) in sizes {
+            state.total.sizes.add(*sizes);
+            state.topics.entry(*topic).or_default().sizes = *sizes;
+        }
+    }
+
+    pub(super) fn set_task_error(&self, failing_partitions: usize, error: Option<String>) {
+        let mut state = self.state();
+        (state.failing_partitions, state.task_error) = (failing_partitions, error);
+    }
+
+    pub(super) fn set_read_error(&self, error: Option<String>) {
+        self.state().read_error = error.map(|error| (clock::mono(), error));
+    }
+}
+
+impl RemoteLogs {
+    /// For metrics and health.
+    pub fn facts(&self) -> RemoteFacts {
+        let (is_ready, known_segments) = {
+            let index = self.index();
+            (index.is_ready(), index.segment_count())
+        };
+        let (location, storage, state) = (self.storage.location(), self.storage.stats(), self.status.state());
+        let read_error = state.read_error.as_ref().filter(|(at, _)| clock::mono().since(*at) < READ_ERROR_SHOWN_FOR);
+        RemoteFacts {
+            location,
+            is_ready,
+            known_segments,
+            total: state.total,
+            topics: state.topics.clone(),
+            failing_partitions: state.failing_partitions,
+            error: state.task_error.clone().or_else(|| read_error.map(|(_, error)| error.clone())),
+            read_bytes: self.read_bytes.load(Ordering::Relaxed),
+            storage,
+        }
+    }
+}
