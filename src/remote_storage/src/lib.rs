@@ -1,1 +1,25 @@
 //! Tiered segments as objects: their format, the stores and the cache.
+//!
+//! The objects and the configuration keys are those of Aiven's tiered storage plugin for Apache Kafka.
+//! [`RemoteStorage`] is the entry point. All its work runs on threads of its own, never on a shard.
+
+mod cache;
+mod config;
+mod error;
+mod executor;
+mod format;
+mod manager;
+mod read;
+mod segment;
+mod stats;
+mod store;
+mod upload;
+
+pub use config::{StorageConfig, URL_KEY};
+pub use error::{ErrorKind, StorageError};
+pub use executor::{Pending, block_on};
+pub use manager::RemoteStorage;
+pub use read::{Batches, READ_AHEAD_SEGMENTS, ReadRequest, TimestampMatch};
+pub use segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
+pub use stats::StorageStats;
+pub use store::{Faults, MemoryStore};

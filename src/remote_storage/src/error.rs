@@ -1,0 +1,51 @@
+//! Why an operation on the store failed.
+
+/// A failure, as one sentence for the operator. It holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct StorageError {
+    pub kind: ErrorKind,
+    message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The object does not exist.
+    NotFound,
+    /// The credentials, the bucket or an encryption key are wrong.
+    Misconfigured,
+    /// The store is down, slow or throttling.
+    Unavailable,
+    /// Too many reads are waiting.
+    Busy,
+    /// The store returned bytes that are not the ones written.
+    Corrupt,
+    /// The local segment cannot be read, or is damaged.
+    Local,
+    /// The operation was cancelled, or the node is stopping.
+    Stopped,
+}
+
+impl StorageError {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into() }
+    }
+
+    pub(crate) fn corrupt(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Corrupt, message)
+    }
+
+    pub(crate) fn stopped() -> Self {
+        Self::new(ErrorKind::Stopped, "The operation on the remote store was stopped")
+    }
+}
+
+pub(crate) type Result<T> = std::result::Result<T, StorageError>;
+
+/// Turns the absence of an object into `None`.
+pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}

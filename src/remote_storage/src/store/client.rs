@@ -1,0 +1,148 @@
+//! The requests to a real store, through `object_store`.
+
+use super::directory::Directory;
+use super::explain::Explainer;
+use super::s3::UploadLister;
+use super::{Action, Listing};
+use crate::config::{StoreConfig, is_host_label};
+use crate::error::{Result, StorageError};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use object_store::path::Path;
+use object_store::signer::Url;
+use object_store::{
+    Attributes, BackoffConfig, ClientOptions, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload,
+    RetryConfig,
+};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Long enough for a part of 25 MiB at 2 Mbit/s.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// What a kind of store needs beyond the common interface.
+pub(super) enum Extension {
+    None,
+    S3(UploadLister),
+    Directory(Directory),
+}
+
+pub(super) struct Client {
+    pub objects: Arc<dyn ObjectStore>,
+    /// Of new objects.
+    pub attributes: Attributes,
+    pub extension: Extension,
+    pub explainer: Arc<Explainer>,
+}
+
+impl Client {
+    pub fn new(objects: impl ObjectStore, explainer: Arc<Explainer>) -> Self {
+        Self { objects: Arc::new(objects), attributes: Attributes::new(), extension: Extension::None, explainer }
+    }
+
+    pub async fn explained<T>(
+        &self,
+        action: Action,
+        key: &str,
+        request: BoxFuture<'_, object_store::Result<T>>,
+    ) -> Result<T> {
+        if let Extension::Directory(directory) = &self.extension {
+            directory.check_exists().await?;
+        }
+        request.await.map_err(|error| self.explainer.explain(action, key, &error))
+    }
+
+    fn path(&self, key: &str) -> Result<Path> {
+        let path = Path::parse(key).ok().filter(|_| !key.starts_with('/') && key.len() <= 1024);
+        path.ok_or_else(|| StorageError::corrupt(format!("{:?} is not a valid key", self.explainer.url(key))))
+    }
+
+    pub async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
+        let (path, options) = (self.path(key)?, GetOptions::new().with_range(range));
+        let request = async {
+            let response = self.objects.get_opts(&path, options).await?;
+            if response.range.end - response.range.start > bytes_max {
+                return Ok(None);
+            }
+            response.bytes().await.map(Some)
+        };
+        let too_large =
+            || StorageError::corrupt(format!("{} has more than {bytes_max} bytes", self.explainer.url(key)));
+        self.explained(Action::Read, key, Box::pin(request)).await?.ok_or_else(too_large)
+    }
+
+    pub async fn put(&self, key: &str, payload: PutPayload) -> Result<()> {
+        let (path, options) = (self.path(key)?, self.attributes.clone().into());
+        self.explained(Action::Write, key, self.objects.put_opts(&path, payload, options)).await.map(drop)
+    }
+
+    pub async fn begin_upload(&self, key: &str) -> Result<Box<dyn MultipartUpload>> {
+        let (path, options) = (self.path(key)?, self.attributes.clone().into());
+        self.explained(Action::Write, key, self.objects.put_multipart_opts(&path, options)).await
+    }
+
+    pub async fn delete(&self, key: &str) -> Result<()> {
+        let path = self.path(key)?;
+        if let Extension::Directory(directory) = &self.extension {
+            directory.remove_staging_file(&path).await;
+        }
+        self.explained(Action::Delete, key, Box::pin(async { self.objects.delete(&path).await })).await
+    }
+
+    pub fn can_abort_uploads(&self) -> bool {
+        matches!(self.extension, Extension::S3(_))
+    }
+
+    pub async fn abort_uploads(&self, key: &str) -> Result<()> {
+        let Extension::S3(lister) = &self.extension else { return Ok(()) };
+        self.explained(Action::Delete, key, Box::pin(lister.abort_all(&self.path(key)?))).await
+    }
+
+    /// The library asks for one page after another.
+    pub async fn list(&self, directory: &str) -> Result<Listing> {
+        let path = self.path(directory)?;
+        let listed = self.explained(Action::List, directory, self.objects.list_with_delimiter(Some(&path))).await?;
+        let name = |path: &Path| path.filename().map(String::from);
+        Ok(Listing {
+            directories: listed.common_prefixes.iter().filter_map(name).collect(),
+            objects: listed.objects.iter().filter_map(|object| name(&object.location)).collect(),
+        })
+    }
+}
+
+/// Throttling, server errors and lost connections are retried with a random, growing pause. It gives up within
+/// seconds, because every caller tries again later and reports the error meanwhile.
+pub(super) fn retries() -> RetryConfig {
+    let backoff =
+        BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(3), base: 3.0 };
+    RetryConfig { backoff, max_retries: 6, retry_timeout: Duration::from_secs(180) }
+}
+
+pub(super) fn http_options(config: &StoreConfig, endpoint: Option<&Url>) -> ClientOptions {
+    // The HTTP client takes the process's provider. It fails only if one is installed already.
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    ClientOptions::new()
+        .with_timeout(config.attempt_timeout.unwrap_or(ATTEMPT_TIMEOUT))
+        .with_allow_http(endpoint.is_some_and(|endpoint| endpoint.scheme() == "http"))
+        // S3 closes a connection that has been idle for 20 s.
+        .with_pool_idle_timeout(Duration::from_secs(15))
+}
+
+/// The library panics on an address that it cannot put into a request, so only plain ones pass.
+pub(super) fn parse_endpoint(text: &str, key: &str) -> std::result::Result<Url, String> {
+    let is_plain = |url: &Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.host_str().is_some_and(|host| host.starts_with('[') || is_host_label(host))
+            && url.path().len() <= 1024
+            && url.path().split('/').all(is_host_label)
+            && !text.contains(['@', '?', '#'])
+    };
+    let refusal = || format!("{key} must be a URL such as https://host:9000, without credentials or parameters");
+    Url::parse(text).ok().filter(is_plain).ok_or_else(refusal)
+}
+
+/// Whether `value` can stand in an HTTP header. The library panics on one that cannot.
+pub(super) fn is_header_value(value: &str) -> bool {
+    value.bytes().all(|byte| byte.is_ascii_graphic())
+}

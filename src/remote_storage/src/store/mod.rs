@@ -1,0 +1,237 @@
+//! Objects by key, in any kind of store: time limits, concurrency and counters.
+
+mod aws_credentials;
+mod azure;
+mod client;
+mod directory;
+mod explain;
+mod gcs;
+mod memory;
+mod s3;
+
+pub use memory::{Faults, MemoryStore};
+
+use crate::config::{Backend, StoreConfig};
+use crate::error::{ErrorKind, Result, StorageError, found};
+use crate::executor::Executor;
+use crate::stats::Counters;
+use bytes::Bytes;
+use client::Client;
+use explain::Explainer;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, TryStreamExt};
+use object_store::PutPayload;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// A read that hangs holds up consumers, and their next fetch starts a new one.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
+/// For all pages of a listing.
+const LIST_TIMEOUT: Duration = Duration::from_secs(600);
+const READS_MAX: usize = 128;
+/// Of other requests, except the parts of uploads, which their memory bounds.
+const WRITES_MAX: usize = 32;
+const PARTS_PER_UPLOAD_MAX: usize = 4;
+
+/// A part of an object, with the memory that it was granted.
+pub(crate) struct Part {
+    pub payload: PutPayload,
+    pub memory: OwnedSemaphorePermit,
+}
+
+/// The names of a directory's direct children, sorted.
+#[derive(Default)]
+pub(crate) struct Listing {
+    pub directories: Vec<String>,
+    pub objects: Vec<String>,
+}
+
+enum Connection {
+    Client(Box<Client>),
+    Memory(MemoryStore),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Read,
+    Write,
+    WritePart,
+    Delete,
+    List,
+}
+
+pub(crate) struct Store {
+    pub executor: Executor,
+    pub counters: Counters,
+    pub key_prefix: String,
+    pub part_bytes: usize,
+    connection: Connection,
+    explainer: Arc<Explainer>,
+    call_timeout: Option<Duration>,
+    reads: Semaphore,
+    writes: Semaphore,
+}
+
+impl Store {
+    /// Sends no request, but reads files unless the store is in memory.
+    pub fn open(config: &StoreConfig, executor: impl FnOnce() -> Executor) -> std::result::Result<Self, String> {
+        let explainer = Arc::new(Explainer::new(config));
+        let client = |client| Connection::Client(Box::new(client));
+        let connection = match &config.backend {
+            Backend::S3(s3) => client(s3::connect(config, s3, explainer.clone())?),
+            Backend::Gcs(gcs) => client(gcs::connect(config, gcs, explainer.clone())?),
+            Backend::Azure(azure) => client(azure::connect(config, azure, explainer.clone())?),
+            Backend::Directory(root) => client(directory::connect(config, root, explainer.clone())?),
+            Backend::Memory => Connection::Memory(
+                MemoryStore::mounted()
+                    .ok_or_else(|| format!("{}: memory:// exists only in tests", config.names.bucket))?,
+            ),
+        };
+        Ok(Self {
+            executor: executor(),
+            counters: Counters::default(),
+            key_prefix: config.key_prefix.clone(),
+            part_bytes: config.part_bytes,
+            connection,
+            explainer,
+            call_timeout: config.call_timeout,
+            reads: Semaphore::new(READS_MAX),
+            writes: Semaphore::new(WRITES_MAX),
+        })
+    }
+
+    /// The error for an object whose bytes are wrong.
+    pub fn damaged(&self, key: &str, damage: &str) -> StorageError {
+        StorageError::corrupt(format!("{} is damaged: {damage}", self.explainer.url(key)))
+    }
+
+    /// A whole object of at most `bytes_max`.
+    pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Bytes> {
+        self.read(key, None, bytes_max).await
+    }
+
+    /// Exactly the bytes of `range`, which is not empty.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        let len = range.end - range.start;
+        let bytes = self.read(key, Some(range), len).await?;
+        if bytes.len() as u64 == len { Ok(bytes) } else { Err(self.damaged(key, "it is shorter than it was written")) }
+    }
+
+    async fn read(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
+        let request = match &self.connection {
+            Connection::Client(client) => client.get(key, range, bytes_max).boxed(),
+            Connection::Memory(memory) => memory.read(key, range).boxed(),
+        };
+        let bytes = self.request(Action::Read, key, request).await?;
+        self.counters.update(|stats| stats.downloaded_bytes += bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    pub async fn put(&self, key: &str, payload: PutPayload) -> Result<()> {
+        let len = payload.content_length() as u64;
+        let request = match &self.connection {
+            Connection::Client(client) => client.put(key, payload).boxed(),
+            Connection::Memory(memory) => memory.write(key, Some(payload.into())).boxed(),
+        };
+        self.request(Action::Write, key, request).await?;
+        self.counters.update(|stats| stats.uploaded_bytes += len);
+        Ok(())
+    }
+
+    /// Uploads an object in parts, several at a time. After an error it tries to remove the parts.
+    pub async fn put_parts(&self, key: &str, parts: BoxStream<'_, Result<Part>>) -> Result<()> {
+        let Connection::Client(client) = &self.connection else {
+            let payloads: Vec<PutPayload> = parts.map_ok(|part| part.payload).try_collect().await?;
+            return self.put(key, payloads.into_iter().flatten().collect()).await;
+        };
+        let mut upload = self.request(Action::Write, key, client.begin_upload(key).boxed()).await?;
+        let send = |Part { payload, memory }| {
+            let (len, request) = (payload.content_length() as u64, upload.put_part(payload));
+            async move {
+                self.request(Action::WritePart, key, client.explained(Action::Write, key, request).boxed()).await?;
+                self.counters.update(|stats| stats.uploaded_bytes += len);
+                drop(memory);
+                Ok(())
+            }
+        };
+        let sent: BoxFuture<'_, Result<()>> =
+            parts.map_ok(send).try_buffer_unordered(PARTS_PER_UPLOAD_MAX).try_collect().boxed();
+        let mut result = sent.await;
+        if result.is_ok() {
+            let request = client.explained(Action::Write, key, upload.complete()).boxed();
+            result = self.request(Action::Write, key, request).await.map(drop);
+        }
+        if result.is_err() {
+            // If this fails too, the deletion of the segment removes the parts.
+            self.executor.within(READ_TIMEOUT, upload.abort()).await;
+        }
+        result
+    }
+
+    /// An object that does not exist is no error.
+    pub async fn delete(&self, key: &str) -> Result<()> {
+        let request = match &self.connection {
+            Connection::Client(client) => client.delete(key).boxed(),
+            Connection::Memory(memory) => memory.write(key, None).boxed(),
+        };
+        found(self.request(Action::Delete, key, request).await).map(drop)
+    }
+
+    /// Removes what a killed upload of `key` has left, where the store lets us find it.
+    pub async fn abort_uploads(&self, key: &str) -> Result<()> {
+        match &self.connection {
+            Connection::Client(client) if client.can_abort_uploads() => {
+                self.request(Action::List, key, client.abort_uploads(key).boxed()).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// `directory` has no slash at its end, and is empty for the top of the bucket.
+    pub async fn list(&self, directory: &str) -> Result<Listing> {
+        let request = match &self.connection {
+            Connection::Client(client) => client.list(directory).boxed(),
+            Connection::Memory(memory) => memory.list(directory).boxed(),
+        };
+        let mut listing = self.request(Action::List, directory, request).await?;
+        listing.objects.sort_unstable();
+        listing.directories.sort_unstable();
+        listing.directories.dedup();
+        Ok(listing)
+    }
+
+    async fn request<T>(&self, action: Action, key: &str, request: BoxFuture<'_, Result<T>>) -> Result<T> {
+        let (timeout, turns) = match action {
+            Action::Read => (self.call_timeout.unwrap_or(READ_TIMEOUT), Some(&self.reads)),
+            Action::Write | Action::Delete => (self.call_timeout.unwrap_or(WRITE_TIMEOUT), Some(&self.writes)),
+            Action::WritePart => (self.call_timeout.unwrap_or(WRITE_TIMEOUT), None),
+            Action::List => (LIST_TIMEOUT, Some(&self.writes)),
+        };
+        let in_turn = async {
+            let _turn = match turns {
+                Some(turns) => turns.acquire().await.ok(),
+                None => None,
+            };
+            request.await
+        };
+        let result = self.executor.within(timeout, in_turn).await;
+        let result = result.unwrap_or_else(|| Err(self.explainer.timed_out(action, key, timeout)));
+        self.counters.update(|stats| {
+            *match action {
+                Action::Read => &mut stats.get_requests,
+                Action::Write | Action::WritePart => &mut stats.put_requests,
+                Action::Delete => &mut stats.delete_requests,
+                Action::List => &mut stats.list_requests,
+            } += 1;
+            match &result {
+                Err(error) if error.kind != ErrorKind::NotFound => stats.failed_requests += 1,
+                _ => stats.last_success = Some(corelog_ring::clock::now().wall),
+            }
+        });
+        result
+    }
+}
