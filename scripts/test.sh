@@ -66,7 +66,13 @@ python_packages() {
   cmp -s tests/requirements.txt "$tools/venv/installed" && return
   "$tools/venv/bin/python" -m pip install -q --disable-pip-version-check -r tests/requirements.txt && cp tests/requirements.txt "$tools/venv/installed"
 }
+tiered_storage_plugin() { # for the Java brokers of mixed clusters
+  cmp -s tests/tiered_storage/pom.xml "$tools/tiered-storage/pom.xml" && return
+  mvn -q -B -f tests/tiered_storage/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/tiered-storage" &&
+    cp tests/tiered_storage/pom.xml "$tools/tiered-storage/pom.xml"
+}
 kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which serve as real text
+  tiered_storage_plugin || return
   cmp -s tests/pom.xml "$tools/kafka/pom.xml" && return
   rm -rf "$tools/kafka" "$tools/kafka-sources"
   mvn -q -B -f tests/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/kafka" || return
@@ -192,11 +198,12 @@ if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
   short_campaign_counts
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
+  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 40
   in_background simulation-counts "$target/release/simulation" --counts
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
 scenarios clients "$@"
-if [ "$only" = all ]; then collect simulation simulation-counts quorum rustfmt clippy packaging; scenarios packages packages; fi
+if [ "$only" = all ]; then collect simulation simulation-tiered simulation-counts quorum rustfmt clippy packaging; scenarios packages packages; fi
 finish

@@ -5,6 +5,7 @@ use super::epochs::Epochs;
 use super::files::FileKind;
 use super::index::{Entry, OffsetEntry, TimeEntry};
 use super::rebuild::replay_producers;
+use super::scan::Scanner;
 use super::segment::{Segment, Tail, TxnIndexState};
 use super::{snapshot, txn_index};
 use corelog_base::{Offset, TimestampMs};
@@ -38,6 +39,8 @@ pub struct UploadSource {
 pub struct UploadFiles {
     /// The segment.
     pub log: File,
+    /// The offset after its last batch. It is before the next segment if the log was compacted, or has lost records.
+    pub records_end: Offset,
     /// Its largest timestamp or, if its records have none, when it was written.
     pub max_timestamp: TimestampMs,
     /// `.index`
@@ -102,14 +105,31 @@ impl UploadSource {
         if txn_index::decode(&txn_index, self.base).is_none() {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "its transaction index is malformed"));
         }
+        let offset_index = index(FileKind::OffsetIndex, self.index_entries.0 as usize * OffsetEntry::SIZE)?;
+        let last_indexed = offset_index.chunks_exact(OffsetEntry::SIZE).last();
+        let records_end =
+            match self.records_end(&log, last_indexed.map_or(0, |it| OffsetEntry::parse(it, self.base).position))? {
+                end if end == self.next => end,
+                _ => self.records_end(&log, 0)?,
+            };
         Ok(UploadFiles {
             log,
+            records_end,
             max_timestamp,
-            offset_index: index(FileKind::OffsetIndex, self.index_entries.0 as usize * OffsetEntry::SIZE)?,
+            offset_index,
             time_index,
             txn_index: Some(txn_index).filter(|bytes| !bytes.is_empty()),
             producer_snapshot: snapshot::read(&self.dir, self.next).map_or_else(|| self.replay_producers(), Ok)?,
         })
+    }
+
+    fn records_end(&self, log: &File, from: u32) -> io::Result<Offset> {
+        let (mut scanner, mut end) =
+            (Scanner::new(log.clone(), from.min(self.size).into(), self.size.into(), false), self.base);
+        while let Some(Ok(batch)) = scanner.next()? {
+            end = Offset(batch.meta.last.0.saturating_add(1));
+        }
+        Ok(end)
     }
 
     /// For a snapshot that is missing or malformed.

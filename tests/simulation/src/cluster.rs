@@ -8,6 +8,7 @@ use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch, LOG_DIRS, METADATA_DIR};
 use crate::situation::Situation;
+use crate::tiered;
 use crate::workload::table::{self, Table};
 use crate::workload::{TOPIC, partition_name};
 use corelog::base::local::Event;
@@ -15,6 +16,7 @@ use corelog::base::{BrokerId, ErrorCode, Uuid};
 use corelog::metadata::PartitionRegistration;
 use corelog::metadata::store::{METADATA_PARTITION_DIR, Voter};
 use corelog::protocol::ApiKey;
+use corelog::remote_storage::MemoryStore;
 use corelog::ring::sim;
 use corelog::storage;
 use std::cell::{Cell, RefCell, RefMut};
@@ -82,6 +84,8 @@ pub struct Cluster {
     pub has_emptied_voter: Cell<bool>,
     /// A voter was formatted as a quorum of its own, so an epoch may have two leaders.
     pub has_had_second_quorum: Cell<bool>,
+    /// Of the tiered topic, if this seed has one.
+    pub store: Option<MemoryStore>,
     /// More metadata was committed.
     pub changed: Event,
     metadata: RefCell<Metadata>,
@@ -94,8 +98,10 @@ fn choose_shards() -> (&'static str, String) {
     ("corelog.shards", shards.to_string())
 }
 
-fn choose_settings(more: &[(&'static str, &[&str])]) -> Vec<(&'static str, String)> {
-    let mut settings = Vec::from_iter(SETTINGS.iter().chain(more).map(|(key, values)| (*key, pick(values).to_owned())));
+fn choose_settings(more: &[(&'static str, &[&str])], situation: Situation) -> Vec<(&'static str, String)> {
+    let tiering = if situation == Situation::Tiered { tiered::SETTINGS } else { &[] };
+    let mut settings =
+        Vec::from_iter(SETTINGS.iter().chain(more).chain(tiering).map(|(key, values)| (*key, pick(values).to_owned())));
     settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(one_in(4))].join(",")));
     tracing::info!("settings: {settings:?}");
     settings
@@ -108,7 +114,7 @@ fn choose_nodes(brokers: u8, situation: Situation) -> Vec<Node> {
     let (voters, is_static) = if situation == Situation::Reformat { (3, false) } else { (pick(&[1, 3, 3]), one_in(2)) };
     let controllers = first..first + voters;
     tracing::info!(brokers, ?controllers, is_static);
-    let mut settings = choose_settings(CLUSTER_SETTINGS);
+    let mut settings = choose_settings(CLUSTER_SETTINGS, situation);
     let prefix = |id| if is_static { format!("{id}@") } else { String::new() };
     let addresses = controllers.clone().map(|id| format!("{}{}:{CONTROLLER_PORT}", prefix(id), address(id)));
     let key = if is_static { "controller.quorum.voters" } else { "controller.quorum.bootstrap.servers" };
@@ -133,9 +139,15 @@ impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
     pub fn start(brokers: u8, situation: Situation) -> Rc<Self> {
         let nodes = match brokers {
-            1 => vec![Node::new(1, true, None, [choose_settings(STANDALONE_SETTINGS), vec![choose_shards()]].concat())],
+            1 => vec![Node::new(
+                1,
+                true,
+                None,
+                [choose_settings(STANDALONE_SETTINGS, situation), vec![choose_shards()]].concat(),
+            )],
             _ => choose_nodes(brokers, situation),
         };
+        let store = (situation == Situation::Tiered).then(MemoryStore::default).inspect(MemoryStore::mount);
         nodes.iter().for_each(Node::start);
         let (history, healed, has_lost_files, has_emptied_voter, has_had_second_quorum, changed, metadata) =
             Default::default();
@@ -146,6 +158,7 @@ impl Cluster {
             has_lost_files,
             has_emptied_voter,
             has_had_second_quorum,
+            store,
             changed,
             metadata,
         })
@@ -239,8 +252,13 @@ impl Cluster {
         for &id in state.isr.iter().chain(&state.elr) {
             let (node, registered) = (self.node(id), metadata.image().broker(id).expect("a registered broker"));
             let excused = node.has_had_loss_since(registered.incarnation_id) || node.losses.was_damaged(&name);
+            let is_tiered = |store| {
+                batch.offset < replica_log::start(node.machine, &name) && tiered::is_stored(store, partition, batch)
+            };
             assert!(
-                excused || replica_log::contains(node.machine, &name, batch),
+                excused
+                    || replica_log::contains(node.machine, &name, batch)
+                    || self.store.as_ref().is_some_and(is_tiered),
                 "{name}: broker {id} could be elected, and lacks the committed {batch:?}"
             );
         }
@@ -282,6 +300,9 @@ impl Cluster {
             let is_ours = name == partition_name(id.partition as usize);
             let start =
                 if is_ours { self.history.borrow().partitions[id.partition as usize].deleted_before } else { 0 };
+            // Each replica of a tiered topic deletes its local segments by itself.
+            let local_starts = state.replicas.iter().map(|id| replica_log::start(self.node(*id).machine, &name));
+            let start = local_starts.filter(|_| is_ours && self.store.is_some()).fold(start, i64::max);
             let log_of = |broker: BrokerId| {
                 let mut log = replica_log::read(self.node(broker).machine, &name);
                 log.retain(|(batch, _)| batch.offset >= start);

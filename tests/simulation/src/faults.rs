@@ -100,6 +100,7 @@ pub async fn inject(cluster: &Rc<Cluster>, situation: Situation, duration: Durat
         Situation::DiskStall => Some(Fault::StallMount),
         // Brokers then learn of a deletion and the next creation at once.
         Situation::Recreate => Some(Fault::Freeze),
+        Situation::Tiered => Some(pick(&[Fault::LeaderChurn, Fault::Reassign, Fault::LoseFiles])),
         _ => None,
     });
     let interval_ms_max = pick(&[500, 1000, 1800]);

@@ -17,6 +17,7 @@ mod random;
 mod replica_log;
 mod scenario;
 mod situation;
+mod tiered;
 mod wire;
 mod workload;
 

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::table;
-use crate::{coverage, faults, isolation, load, node, outage, workload};
+use crate::{coverage, faults, isolation, load, node, outage, tiered, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -19,7 +19,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the trace hash.
 pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
-    let is_standalone = seed.is_multiple_of(STANDALONE_EVERY) && forced.is_none_or(|it| it == Situation::Mixed);
+    let is_standalone = seed.is_multiple_of(STANDALONE_EVERY)
+        && forced.is_none_or(|it| matches!(it, Situation::Mixed | Situation::Tiered));
     let situation = forced.unwrap_or_else(|| if is_standalone { Situation::Mixed } else { Situation::choose() });
     let has_table = situation == Situation::Compaction || one_in(10);
     tracing::info!(?situation, has_table);
@@ -37,6 +38,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         _ => {}
     }
     let _varying = runtime::spawn(load::vary(cluster.clone()));
+    let _disturbing = cluster.store.clone().map(|store| runtime::spawn(tiered::disturb(cluster.clone(), store)));
     let clients = workload::start(&cluster, situation, has_table);
     let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
     let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };
@@ -57,6 +59,10 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     step("reading all committed offsets", workload::verify_offsets(&cluster)).await;
     if !(0..workload::PARTITIONS).all(|partition| cluster.is_durable(workload::TOPIC, partition)) {
         coverage::count("seeds with an excused loss");
+    }
+    if let Some(store) = &cluster.store {
+        step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
+        eventually(|| tiered::is_empty(store)).await;
     }
     cluster.finish();
     sim::trace_hash()

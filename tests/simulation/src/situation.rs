@@ -41,6 +41,8 @@ pub enum Situation {
     Group,
     /// Two operators delete and create the same topic.
     Recreate,
+    /// The topic is tiered, and the store fails too. No seed chooses this by itself.
+    Tiered,
 }
 
 impl Situation {

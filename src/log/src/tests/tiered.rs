@@ -99,6 +99,19 @@ fn a_lost_producer_snapshot_is_rebuilt_for_the_upload() {
 }
 
 #[test]
+fn an_upload_shows_that_a_segment_is_missing_behind_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = filled(dir.path());
+    let missing = FileKind::Log.path(log.dir(), Offset(1));
+    log.close().unwrap();
+    std::fs::remove_file(missing).unwrap();
+    let mut log = open(dir.path(), &config(), CLEAN);
+    log.set_tiered_end(Offset(0));
+    let source = log.next_upload(Offset(4)).unwrap();
+    assert_eq!((source.read().unwrap().records_end, source.next), (Offset(1), Offset(2)));
+}
+
+#[test]
 fn a_log_that_starts_after_the_remote_records_knows_their_producers_and_epochs() {
     let (source, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = filled(source.path());

@@ -108,6 +108,11 @@ impl Partition {
         self.integrity.suspects.get_or_init(|| suspects.clone());
     }
 
+    /// True where missing offsets in this log may be records that another replica still has.
+    pub fn refuses_gaps(&self) -> bool {
+        self.integrity.state.refuses_gaps.get()
+    }
+
     /// Lets reads skip missing offsets, as in Kafka.
     pub fn accept_gaps(&self) {
         self.integrity.state.refuses_gaps.set(false);

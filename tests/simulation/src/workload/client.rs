@@ -151,7 +151,10 @@ impl Client {
     }
 
     pub fn is_retriable(&self, error: ErrorCode) -> bool {
-        RETRIABLE.contains(&error) || (error == ErrorCode::KafkaStorageError && self.cluster.has_had_disk_fault())
+        let is_of_store = matches!(error, ErrorCode::KafkaStorageError | ErrorCode::ReplicaNotAvailable);
+        RETRIABLE.contains(&error)
+            || (is_of_store && self.cluster.store.is_some())
+            || (error == ErrorCode::KafkaStorageError && self.cluster.has_had_disk_fault())
     }
 
     /// Repeats `attempt` until it succeeds or its error is not retriable.

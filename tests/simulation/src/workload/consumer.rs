@@ -5,7 +5,7 @@ use super::{PARTITIONS, TOPIC, TRIMMED_PARTITION, partition_name, producer, tran
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::one_in;
-use crate::replica_log::Batch;
+use crate::replica_log::{self, Batch};
 use crate::wire::status;
 use corelog::base::{BrokerId, ErrorCode};
 use corelog::protocol::Records;
@@ -27,6 +27,9 @@ struct Cursor {
 pub async fn consume(mut client: Client, partition: usize) {
     let mut cursor = Cursor { partition, offset: 0, read_committed: false };
     while client.next_round(300).await && client.cluster.is_durable(TOPIC, partition) {
+        if client.cluster.store.is_some() && one_in(6) {
+            cursor.offset = client.history(partition).deleted_before;
+        }
         let read = async |client: &mut Client| {
             let route = client.route(partition).await?;
             if one_in(3) {
@@ -102,6 +105,11 @@ impl Cursor {
             assert!(batch.offset == self.offset, "{name}: broker {broker} served {batch:?} for {}", self.offset);
             assert!(batch.end_offset <= response.high_watermark, "{name}: {batch:?} is above the high watermark");
             count(if broker == route.leader { "batches read from a leader" } else { "batches read from a follower" });
+            if client.cluster.store.is_some()
+                && batch.offset < replica_log::start(client.cluster.node(broker).machine, &name)
+            {
+                count("batches read from the remote tier");
+            }
             client.cluster.committed(partition, batch);
             self.offset = batch.end_offset;
         }

@@ -40,7 +40,18 @@ pub async fn create_topic(cluster: &Rc<Cluster>) {
         configs.push(("flush.messages", "1"));
         cluster.nodes.iter().for_each(|node| node.losses.flushes_every_write.set(true));
     }
+    configs.extend(cluster.store.iter().flat_map(|_| crate::tiered::topic_configs()));
     create(cluster, TOPIC, PARTITIONS, &configs).await;
+}
+
+pub async fn delete_topic(cluster: &Rc<Cluster>) {
+    let topic = delete_topics_request::DeleteTopicState { name: Some(TOPIC.into()), ..Default::default() };
+    let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
+    let mut client = Client::new(cluster);
+    while client.describe(TOPIC).await.ok().is_none_or(|topic| topic.error_code == 0) {
+        drop(client.send_to_any(&request).await);
+        client.back_off().await;
+    }
 }
 
 async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &[(&str, &str)]) {

@@ -3,14 +3,14 @@
 use super::manager::Manager;
 use super::metadata::Metadata;
 use super::scan::refresh;
-use super::{RemoteLogs, on_owner};
+use super::{RemoteLogs, may_lack_records, on_owner};
 use crate::partition::Partition;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Log;
 use corelog_log::upload::{UploadFiles, UploadSource};
 use corelog_log_dirs::random_uuid;
 use corelog_remote_log::{SegmentState, encode_segment};
-use corelog_remote_storage::{RemoteSegment, SegmentData, SegmentMetadata};
+use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetadata};
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::future::ready;
@@ -67,6 +67,7 @@ impl Manager {
             return Ok(false);
         }
         let files = files.map_err(|error| format!("cannot read segment {}: {error}", upload.source.base))?;
+        self.check_complete(&upload, files.records_end).await?;
         let (metadata, data) = self.describe(&upload, files);
         let (segment_id, size) = (metadata.segment.id, u64::from(metadata.size_bytes));
         self.uploading.borrow_mut().insert(segment_id);
@@ -86,6 +87,25 @@ impl Manager {
             failed.take(FAILED_UPLOADS_MAX).map(|segment| (segments.locate(segment), segment.state)).collect()
         });
         if failed.len() < FAILED_UPLOADS_MAX { Ok(()) } else { self.delete(&failed).await }
+    }
+
+    /// A segment that ends early would claim records that it lacks, and the other replicas would delete theirs. The check
+    /// that this starts either has the replica rebuilt, or finds that the log was once compacted.
+    async fn check_complete(&self, upload: &Upload, records_end: Offset) -> Result<(), String> {
+        let ends_early = records_end < upload.source.next;
+        let check = on_owner(&self.metadata.shard, upload.id, move |owner, partition| {
+            let gap = records_end.max(partition.start_offset());
+            let is_suspect = ends_early && partition.refuses_gaps();
+            if is_suspect {
+                partition.suspect(gap..gap.plus(1));
+            }
+            ready(is_suspect || may_lack_records(owner, partition.id))
+        });
+        if check.await == Some(false) {
+            Ok(())
+        } else {
+            Err("this replica may lack records that another one has".into())
+        }
     }
 
     /// False once the leader has changed, or the log has given up the segment.
@@ -150,6 +170,15 @@ impl Manager {
         match or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await {
             Some(Ok(custom_metadata)) if self.is_wanted(upload).await => segment.custom_metadata = custom_metadata,
             ended => {
+                if matches!(&ended, Some(Err(error)) if error.kind == ErrorKind::Local) {
+                    // Another replica may have the segment intact.
+                    let (start, end) = (upload.source.base, upload.source.next);
+                    on_owner(&self.metadata.shard, upload.id, move |_, partition| {
+                        partition.suspect(start.max(partition.start_offset())..end);
+                        ready(())
+                    })
+                    .await;
+                }
                 self.discard(segment).await;
                 return ended.transpose().map(|_| false).map_err(|error| error.to_string());
             }

@@ -26,6 +26,7 @@ use super::Shard;
 use crate::partition::Partition;
 use corelog_base::local::Lock;
 use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_cluster::replication::ReplicaFault;
 use corelog_config::ConfigError;
 use corelog_log::Log;
 use corelog_remote_log::{Lineage, RemoteIndex};
@@ -114,6 +115,12 @@ impl ReadFailure {
             }
         }
     }
+}
+
+/// True where this replica may lack records that another one has. What it uploads or gives up would be lost on all.
+fn may_lack_records(shard: &Shard, id: TopicIdPartition) -> bool {
+    shard.shared.replica_faults.get(&id) == Some(ReplicaFault::Damaged)
+        && shard.with_image(|image| image.partition(&id).is_some_and(|partition| partition.replicas.len() > 1))
 }
 
 /// Looks at a log of this core together with its remote segments.

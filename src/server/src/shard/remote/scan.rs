@@ -1,6 +1,6 @@
 //! The periodic look at the tiered logs of one core: how far they are uploaded, where they start, and what is to do.
 
-use super::{RemoteLogs, RemoteSizes};
+use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
 use crate::shard::Shard;
 use corelog_base::{Offset, TimestampMs, TopicIdPartition};
@@ -79,7 +79,7 @@ pub(super) fn refresh(log: &mut Log, segments: &PartitionSegments) {
 fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &PartitionSegments) {
     let (name, now, start) = (&partition.name, shard.now().wall, partition.start_offset());
     let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, now)) else { return };
-    if !partition.raise_start_offset(retained) {
+    if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }
     shard.maintenance.checkpoints.schedule(shard, partition);

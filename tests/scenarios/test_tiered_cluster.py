@@ -1,0 +1,62 @@
+"""Tiered storage in clusters: new replicas, changes of the leader, and Java brokers with Aiven's plugin."""
+
+import pytest
+
+from harness.cluster import CORELOG, JAVA, wait_for
+from harness.observe import metric
+from harness.tiered import EARLIEST, LATEST_TIERED, Topic, plugin_properties, timestamp
+
+pytestmark = pytest.mark.corelog
+
+
+def test_a_new_replica_copies_only_the_local_part_and_can_lead(make_cluster, tmp_path):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **plugin_properties(tmp_path, 3))
+    cluster[3].configure(follower_fetch_last_tiered_offset_enable="true")
+    cluster.start()
+    topic = Topic(cluster, "t").write(40, producer_id=4711).wait_until_remote()
+    assert topic.configure(local_retention_ms=-2) == 0
+    topic.write(25, producer_id=4711).wait_for_offset(LATEST_TIERED, 59)
+    cluster.reassign("t", [1, 2, 3])
+    cluster.wait_for_isr("t")
+    assert [len(cluster[id].batches("t")) for id in (1, 2, 3)] == [5, 5, 1]
+    topic.check_records(via=cluster[2])
+    cluster.move_leader("t", 3)
+    cluster[1].kill()
+    cluster.wait_for_isr("t", [2, 3])
+    assert topic.list_offset(EARLIEST)["Offset"] == 0
+    topic.write(15, producer_id=4711).wait_for_offset(LATEST_TIERED, 69)
+    topic.check_records()
+    assert topic.segment_starts(tmp_path) == list(range(0, 70, 10))
+    # The broker that uploaded the last segment is gone when the topic is deleted.
+    cluster[1].start()
+    cluster[3].stop()
+    topic.delete()
+    wait_for(lambda: not topic.objects(tmp_path), "the objects are deleted")
+
+
+def test_both_kinds_of_broker_share_a_tiered_topic_and_a_node_changes_its_kind(make_cluster, tmp_path):
+    cluster = make_cluster(JAVA, CORELOG, controllers=[CORELOG], **plugin_properties(tmp_path, 2))
+    cluster.start()
+    # Each kind starts a replica from the segments of the other, and serves them.
+    of_java, of_corelog = Topic(cluster, "java", [1]), Topic(cluster, "corelog", [2])
+    for topic, replicas in ((of_java, [1, 2]), (of_corelog, [2, 1])):
+        topic.write(30, producer_id=4711).wait_until_remote()
+        cluster.reassign(topic.name, replicas)
+        cluster.move_leader(topic.name, replicas[1])
+        assert not cluster[replicas[1]].batches(topic.name)
+        assert topic.send(25, producer_id=4711)["BaseOffset"] == 25
+        topic.write(20, producer_id=4711).wait_until_remote().check_records()
+        topic.wait_for_offset(timestamp(17), 17)
+    assert metric(cluster[2], "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total", topic="java") >= 1
+    # Node 1 is taken over, and node 2 is handed to Apache Kafka.
+    cluster[1].restart(CORELOG)
+    cluster.wait_for_isr("__remote_log_metadata")
+    for name in ("java", "corelog"):
+        cluster.wait_for_isr(name)
+    cluster[2].restart(JAVA)
+    for topic, leader in ((of_java, 2), (of_corelog, 1)):
+        cluster.move_leader(topic.name, leader)
+        topic.write(10).wait_until_remote().check_records()
+        assert topic.segment_starts(tmp_path) == list(range(0, 60, 10))
+        assert topic.configure(retention_ms=1000) == 0
+        wait_for(lambda: not topic.objects(tmp_path), f"the objects of {topic.name} are deleted")
