@@ -4,6 +4,7 @@
 //! [`RemoteStorage`] is the entry point. All its work runs on threads of its own, never on a shard.
 
 mod cache;
+pub mod catalog;
 mod config;
 mod error;
 mod executor;
@@ -13,6 +14,8 @@ mod read;
 mod segment;
 mod stats;
 mod store;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 pub use config::{StorageConfig, URL_KEY};

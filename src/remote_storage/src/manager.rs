@@ -4,7 +4,7 @@ use crate::config::{Backend, StorageConfig};
 use crate::error::{ErrorKind, Result, StorageError, found};
 use crate::executor::{Executor, Pending, Threads};
 use crate::format::encryption::KeyRing;
-use crate::format::names::{self, MANIFEST};
+use crate::format::names;
 use crate::read::{Batches, Downloads, ReadRequest, Reads, TimestampMatch};
 use crate::segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
 use crate::stats::StorageStats;
@@ -172,13 +172,13 @@ impl RemoteStorage {
         self.spawn(async move {
             let listing =
                 store.list(&format!("{}{}", store.key_prefix, names::partition_directory(&topic, partition))).await?;
-            let mut segments = BTreeMap::<_, bool>::new();
-            for (start_offset, id, suffix) in listing.objects.iter().filter_map(|name| names::parse_object_name(name)) {
-                *segments.entry((start_offset, id)).or_default() |= suffix == MANIFEST;
+            let mut segments = BTreeMap::<_, usize>::new();
+            for (start_offset, id) in listing.objects.iter().filter_map(|name| names::parse_object_name(name)) {
+                *segments.entry((start_offset, id)).or_default() += 1;
             }
-            let listed = |((start_offset, id), has_manifest)| ListedSegment {
+            let listed = |((start_offset, id), objects)| ListedSegment {
                 segment: RemoteSegment { topic: topic.clone(), partition, id, start_offset, custom_metadata: None },
-                has_manifest,
+                is_complete: objects == 3,
             };
             Ok(segments.into_iter().map(listed).collect())
         })

@@ -64,6 +64,6 @@ pub enum IndexType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedSegment {
     pub segment: RemoteSegment,
-    /// The manifest is written last and deleted first, so a segment that has one is complete.
-    pub has_manifest: bool,
+    /// All three objects are there. Otherwise its upload or its deletion has not finished.
+    pub is_complete: bool,
 }

@@ -141,6 +141,12 @@ impl StorageConfig {
     pub fn location(&self) -> String {
         self.store.location()
     }
+
+    /// Whether both name the same bucket and prefix, apart from a slash at the end.
+    pub fn is_same_location(&self, other: &Self) -> bool {
+        let [one, other] = [self, other].map(|it| StoreConfig { mask_prefix: false, ..it.store.clone() }.location());
+        one.trim_end_matches('/') == other.trim_end_matches('/')
+    }
 }
 
 impl std::fmt::Debug for StorageConfig {

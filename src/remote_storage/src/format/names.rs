@@ -94,9 +94,9 @@ pub(crate) fn parse_topic_directory(name: &str) -> Option<(&str, Uuid)> {
     Some((topic, Uuid::parse(id)?))
 }
 
-/// The start offset, segment id and suffix in the last part of an object's key.
-pub(crate) fn parse_object_name(name: &str) -> Option<(Offset, Uuid, &str)> {
+/// The start offset and segment id in the last part of an object's key.
+pub(crate) fn parse_object_name(name: &str) -> Option<(Offset, Uuid)> {
     let (offset, rest) = name.split_once('-').filter(|(offset, _)| offset.len() == 20)?;
-    let (id, suffix) = rest.split_once('.').filter(|(_, suffix)| [LOG, INDEXES, MANIFEST].contains(suffix))?;
-    Some((Offset(offset.parse().ok()?), Uuid::parse(id)?, suffix))
+    let (id, _) = rest.split_once('.').filter(|(_, suffix)| [LOG, INDEXES, MANIFEST].contains(suffix))?;
+    Some((Offset(offset.parse().ok()?), Uuid::parse(id)?))
 }
