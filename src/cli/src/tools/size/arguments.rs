@@ -15,6 +15,9 @@ pub struct SizeArguments {
     /// How long records are kept (90m, 12h, 7d)
     #[arg(long = "retention", value_name = "TIME", value_parser = seconds, default_value = "7d")]
     pub retention_seconds: f64,
+    /// With tiered storage: how long records also stay on the brokers' disks; the rest of --retention is in the object store only
+    #[arg(long = "local-retention", value_name = "TIME", value_parser = seconds)]
+    pub local_retention_seconds: Option<f64>,
     /// Replication factor
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=100), default_value = "3")]
     pub replicas: u16,
@@ -60,6 +63,13 @@ pub struct SizeArguments {
     /// Output format
     #[arg(long, value_name = "FORMAT", value_parser = ["text", "json"], default_value = "text")]
     pub output: String,
+}
+
+impl SizeArguments {
+    /// How long records stay on the brokers' disks.
+    pub fn seconds_on_disk(&self) -> f64 {
+        self.local_retention_seconds.unwrap_or(self.retention_seconds)
+    }
 }
 
 const EXAMPLE: &str = "Example:

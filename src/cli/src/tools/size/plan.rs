@@ -14,6 +14,12 @@ pub const NETWORK_OVERHEAD: f64 = 1.05;
 /// Memory of the process, and again of each core's buffers at their limit.
 pub const BASE_MEMORY: f64 = 0.3e9;
 
+/// The default limits of tiered storage's caches and uploads, together.
+const TIERED_MEMORY: f64 = 1e9;
+const REMOTE_SEGMENT_MEMORY: f64 = 100.0;
+/// A segment of 1 GiB in parts of 25 MiB, with its two small objects.
+pub const UPLOAD_REQUESTS_PER_BYTE: f64 = 45.0 / SEGMENT_BYTES;
+
 const RECORD_FRAMING_BYTES: f64 = 10.0;
 const BATCH_HEADER_BYTES: f64 = 61.0;
 /// The defaults of `segment.bytes` and `segment.ms`.
@@ -42,6 +48,9 @@ pub struct Demand {
     /// Retention deletes whole segments, so each replica keeps up to one segment too much.
     pub segment_slack: f64,
     pub storage: f64,
+    /// With tiered storage, the leaders upload each record once.
+    pub uploads: f64,
+    pub remote_storage: f64,
 }
 
 impl Demand {
@@ -63,6 +72,7 @@ impl Demand {
         let partitions_for_cores = (busy_cores / UTILIZATION).ceil();
         let partitions = partitions_for_consumers.max(partitions_for_cores);
         let segment_slack = replicas * (partitions * SEGMENT_BYTES).min(average_rate * SEGMENT_SECONDS);
+        let copies = f64::from(input.local_retention_seconds.is_some());
         Self {
             batch_bytes,
             stored_record_bytes,
@@ -70,13 +80,15 @@ impl Demand {
             peak_rate,
             disk_writes: peak_rate * replicas,
             network_in: peak_rate * replicas * NETWORK_OVERHEAD,
-            network_out: peak_rate * (replicas - 1.0 + groups) * NETWORK_OVERHEAD,
+            network_out: peak_rate * (replicas - 1.0 + groups + copies) * NETWORK_OVERHEAD,
             cpu_costs,
             busy_cores,
             partitions_for_consumers,
             partitions_for_cores,
             segment_slack,
-            storage: average_rate * input.retention_seconds * replicas * STORAGE_OVERHEAD + segment_slack,
+            storage: average_rate * input.seconds_on_disk() * replicas * STORAGE_OVERHEAD + segment_slack,
+            uploads: average_rate * copies,
+            remote_storage: average_rate * copies * input.retention_seconds,
         }
     }
 
@@ -142,6 +154,8 @@ pub struct Plan<'a> {
     pub disks: f64,
     pub cores: f64,
     pub page_cache: f64,
+    /// The cache, the parts of uploads, and what a broker knows of all remote segments.
+    pub tiered_memory: f64,
     pub memory: f64,
 }
 
@@ -151,6 +165,9 @@ impl<'a> Plan<'a> {
         let demand = Demand::new(input);
         if demand.batch_bytes > f64::from(i32::MAX) {
             return Err("A batch must be smaller than 2 GiB. Lower --record-bytes or --batch-bytes.".to_owned());
+        }
+        if input.seconds_on_disk() > input.retention_seconds {
+            return Err("--local-retention must not be longer than --retention.".to_owned());
         }
         let spare = f64::from(input.replicas > 1);
         let limits = limits(input, &demand, spare);
@@ -170,6 +187,8 @@ impl<'a> Plan<'a> {
         let disks = (for_space.max(for_writes) / brokers).ceil();
         // A replica lives on one disk, so every disk needs one.
         let leaders = (demand.partitions() / brokers).max(disks / f64::from(input.replicas)).ceil();
+        let segments = demand.remote_storage / SEGMENT_BYTES;
+        let tiered_memory = if demand.uploads > 0.0 { TIERED_MEMORY + segments * REMOTE_SEGMENT_MEMORY } else { 0.0 };
         Ok(Self {
             input,
             demand,
@@ -181,7 +200,8 @@ impl<'a> Plan<'a> {
             disks,
             cores,
             page_cache,
-            memory: BASE_MEMORY * (1.0 + cores) + page_cache,
+            tiered_memory,
+            memory: BASE_MEMORY * (1.0 + cores) + page_cache + tiered_memory,
         })
     }
 

@@ -1,6 +1,9 @@
 //! A plan as text or JSON: the result first, then each step with its numbers.
 
-use super::plan::{BASE_MEMORY, DISK_FILL, Limit, NETWORK_OVERHEAD, Plan, STORAGE_OVERHEAD, UTILIZATION, Unit};
+use super::plan::{
+    BASE_MEMORY, DISK_FILL, Limit, NETWORK_OVERHEAD, Plan, STORAGE_OVERHEAD, UPLOAD_REQUESTS_PER_BYTE, UTILIZATION,
+    Unit,
+};
 use serde_json::{Map, Value, json};
 
 /// The default of `max.message.bytes`.
@@ -34,7 +37,7 @@ pub fn json(plan: &Plan) -> String {
     let whole = |value: f64| value.ceil() as u64;
     let by_resource = plan.limits.iter().map(|it| (it.resource.to_owned(), whole(it.brokers()).into()));
     let steps = cluster_load(plan).into_iter().chain(division(plan));
-    let report = json!({
+    let mut report = json!({
         "brokers": whole(plan.brokers),
         "limited_by": plan.limited_by,
         "brokers_by_resource": by_resource.collect::<Map<String, Value>>(),
@@ -50,7 +53,18 @@ pub fn json(plan: &Plan) -> String {
         "calculation": steps.map(|(label, text)| format!("{label}: {text}")).collect::<Vec<_>>(),
         "notes": notes(plan),
     });
+    if plan.demand.uploads > 0.0 {
+        report["object_store"] = json!({
+            "stored_bytes": whole(plan.demand.remote_storage),
+            "upload_bytes_per_second": whole(plan.demand.uploads),
+            "write_requests_per_day": whole(writes_per_day(plan)),
+        });
+    }
     format!("{report:#}")
+}
+
+fn writes_per_day(plan: &Plan) -> f64 {
+    plan.demand.uploads * 86_400.0 * UPLOAD_REQUESTS_PER_BYTE
 }
 
 fn result(plan: &Plan) -> Vec<Row> {
@@ -58,14 +72,20 @@ fn result(plan: &Plan) -> Vec<Row> {
     let (disk, stored) = (size(input.disk_bytes), size(demand.storage / brokers));
     let [received, sent] = [demand.network_in, demand.network_out].map(|total| rate(total / plan.serving_brokers));
     let when = if plan.serving_brokers < *brokers { " with one broker down" } else { "" };
-    vec![
+    let mut rows = vec![
         ("brokers", format!("{brokers}, set by {}", plan.limited_by)),
         ("partitions", format!("{} or more", plan.partitions)),
         ("disks per broker", format!("{disks} x {disk} at {}, holding {stored}", rate(input.disk_rate))),
         ("cores per broker", plan.cores.to_string()),
         ("memory per broker", size(plan.memory)),
         ("network per broker", format!("{received} in, {sent} out{when}, of {} Gbit/s", input.network_gbit)),
-    ]
+    ];
+    if demand.uploads > 0.0 {
+        let (stored, uploads, writes) =
+            (size(demand.remote_storage), rate(demand.uploads), number(writes_per_day(plan)));
+        rows.push(("object store", format!("{stored}, written at {uploads} in {writes} requests a day")));
+    }
+    rows
 }
 
 fn cluster_load(plan: &Plan) -> Vec<Row> {
@@ -75,7 +95,8 @@ fn cluster_load(plan: &Plan) -> Vec<Row> {
         [demand.average_rate, demand.peak_rate, demand.disk_writes, demand.network_in, demand.network_out].map(rate);
     let [record, slack, storage, batch] =
         [demand.stored_record_bytes, demand.segment_slack, demand.storage, demand.batch_bytes].map(size);
-    let retained = format!("{average} x {} x {replicas} replicas", time(input.retention_seconds));
+    let retained = format!("{average} x {} x {replicas} replicas", time(input.seconds_on_disk()));
+    let upload = if demand.uploads > 0.0 { " + 1 upload" } else { "" };
     let costs: Vec<_> = demand.cpu_costs.iter().map(|(cause, cost)| format!("{} {cause}", number(*cost))).collect();
     let (costs, cores) = (costs.join(" + "), number(demand.busy_cores));
     let partitions = input.partitions_per_request;
@@ -86,7 +107,10 @@ fn cluster_load(plan: &Plan) -> Vec<Row> {
         ("disk space", format!("{retained} x {STORAGE_OVERHEAD} + {slack} of extra segments = {storage}")),
         ("disk writes", format!("{peak} x {replicas} replicas = {writes}")),
         ("network in", format!("{peak} x {replicas} replicas x {NETWORK_OVERHEAD} = {received}")),
-        ("network out", format!("{peak} x ({followers} followers + {groups} groups) x {NETWORK_OVERHEAD} = {sent}")),
+        (
+            "network out",
+            format!("{peak} x ({followers} followers + {groups} groups{upload}) x {NETWORK_OVERHEAD} = {sent}"),
+        ),
         ("CPU", format!("{peak} x ({costs}) s/GB = {cores} cores")),
     ]
 }
@@ -109,6 +133,8 @@ fn division(plan: &Plan) -> Vec<Row> {
         [input.records_per_second * input.peak, input.consumer_rate, demand.busy_cores].map(number);
     let [base, cache, memory] = [BASE_MEMORY, plan.page_cache, plan.memory].map(size);
     let (writes, lag) = (rate(demand.disk_writes), time(input.lag_seconds));
+    let tiered =
+        if plan.tiered_memory > 0.0 { format!(" + {} for tiering", size(plan.tiered_memory)) } else { String::new() };
     let group = match input.consumer_groups {
         0 => "none".to_owned(),
         _ => format!("{records} records/s / {each} per consumer -> {consumers}"),
@@ -119,7 +145,7 @@ fn division(plan: &Plan) -> Vec<Row> {
         ("partitions", format!("{least}, as a multiple of {brokers} -> {partitions}")),
         ("cores", format!("{busy} / {serving_brokers} brokers / {UTILIZATION} -> {cores}")),
         ("page cache", format!("{writes} / {brokers} brokers x {lag} of lag = {cache}")),
-        ("memory", format!("{base} + {cores} cores x {base} + {cache} = {memory}")),
+        ("memory", format!("{base} + {cores} cores x {base} + {cache}{tiered} = {memory}")),
     ]
 }
 
@@ -139,6 +165,11 @@ fn notes(plan: &Plan) -> Vec<String> {
     }
     if plan.demand.batch_bytes * plan.input.partitions_per_request < SMALL_REQUEST_BYTES {
         notes.push("For batches this small, CPU is probably overestimated and network underestimated.".to_owned());
+    }
+    if plan.demand.uploads > 0.0 {
+        notes.push(
+            "Uploads' CPU is not included. While the object store is down, the disks fill: leave room.".to_owned(),
+        );
     }
     notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/operate/SIZING.md).".to_owned());
     notes

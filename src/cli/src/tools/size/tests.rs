@@ -111,3 +111,15 @@ fn a_random_workload_fits_the_planned_machines() {
         assert!(plan.brokers >= replicas && !text.contains("NaN") && !text.contains("inf"), "{text}");
     }
 }
+
+#[test]
+fn with_tiers_the_disks_hold_the_local_retention_and_the_object_store_one_copy_of_all() {
+    let (tiered, short) = (input("--retention 7d --local-retention 1h"), input(""));
+    let (tiered, short) = (Plan::new(&tiered).unwrap(), Plan::new(&short).unwrap());
+    assert_eq!((tiered.brokers, tiered.demand.storage), (3.0, short.demand.storage));
+    assert_eq!(tiered.demand.remote_storage, 100e6 * 7.0 * 86_400.0);
+    assert_eq!((tiered.demand.network_out - short.demand.network_out).round(), 105e6);
+    assert!(report::text(&tiered).contains("60.5 TB, written at 100 MB/s"));
+    assert!(!report::text(&short).contains("object store"));
+    assert!(Plan::new(&input("--local-retention 2h")).is_err());
+}
