@@ -5,10 +5,12 @@
 mod look;
 mod metadata_disk;
 pub(crate) mod mounts;
+mod remote_storage;
 mod report;
 mod settings;
 
 pub use metadata_disk::examine_metadata_disk;
+pub use remote_storage::examine_remote_storage;
 pub use report::{Finding, Report, Verdict};
 
 use corelog_config::Config;
