@@ -2,6 +2,7 @@
 //! container's entry point, and the control socket.
 
 mod backup;
+mod catalog;
 pub mod logging;
 pub mod restart;
 mod sandbox;
@@ -21,6 +22,7 @@ const HOOKS: Hooks = Hooks { start_services, describe_machine, on_ready: contain
 fn start_services(node: &LocalNode) {
     Admin::start(node);
     corelog_http::registry::start(node);
+    catalog::start(node);
 }
 
 fn describe_machine() -> Option<String> {

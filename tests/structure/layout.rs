@@ -32,6 +32,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
     ("security", &["*", "quota", "audit", "transport"]),
     ("cluster", &["peer", "raft", "replication", "controller", "health"]),
     ("coordinator", &["share_partition", "*"]),
+    ("remote_storage", &["*", "format", "store", "cache", "upload", "read", "manager", "tests"]),
     ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
     ("http", &["http_server", "users", "admin", "registry"]),
     (
@@ -46,6 +47,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "takeover",
             "tools",
             "backup",
+            "bucket_restore",
             "container",
             "config_file",
             "control",

@@ -4,6 +4,7 @@
 
 pub mod arguments;
 pub mod backup;
+mod bucket_restore;
 pub mod client;
 pub mod cluster_setup;
 pub mod commands;

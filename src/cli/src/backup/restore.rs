@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
     /// The backup
-    pub dir: PathBuf,
+    #[arg(required_unless_present = "from")]
+    pub dir: Option<PathBuf>,
     /// The node to restore.
     #[command(flatten)]
     pub node: NodeArguments,
@@ -30,7 +31,7 @@ pub struct RestoreArguments {
 
 /// Restores a backup into the absent or empty directories of `config`. The verification reports to `out`.
 pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Write) -> Result<String, String> {
-    let (backup, dirs) = (&arguments.dir, all_dirs(config));
+    let (backup, dirs) = (arguments.dir.as_ref().ok_or("No backup was named")?, all_dirs(config));
     let manifest = Manifest::read(backup)?;
     check_node(config, &manifest, arguments.cluster_node)?;
     dirs.iter().try_for_each(|dir| require_empty(dir))?;

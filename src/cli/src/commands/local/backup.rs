@@ -3,6 +3,7 @@
 use super::{config_of, config_of_existing, print_outcome, service_hint};
 use crate::arguments::NodeArguments;
 use crate::backup::{self, RestoreArguments};
+use crate::bucket_restore::{self, BucketArguments};
 use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use std::path::PathBuf;
@@ -19,10 +20,12 @@ pub const BACKUP: Tool = Tool {
 pub const RESTORE: Tool = Tool {
     name: "restore",
     script: "",
-    about: "Restores a backup into empty log directories",
+    about: "Restores a backup into empty log directories, or a cluster from its tiered storage",
     style: Style::Plain,
-    arguments: RestoreArguments::augment_args,
-    run: |matches, streams| restore(&RestoreArguments::from_arg_matches(matches)?, streams),
+    arguments: |command| BucketArguments::augment_args(RestoreArguments::augment_args(command)),
+    run: |matches, streams| {
+        restore(&RestoreArguments::from_arg_matches(matches)?, &BucketArguments::from_arg_matches(matches)?, streams)
+    },
 };
 
 /// What `backup` takes.
@@ -43,11 +46,14 @@ fn create(given: &BackupArguments, streams: &mut Streams<'_>) -> Result<(), Tool
     print_outcome(backup::create(&config, &given.dir, !given.no_hard_links), streams)
 }
 
-fn restore(given: &RestoreArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
+fn restore(given: &RestoreArguments, bucket: &BucketArguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     // An absent ./data is what a restore needs, so it is no sign that the service is meant.
     let config = config_of(&given.node)?;
     if let Some(hint) = service_hint(&given.node, &config) {
         let _ = writeln!(streams.err, "Using ./data. {hint}");
+    }
+    if let Some(url) = &bucket.from {
+        return print_outcome(bucket_restore::restore(&config, url, bucket), streams);
     }
     print_outcome(backup::restore(&config, given, &mut streams.out), streams)
 }

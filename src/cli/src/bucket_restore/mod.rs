@@ -1,0 +1,88 @@
+//! `corelog restore --from URL`: a new cluster from the object store alone (docs/operate/OBJECT_STORES.md).
+//!
+//! Each node reads the bucket and makes the same [`Plan`]. A controller adds the topics to its bootstrap records, and a
+//! broker writes the logs that it leads. Its followers then copy them as any new replica does.
+
+mod bucket;
+mod partition;
+mod plan;
+mod report;
+mod write;
+
+use clap::Args;
+use corelog_config::{Config, Role};
+use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY, block_on};
+use plan::Plan;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The flags of `restore` that belong to `--from`.
+#[derive(Debug, Args)]
+pub struct BucketArguments {
+    /// Build a new cluster from the tiered storage at this URL, such as s3://bucket/prefix, instead of from a backup
+    #[arg(long, value_name = "URL", conflicts_with_all = ["dir", "no_verify", "cluster_node"])]
+    pub from: Option<String>,
+    /// With --from: the node ids of all brokers of the new cluster; not needed for a standalone node
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "dir", value_parser = clap::value_parser!(i32).range(0..))]
+    pub brokers: Vec<i32>,
+    /// With --from: the id of the cluster to restore, if several have used the bucket; by default the last to change
+    #[arg(long, value_name = "ID", conflicts_with = "dir", allow_hyphen_values = true)]
+    pub source_cluster: Option<String>,
+    /// With --from: only print what would be restored
+    #[arg(long, conflicts_with = "dir")]
+    pub dry_run: bool,
+}
+
+/// Gives the report. It writes nothing to the bucket.
+pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -> Result<String, String> {
+    let brokers = brokers(config, &arguments.brokers)?;
+    let store = store_config(config, url)?;
+    if !arguments.dry_run {
+        write::check_unused(config)?;
+    }
+    let storage = block_on(RemoteStorage::start(store)).map_err(|error| error.to_string())?;
+    let content = bucket::read(&storage, arguments.source_cluster.as_deref())?;
+    let plan = Plan::new(&storage, content, config, brokers)?;
+    let outcome = if arguments.dry_run {
+        "Nothing was written.".to_owned()
+    } else {
+        write::write(config, &plan)?;
+        report::next_steps(config, url)
+    };
+    Ok(format!("{}\n{outcome}", report::describe(&plan)))
+}
+
+fn brokers(config: &Config, given: &[i32]) -> Result<Vec<i32>, String> {
+    let (node_id, ids) = (config.node.node_id, BTreeSet::from_iter(given.iter().copied()));
+    match config.role {
+        Role::Standalone if ids.iter().all(|id| *id == node_id) => Ok(vec![node_id]),
+        Role::Standalone => Err(format!("Node {node_id} is standalone, so --brokers cannot name other nodes")),
+        _ if ids.is_empty() => {
+            Err("This node belongs to a cluster: name all its brokers, such as --brokers 1,2,3".into())
+        }
+        _ if !config.listeners.broker.is_empty() && !ids.contains(&node_id) => {
+            Err(format!("--brokers must include this broker, {node_id}"))
+        }
+        _ => Ok(ids.into_iter().collect()),
+    }
+}
+
+/// The restored node goes on using the bucket, so a store in its configuration must be the same one.
+fn store_config(config: &Config, url: &str) -> Result<StorageConfig, String> {
+    let parse =
+        |properties: &BTreeMap<String, String>| StorageConfig::from_properties(properties).map_err(|e| e.to_string());
+    let mut properties = StorageConfig::properties_of(&config.settings);
+    let named =
+        parse(&[(URL_KEY.to_owned(), url.to_owned())].into()).map_err(|error| error.replace(URL_KEY, "--from"))?;
+    let names_store = |(key, value): (&String, &String)| {
+        !value.is_empty() && (key == URL_KEY || key.ends_with("storage.backend.class"))
+    };
+    if !properties.iter().any(names_store) {
+        properties.insert(URL_KEY.to_owned(), url.to_owned());
+        return parse(&properties);
+    }
+    let configured = parse(&properties)?;
+    if configured.is_same_location(&named) {
+        return Ok(configured);
+    }
+    Err(format!("The node is configured for {}, but --from names {}", configured.location(), named.location()))
+}

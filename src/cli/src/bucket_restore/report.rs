@@ -1,0 +1,63 @@
+//! What the operator is told.
+
+use super::plan::Plan;
+use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
+use corelog_config::{Config, Role};
+use corelog_remote_storage::URL_KEY;
+
+pub(super) fn describe(plan: &Plan) -> String {
+    let mut lines = vec![match &plan.source {
+        Some((id, time)) => format!("Cluster {}, with its topics as of {}.", id.escape_debug(), time.utc()),
+        None => "The bucket has no catalog, so it holds no configuration and no group offsets.".to_owned(),
+    }];
+    for (name, topic) in plan.topics.iter().filter(|(name, _)| !is_internal(name) && *name != REMOTE_LOG_METADATA_TOPIC)
+    {
+        if !topic.is_tiered() {
+            lines.push(format!("{name}: empty, because it was not tiered"));
+            continue;
+        }
+        for index in 0..topic.partitions {
+            let Some(log) = topic.logs.get(&index) else {
+                lines.push(format!("{name}-{index}: empty, because no segment is in the bucket"));
+                continue;
+            };
+            let mut line = match log.start < log.end {
+                true => format!("{name}-{index}: offsets {} to {}", log.start, log.end.plus(-1)),
+                false => format!("{name}-{index}: empty at offset {}, because its records were deleted", log.end),
+            };
+            if log.segments_before_gap > 0 {
+                line += &format!("; {} older segment(s) left out, because one is missing", log.segments_before_gap);
+            }
+            if !log.open_transactions.is_empty() {
+                line += &format!("; {} transaction(s) aborted whose outcome is unknown", log.open_transactions.len());
+            }
+            lines.push(line);
+        }
+    }
+    for (group, offsets) in &plan.groups {
+        let (count, lowered) = (offsets.len(), offsets.iter().filter(|offset| offset.is_lowered).count());
+        lines.push(format!("group {group:?}: {count} offset(s), {lowered} lowered to the end of the partition"));
+    }
+    lines.extend(plan.notes.iter().cloned());
+    lines.push(format!("Plan {:08x}.", fingerprint(plan)));
+    lines.join("\n")
+}
+
+/// Nodes that print the same one have made the same plan.
+fn fingerprint(plan: &Plan) -> u32 {
+    plan.assignments().fold(0, |crc, (name, topic, index, replicas)| {
+        let log = topic.logs.get(&index).map(|log| (log.start, log.end, log.segments.len()));
+        crc32c::crc32c_append(crc, format!("{name} {} {replicas:?} {log:?}", topic.id).as_bytes())
+    })
+}
+
+pub(super) fn next_steps(config: &Config, url: &str) -> String {
+    let mut text = format!("Restored node {}.", config.node.node_id);
+    if config.role != Role::Standalone {
+        text += " Restore every other node, and check that all print the same plan, before you start any.";
+    }
+    if config.remote_log.is_none() {
+        text += &format!(" Start it with {URL_KEY}={url}.");
+    }
+    text + " The new cluster owns the bucket: the old one must never run again, or each deletes the other's segments."
+}
