@@ -83,6 +83,7 @@ kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which 
     -DexcludeArtifactIds=kafka-streams,rocksdbjni -DoutputDirectory="$tools/kafka-3.9.1" || return
   cp tests/pom.xml "$tools/kafka/pom.xml"
 }
+object_stores() { tests/object_stores/install.sh "$tools"; } # MinIO, and Azurite for the long tests
 librdkafka() { # its C code is not optimized, which takes a third of the time; CFLAGS must not reach the broker's build
   CFLAGS="-O0 -g0" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 cargo build --release -p corelog-clients --target-dir "$tools/librdkafka"
 }
@@ -142,6 +143,7 @@ scenario_tools() {
   step "franz-go" franz_go
   step "python packages" wait "$python"
   step "Apache Kafka tools" wait "$maven"
+  step "object stores" wait "$stores"
   { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
   step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
   step "old clients" wait "$old"
@@ -168,6 +170,7 @@ step "Debian packages" packages
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
+(object_stores) >"$logs/object-stores.log" 2>&1 & stores=$!
 # Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
 workspace=(--workspace --exclude corelog-clients)
 tested=("${workspace[@]}" --exclude simulation --exclude quorum-simulation)

@@ -1,0 +1,321 @@
+"""The object stores of tiered storage, `doctor` on them, and `restore --from` (docs/operate/OBJECT_STORES.md)."""
+
+import itertools
+import json
+import os
+import random
+import re
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import unquote
+
+import pytest
+from harness.clients import kcat
+from harness.cluster import CORELOG as CORELOG_NODE
+from harness.object_store import KEY_ID, SECRET, Azurite, Minio, Proxy
+from harness.observe import ADMIN, eventually, get, metric
+from harness.paths import CORELOG, KAFKA_JARS, ROOT, SCRATCH, TOOLS
+from harness.process import run
+from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
+
+pytestmark = pytest.mark.corelog
+
+WITHIN = 90
+QUICK = {
+    "remote.log.manager.task.interval.ms": 50,
+    "log.retention.check.interval.ms": 50,
+    "log.initial.task.delay.ms": 0,
+    "corelog.remote.catalog.interval.ms": 100,
+    "rlmm.config.remote.log.metadata.topic.num.partitions": 2,
+    "offsets.topic.num.partitions": 2,
+    "transaction.state.log.num.partitions": 1,
+}
+SMALL_PARTS = {
+    "rsm.config.storage.s3.multipart.upload.part.size": 5 << 20,
+    "rsm.config.storage.gcs.resumable.upload.chunk.size": 5 << 20,
+    "rsm.config.storage.azure.upload.block.size": 5 << 20,
+}
+TIERED = {"remote_storage_enable": "true", "local_retention_bytes": 1, "segment_bytes": 1 << 20}
+FIRST = TopicPartition("t", 0)
+
+
+@pytest.fixture(scope="module")
+def minio():
+    directory = SCRATCH / f"minio-{os.getpid()}"
+    server = Minio(directory)
+    yield server
+    server.close()
+    shutil.rmtree(directory)
+
+
+def values(megabytes):
+    """Lines of 10,000 characters that begin with their number."""
+    filler = random.Random(1).randbytes(4997).hex()
+    return [f"{number:06}{filler}" for number in range(megabytes * 100)]
+
+
+def tool(broker, *words):
+    return run([CORELOG, words[0], "--bootstrap-server", broker.address, *words[1:]]).out
+
+
+def create_topic(broker, topic, partitions=1, **configs):
+    named = [word for key, value in configs.items() for word in ("--config", f"{key.replace('_', '.')}={value}")]
+    tool(broker, "topics", "--create", "--topic", topic, "--partitions", partitions, *named)
+
+
+def produce(broker, lines, topic="t"):
+    run(kcat(broker, "-Pt", topic, "-p", "0", "-X", "batch.size=100000"), input="\n".join(lines) + "\n")
+
+
+def consume(broker, *options, topic="t"):
+    return run(kcat(broker, "-Ceqt", topic, "-X", "fetch.wait.max.ms=10", *options), timeout=WITHIN).out.splitlines()
+
+
+def until_only_the_active_segment_is_local(broker):
+    """Gives its base offset, which is where the remote records end."""
+
+    def base_offset():
+        logs = list((broker.data / "t-0").glob("*.log"))
+        return len(logs) == 1 and int(logs[0].stem)
+
+    return eventually(base_offset, "all closed segments are remote only", WITHIN)
+
+
+def command(verb, properties, *words, check=True):
+    overrides = [word for key, value in properties.items() for word in ("--override", f"{key}={value}")]
+    return run([CORELOG, verb, *overrides, *words], check=check, timeout=WITHIN)
+
+
+def restore(broker, url, *words, check=True):
+    return command("restore", {"log.dirs": broker.data, **broker.properties}, "--from", url, *words, check=check)
+
+
+def round_trip(broker, keys):
+    """Segments of several parts go to the store, come back, and go with their topic."""
+    create_topic(broker, "t", **{**TIERED, "segment_bytes": 11 << 20})
+    produce(broker, sent := values(24))
+    until_only_the_active_segment_is_local(broker)
+    assert consume(broker) == sent
+    assert len(keys(".rsm-manifest")) == 2
+    tool(broker, "topics", "--delete", "--topic", "t")
+    eventually(lambda: all("corelog/" in key for key in keys()), "the segments are deleted", WITHIN)
+
+
+def test_s3_that_throttles_every_third_request(minio, make_broker):
+    bucket, requests = minio.bucket(), itertools.count()
+    with Proxy(minio) as proxy:
+        proxy.fault = lambda *_: next(requests) % 3 == 0 and (503, "SlowDown")
+        checksums = {"rsm.config.storage.aws.checksum.check.enabled": "true"}
+        round_trip(make_broker(**QUICK, **SMALL_PARTS, **checksums, **bucket.properties(proxy.port)).start(), bucket.keys)
+
+
+def test_the_requests_for_google_cloud_storage_on_a_stand_in(minio, make_broker):
+    bucket = minio.bucket()
+    with Proxy(minio, sign=True) as proxy:
+        store = {
+            "corelog.remote.url": f"gs://{bucket.name}",
+            "rsm.config.storage.gcs.endpoint.url": f"http://127.0.0.1:{proxy.port}",
+            "rsm.config.storage.gcs.credentials.default": "false",
+        }
+        round_trip(make_broker(**QUICK, **SMALL_PARTS, **store).start(), bucket.keys)
+
+
+@pytest.mark.long
+def test_azure(make_broker, tmp_path):
+    azurite = Azurite(tmp_path)
+    try:
+        round_trip(make_broker(**QUICK, **SMALL_PARTS, **azurite.properties()).start(), azurite.keys)
+    finally:
+        azurite.close()
+
+
+def test_consumers_share_downloads_and_small_fetches_cost_no_more(minio, make_broker):
+    broker = make_broker(**QUICK, **ADMIN, **minio.bucket().properties()).start()
+    create_topic(broker, "t", **{**TIERED, "segment_bytes": 5 << 20})
+    produce(broker, sent := values(16))
+    until_only_the_active_segment_is_local(broker)
+    stored = metric(broker, "corelog_remote_storage_uploaded_bytes_total")
+    for consumers, fetch_bytes in [(1, 1000), (10, 1 << 20)]:
+        broker.restart()
+        options = ("-X", f"max.partition.fetch.bytes={fetch_bytes}", "-f", "%o\n")
+        with ThreadPoolExecutor(consumers) as pool:
+            assert {len(read) for read in pool.map(lambda _: consume(broker, *options), range(consumers))} == {len(sent)}
+        downloaded = metric(broker, "corelog_remote_storage_downloaded_bytes_total")
+        print(f"{consumers} consumers, {fetch_bytes} bytes a fetch: {downloaded:.0f} bytes downloaded of {stored:.0f}")
+        assert 0.95 * stored < downloaded < 1.05 * stored
+
+
+def test_the_parts_of_a_killed_upload_are_removed(minio, make_broker):
+    bucket, held, killed = minio.bucket(), [], threading.Event()
+
+    def hold_the_second_part(_, target):
+        if "partNumber=2" in target and not killed.is_set():
+            held.append(unquote(target).split("?")[0].split("/", 2)[2])
+            killed.wait(WITHIN)
+            return 500, "InternalError"
+
+    with Proxy(minio) as proxy:
+        proxy.fault = hold_the_second_part
+        broker = make_broker(**QUICK, **SMALL_PARTS, **bucket.properties(proxy.port)).start()
+        create_topic(broker, "t", **{**TIERED, "segment_bytes": 6 << 20})
+        produce(broker, sent := values(7))
+        [key] = eventually(lambda: held, "an upload in parts", WITHIN)
+        broker.kill()
+        killed.set()
+        assert bucket.unfinished_uploads(key) == [key]
+        until_only_the_active_segment_is_local(broker.start())
+        eventually(lambda: not bucket.unfinished_uploads(key), "the parts are removed", WITHIN)
+        assert consume(broker) == sent and len(bucket.keys(".log")) == 1
+
+
+def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_broker, tmp_path):
+    file, store = tmp_path / "credentials", minio.bucket().properties()
+    lines = [f"{key}={store.pop(key)}\r\n" for key in list(store) if ".aws." in key]
+    file.write_text("\ufeff" + "".join(lines).replace(SECRET, "expired-" + SECRET))
+    broker = make_broker(**QUICK, **ADMIN, **store, rsm_config_storage_aws_credentials_file=file).start()
+    create_topic(broker, "t", **TIERED)
+    produce(broker, values(2))
+    error = eventually(lambda: json.loads(get(broker, "/health")[1])["remote_storage"]["error"], "an error", WITHIN)
+    assert "SignatureDoesNotMatch" in error and "rsm.config.storage.aws.credentials.file" in error
+    assert len(list((broker.data / "t-0").glob("*.log"))) > 1
+    file.write_text("".join(lines))
+    until_only_the_active_segment_is_local(broker)
+    assert not any(secret in error + broker.log.read_text() for secret in (SECRET, KEY_ID))
+
+
+def test_doctor_tries_the_bucket_and_names_the_key(minio, tmp_path):
+    bucket, file = minio.bucket(), tmp_path / "server.properties"
+
+    def finding(**changes):
+        properties = {"log.dirs": tmp_path / "data", "listeners": "PLAINTEXT://127.0.0.1:9", **bucket.properties(proxy.port), **changes}
+        file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+        done = run([CORELOG, "doctor", "--json", "--config", file], check=False, timeout=WITHIN)
+        assert SECRET not in done.out + done.err and KEY_ID not in done.out + done.err
+        [found] = [it for it in json.loads(done.out)["findings"] if it["area"] == "tiered storage"]
+        return f"{found['verdict']}: {found['now']}"
+
+    with Proxy(minio) as proxy:
+        assert finding().startswith("ok") and bucket.keys() == []
+        for key, value, expected in [
+            ("rsm.config.storage.aws.secret.access.key", "wrong-" + SECRET, "deviates: .*SignatureDoesNotMatch"),
+            ("rsm.config.storage.aws.access.key.id", "wrong-" + KEY_ID, "deviates: .*InvalidAccessKeyId"),
+            ("corelog.remote.url", "s3://missing", "deviates: .*The bucket does not exist"),
+            ("rsm.config.chunk.size", "large", "broken: "),
+        ]:
+            found = finding(**{key: value})
+            assert re.match(expected, found) and key in found, found
+        proxy.fault = lambda method, _: method == "DELETE" and (403, "AccessDenied")
+        assert "Cannot delete" in finding()
+        proxy.fault = lambda *_: (503, "ServiceUnavailable")
+        assert "rsm.config.storage.s3.endpoint.url" in finding(**{"rsm.config.storage.s3.api.call.timeout": 300})
+
+
+def committed(broker, group):
+    consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False)
+    try:
+        return consumer.committed(FIRST, metadata=True)[:2]
+    finally:
+        consumer.close()
+
+
+def commit(broker, group, offset):
+    consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False)
+    consumer.commit({FIRST: OffsetAndMetadata(offset, "note", -1)})
+    consumer.close()
+
+
+def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_broker, make_cluster, tmp_path):
+    bucket = minio.bucket()
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+    properties = {**QUICK, **bucket.properties(), **acls}
+    old = make_broker(**properties).start()
+    create_topic(old, "t", 2, **TIERED, retention_ms=123456789)
+    create_topic(old, "local", 3)
+    tool(old, "acls", "--add", "--allow-principal", "User:reader", "--operation", "Read", "--topic", "t")
+    produce(old, sent := values(4))
+    end = until_only_the_active_segment_is_local(old)
+    (tmp_path / "delete.json").write_text('{"version":1,"partitions":[{"topic":"t","partition":0,"offset":7}]}')
+    tool(old, "delete-records", "--offset-json-file", tmp_path / "delete.json")
+    commit(old, "ahead", len(sent))
+    commit(old, "behind", 50)
+    written = lambda: b"".join(bucket.get(key) for key in bucket.keys(".json"))
+    eventually(lambda: all(text in written() for text in (b"ahead", b"behind", b'"0":7', b'"local"', b'records":["')), "the catalog", WITHIN)
+    described = lambda node: re.search(r"TopicId: \S+\s+PartitionCount: 2.*retention.ms=123456789", tool(node, "topics", "--describe", "--topic", "t"))[0].split()[1]
+    topic_id = described(old)
+    old.kill()
+
+    def check(node):
+        assert consume(node, "-p", "0") == sent[7:end]
+        assert described(node) == topic_id and "User:reader" in tool(node, "acls", "--list")
+        assert (committed(node, "behind"), committed(node, "ahead")) == ((50, "note"), (end, "note"))
+
+    new = make_broker(**{**properties, "corelog.remote.catalog.interval.ms": 0})
+    assert "but --from names s3://other/" in restore(new, "s3://other", check=False).err
+    assert "Nothing was written" in restore(new, bucket.url, "--dry-run").out and not new.data.exists()
+    report = restore(new, bucket.url).out
+    for line in [f"t-0: offsets 7 to {end - 1}\n", "t-1: empty", "local: empty", 'group "ahead": 1 offset(s), 1 lowered']:
+        assert line in report
+    assert "nothing was overwritten" in restore(new, bucket.url, check=False).err
+    check(new.start())
+    new.stop()
+
+    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, **properties, corelog_shards=3, **{"rlmm.config.remote.log.metadata.topic.replication.factor": 2})
+    plans = set()
+    for node in cluster.nodes:
+        node.format()
+        plans.add(re.search(r"Plan \w+", run([CORELOG, "restore", "--config", node.file, "--from", bucket.url, "--brokers", "1,2"]).out)[0])
+    assert len(plans) == 1
+    check(cluster.start()[1])
+    produce(cluster[1], more := values(2))
+    assert consume(cluster[2], "-p", "0") == sent[7:end] + more
+
+
+def test_a_restore_aborts_a_transaction_whose_marker_was_not_uploaded(make_broker, tmp_path):
+    store = {**QUICK, "corelog.remote.url": tmp_path.as_uri()}
+    old = make_broker(**store).start()
+    create_topic(old, "t", **TIERED)
+    producer = KafkaProducer(bootstrap_servers=old.address, transactional_id="writer", retry_backoff_ms=5)
+    producer.init_transactions()
+    for transaction in [["first"], values(2)]:
+        producer.begin_transaction()
+        for value in transaction:
+            producer.send("t", value.encode())
+        producer.commit_transaction()
+    producer.close()
+    until_only_the_active_segment_is_local(old)
+    old.kill()
+    new = make_broker(**store)
+    assert "1 transaction(s) aborted" in restore(new, tmp_path.as_uri()).out
+    produce(new.start(), ["next"])
+    assert consume(new, "-X", "isolation.level=read_committed") == ["first", "next"]
+
+
+@pytest.mark.parametrize("compression", ["true", pytest.param("false", marks=pytest.mark.long)])
+def test_the_plugin_reads_our_encrypted_segments_and_we_restore_from_its_copies(make_broker, tmp_path, compression):
+    ours, theirs, private, public = (tmp_path / name for name in ("ours", "theirs", "private.pem", "public.pem"))
+    run(["openssl", "genpkey", "-algorithm", "RSA", "-out", private])
+    run(["openssl", "pkey", "-pubout", "-in", private, "-out", public])
+    keys = {
+        "chunk.size": 70_000,
+        "compression.enabled": compression,
+        "encryption.enabled": "true",
+        "encryption.key.pair.id": "k",
+        "encryption.key.pairs": "k",
+        "encryption.key.pairs.k.public.key.file": public,
+        "encryption.key.pairs.k.private.key.file": private,
+    }
+    properties = {**QUICK, **{f"rsm.config.{key}": value for key, value in keys.items()}}
+    ours.mkdir(), theirs.mkdir()
+    old = make_broker(**properties, corelog_remote_url=ours.as_uri()).start()
+    create_topic(old, "t", **TIERED)
+    produce(old, sent := values(3))
+    end = until_only_the_active_segment_is_local(old)
+    old.stop()
+    assert not any(sent[0][100:200].encode() in log.read_bytes() for log in ours.rglob("*.log"))
+    java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{KAFKA_JARS}/*:{TOOLS}/tiered-storage/*"]
+    run([*java, ROOT / "tests/harness/PluginCopy.java", ours, theirs, tmp_path, *(f"{key}={value}" for key, value in keys.items())], timeout=150)
+    new = make_broker(**properties, corelog_remote_url=theirs.as_uri())
+    assert "no catalog" in restore(new, theirs.as_uri()).out
+    assert consume(new.start()) == sent[:end]
+    assert consume(new, "-o", "150", "-c", "1") == [sent[150]]
