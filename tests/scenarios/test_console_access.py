@@ -1,6 +1,7 @@
 """Who can use the web console, and what they see. A cluster member's console is in `test_cluster_security.py`."""
 
 import http.client
+import json
 import os
 import ssl
 from urllib.request import urlopen
@@ -170,6 +171,29 @@ def test_a_user_sees_and_changes_what_the_acls_allow(secured):
         eventually(lambda: audit_lines(audit_file(secured), event=event, resource=resource, principal="User:alice"), event)
     configs = Console(secured).log_in(user="carol", secret="carol-secret")("configs", type="broker", name=1)["configs"]
     assert not any(secret in str(config["value"]) for config in configs for secret in ("scraper", "alice-secret"))
+
+
+def test_decoding_shows_no_hidden_schema_takes_no_number_for_one_and_is_bounded(secured):
+    create_topics(secured, "_schemas", cleanup_policy="compact")
+    create_topics(secured, "mine", "nulls")
+    schemas = {"mine-value": "int", "secret-value": "int", "nulls-value": {"type": "array", "items": "null"}}
+    for schema_id, (subject, schema) in enumerate(schemas.items(), 1):
+        version = {"subject": subject, "version": 1}
+        value = version | {"id": schema_id, "schema": json.dumps(schema), "deleted": False}
+        produce(secured, "_schemas", [json.dumps(value).encode()], json.dumps({"keytype": "SCHEMA", "magic": 1} | version).encode())
+    produce(secured, "mine", [b"\0\0\0\0\1\2", b"\0\0\0\0\2\2", b"\0\0\0\0\2\x80\x80\1"])
+    produce(secured, "nulls", [b"\0\0\0\0\3\x80\x80\x80\x80\1\0"] * 10)
+    allow(secured, "bob", READ, TOPIC, "mine")
+    bob, carol = (Console(secured).log_in(user=user, secret=f"{user}-secret") for user in ("bob", "carol"))
+
+    def decoded(user):
+        return ["decoded" in record["value"] for record in user("records", name="mine", partition=0)["records"]]
+
+    eventually(lambda: decoded(carol) == [True, True, False], "the schemas")
+    assert decoded(bob) == [False] * 3 and bob("subjects")["subjects"] == []
+    allow(secured, "bob", READ, TOPIC, "_schemas")
+    eventually(lambda: decoded(bob) == [True, False, False], "his ACL")
+    assert len(carol("records", name="nulls", partition=0)["records"]) == 1
 
 
 @pytest.mark.parametrize("key, value", [("login", "sasl"), ("login", "admin"), ("login", "certificate"), ("sasl.listener", "PLAINTEXT"), ("hosts", "a:1"), ("enable", "no")])

@@ -71,6 +71,11 @@ impl RecordError {
         Self { path: Vec::new(), cause: shortened(cause), is_final: false }
     }
 
+    /// Whether the work on the record ended at a limit.
+    pub fn is_limit(&self) -> bool {
+        self.is_final
+    }
+
     /// An error after which no other branch of a union is tried.
     pub(crate) fn fatal(cause: impl Display) -> Self {
         Self { is_final: true, ..Self::new(cause) }

@@ -7,9 +7,12 @@ use corelog_protocol::MessageKind;
 use corelog_protocol::coordinator_log::CoordinatorLog;
 use corelog_protocol::shape::Shape;
 use corelog_record::Record;
-use corelog_registry::{Guid, Image, StoredSchema};
+use corelog_registry::access::may_read_schema;
+use corelog_registry::{Guid, Image, StoredSchema, names};
+use corelog_schema::limits::JSON_BYTES_MAX;
 use corelog_schema::wire::{self, Framed, SchemaId};
 use corelog_schema::{JsonStyle, Schema};
+use corelog_server::local::Permissions;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -51,6 +54,8 @@ pub enum Schemas {
     Registry {
         image: Arc<Image>,
         topic: Arc<str>,
+        /// A producer can name any id, and a decoded record shows the names in its schema.
+        permissions: Permissions,
     },
 }
 
@@ -65,11 +70,15 @@ pub struct Decoded {
 pub struct Decoder<'a> {
     schemas: &'a Schemas,
     known: HashMap<(SchemaId, bool), Known>,
+    /// The JSON that schemas have made, which can be a million times the size of its records.
+    pub(super) decoded_bytes: usize,
 }
 
 struct Known {
     stored: Arc<StoredSchema>,
     parsed: Result<Arc<Schema>, String>,
+    /// Whether the topic's own subject has it.
+    is_of_topic: bool,
     /// The latest word that [`Decoder::may_add`] was asked about, and its answer.
     may_add: Option<(String, bool)>,
 }
@@ -81,7 +90,7 @@ impl Schemas {
     }
 
     pub fn decoder(&self) -> Decoder<'_> {
-        Decoder { schemas: self, known: HashMap::new() }
+        Decoder { schemas: self, known: HashMap::new(), decoded_bytes: 0 }
     }
 }
 
@@ -130,34 +139,47 @@ impl Decoder<'_> {
 
     fn decode_by_schema(&mut self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, String>> {
         let framed = framed(record, part)?;
-        let decoded = match self.find(framed.id, part) {
-            None => Err(format!("schema {} is not registered", framed.id)),
-            Some(Known { stored, parsed, .. }) => {
-                let parsed = parsed.as_ref().map_err(String::clone);
-                let json = parsed.and_then(|it| it.to_json(&framed, JsonStyle::Plain).map_err(|why| why.to_string()));
-                json.map(|json| Decoded { json, format: stored.schema_type().into(), schema: Some(stored.clone()) })
-            }
+        // A 64-bit number usually begins with a zero byte too, and its next four bytes can be any schema's id.
+        let may_be_number = part.of(record)?.len() == size_of::<i64>() && matches!(framed.id, SchemaId::Id(_));
+        let Some(known) = self.find(framed.id, part).filter(|known| known.is_of_topic || !may_be_number) else {
+            let why = || Err(format!("schema {} is not registered under a subject that you may read", framed.id));
+            return (!may_be_number).then(why);
         };
-        // A 64-bit number usually begins with a zero byte too.
-        (decoded.is_ok() || part.of(record)?.len() != size_of::<i64>()).then_some(decoded)
+        let stored = known.stored.clone();
+        let (json, bytes) = match known.parsed.as_ref().map(|schema| schema.to_json(&framed, JsonStyle::Plain)) {
+            Ok(Ok(json)) => {
+                let bytes = json.len();
+                (Ok(json), bytes)
+            }
+            Ok(Err(why)) => (Err(why.to_string()), if why.is_limit() { JSON_BYTES_MAX } else { 0 }),
+            Err(why) => (Err(why.clone()), 0),
+        };
+        self.decoded_bytes += bytes;
+        let decoded = json.map(|json| Decoded { json, format: stored.schema_type().into(), schema: Some(stored) });
+        (decoded.is_ok() || !may_be_number).then_some(decoded)
     }
 
     fn find(&mut self, id: SchemaId, part: Part) -> Option<&mut Known> {
-        let Schemas::Registry { image, topic } = self.schemas else { return None };
+        let Schemas::Registry { image, topic, permissions } = self.schemas else { return None };
         let key = (id, part == Part::Key);
         if !self.known.contains_key(&key) {
+            let subject = || format!("{topic}-{}", part.name());
             let stored = match id {
                 SchemaId::Id(id) => {
                     image.find_schema(id, None)?;
-                    image.find_schema(id, Some(&format!("{topic}-{}", part.name())))?
+                    image.find_schema(id, Some(&subject()))?
                 }
                 SchemaId::Guid(guid) => image.schema_by_guid(&Guid(guid))?,
             };
+            if !may_read_schema(permissions, image, stored) {
+                return None;
+            }
             if self.known.len() >= SCHEMAS_MAX {
                 self.known.clear();
             }
-            let parsed = image.parse(stored).map_err(|why| why.to_string());
-            self.known.insert(key, Known { stored: stored.clone(), parsed, may_add: None });
+            let (parsed, subject) = (image.parse(stored).map_err(|why| why.to_string()), subject());
+            let is_of_topic = image.users(stored).any(|(user, _)| names::split(&user.name).1 == subject);
+            self.known.insert(key, Known { stored: stored.clone(), parsed, is_of_topic, may_add: None });
         }
         self.known.get_mut(&key)
     }

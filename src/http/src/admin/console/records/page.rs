@@ -9,9 +9,12 @@ use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchHeader, BatchView, Record, Records, batches};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
+use std::mem;
 use std::ops::Range;
 
 const PREVIEW_BYTES: usize = 4096;
+/// A page ends once schemas have made this much JSON.
+const DECODED_BYTES_MAX: usize = 16 << 20;
 const HEADERS_MAX: usize = 64;
 const HEADER_BYTES_MAX: usize = 512;
 
@@ -35,11 +38,19 @@ pub struct Page {
     wanted: Option<BTreeSet<i64>>,
     records_max: usize,
     decompressed_bytes: usize,
+    decoded_bytes: usize,
 }
 
 impl Page {
     pub fn new(offsets: Range<i64>, records_max: usize) -> Self {
-        Self { records: Vec::new(), remaining: offsets, wanted: None, records_max, decompressed_bytes: 0 }
+        Self {
+            records: Vec::new(),
+            remaining: offsets,
+            wanted: None,
+            records_max,
+            decompressed_bytes: 0,
+            decoded_bytes: 0,
+        }
     }
 
     /// Of just these offsets.
@@ -52,6 +63,7 @@ impl Page {
         self.remaining.is_empty()
             || self.records.len() >= self.records_max
             || self.decompressed_bytes >= DECOMPRESSED_BYTES_MAX
+            || self.decoded_bytes >= DECODED_BYTES_MAX
     }
 
     /// Takes the result of a fetch at the first remaining offset.
@@ -114,11 +126,12 @@ impl Page {
         for record in Records::new(&body, header.count()) {
             let record = record?;
             let offset = offset_of(header, &record);
-            if self.records.len() >= self.records_max {
+            if self.records.len() >= self.records_max || self.decoded_bytes >= DECODED_BYTES_MAX {
                 return Ok(offset);
             }
             if self.remaining.contains(&offset) && self.wanted.as_ref().is_none_or(|it| it.contains(&offset)) {
                 self.records.push((offset, describe(header, &record, outcome, decoder)));
+                self.decoded_bytes += mem::take(&mut decoder.decoded_bytes);
             }
         }
         Ok(header.next_offset().0)

@@ -3,18 +3,23 @@
 use super::Schemas;
 use crate::admin::console::caller::within_timeout;
 use crate::admin::console::{Caller, Error, Result};
+use corelog_config::RegistryConfig;
 use corelog_registry::Image;
 use corelog_ring::runtime;
+use corelog_security::acl::{Operation, ResourceType};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// While the leader of the registry's topic is away, the schemas that this broker has are used.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// All that has been registered so far. `None` if the cluster has no registry's topic.
+/// All that has been registered so far. `None` if the cluster has no registry's topic, or the user may not see it.
 pub async fn registry_image(caller: &Caller<'_>) -> Result<Option<Arc<Image>>> {
     let registry = &caller.console.admin.registry;
-    if !registry.has_topic() {
+    // Without a listener, the topic may belong to another registry, whose rules this broker does not know.
+    let is_served = || RegistryConfig::of(&caller.node.shared().config.settings).listener.is_some();
+    let may_read_topic = || caller.permissions.allow(Operation::Read, ResourceType::Topic, corelog_registry::TOPIC);
+    if !registry.has_topic() || !(may_read_topic() || is_served()) {
         return Ok(None);
     }
     let outdated = async {
@@ -29,11 +34,12 @@ pub async fn registry_image(caller: &Caller<'_>) -> Result<Option<Arc<Image>>> {
 }
 
 impl Schemas {
-    /// Who may read a record may see it decoded, so this checks no permission.
+    /// The formats that `caller` may see the records of `topic` in.
     pub async fn of_topic(caller: &Caller<'_>, topic: &str) -> Result<Self> {
         if let Some(schemas) = Self::of_internal_topic(topic) {
             return Ok(schemas);
         }
-        Ok(registry_image(caller).await?.map_or(Self::None, |image| Self::Registry { image, topic: topic.into() }))
+        let Some(image) = registry_image(caller).await? else { return Ok(Self::None) };
+        Ok(Self::Registry { image, topic: topic.into(), permissions: caller.permissions.clone() })
     }
 }
