@@ -147,6 +147,7 @@ scenario_tools() {
   { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
   step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
   step "old clients" wait "$old"
+  step "registry clients" tests/registry_clients/install.sh "$tools"
 }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {

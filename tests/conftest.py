@@ -32,6 +32,7 @@ def pytest_collection_modifyitems(config, items):
     absent = ([] if IS_CORELOG else ["corelog"]) + (["loop_mount"] if loopfs.why_not() else [])
     absent += ["container"] if container.is_left_out() else []
     absent += [] if LONG else ["long"]
+    absent += [] if os.environ.get("KARAPACE") else ["karapace"]
     own = [item for item in items if any(item.get_closest_marker(name) for name in absent)]
     config.hook.pytest_deselected(items=own)
     items[:] = [item for item in items if item not in own]

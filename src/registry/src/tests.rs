@@ -1,1 +1,188 @@
-//! tests
+//! Changes, their records and the replay together, without a broker.
+
+use crate::access::{Action, Rights};
+use crate::changes::Decider;
+use crate::error::{Error, Result, code};
+use crate::records::{Key, Record};
+use crate::{Change, Config, Image, Mode, VersionNumber};
+use corelog_base::{Offset, TimestampMs};
+use corelog_record::BatchBuilder;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+struct SuperUser;
+
+impl Rights for SuperUser {
+    fn may(&self, _: Action, _: &str) -> bool {
+        true
+    }
+
+    fn deny(&self, _: Action, _: &str) -> Error {
+        unreachable!()
+    }
+}
+
+#[derive(Default)]
+struct Topic {
+    records: Vec<Record>,
+    image: Image,
+}
+
+impl Topic {
+    fn append(&mut self, record: Record) {
+        self.image.apply(self.image.next_offset, Some(&record.key), record.value.as_deref());
+        self.records.push(record);
+    }
+
+    fn change(&mut self, change: &Change) -> Result<Value> {
+        let scope = &change.authorized_scope(&self.image, &SuperUser)?;
+        let decision = Decider { image: &self.image, rights: &SuperUser, scope, bytes_max: 1 << 30 }.decide(change)?;
+        decision.records.into_iter().for_each(|record| self.append(record));
+        Ok(decision.response)
+    }
+
+    /// What a restart finds after the cleaner has removed older values and tombstones.
+    fn compacted(&self) -> Self {
+        let last: BTreeMap<_, _> = self.records.iter().enumerate().map(|(at, record)| (&record.key, at)).collect();
+        let kept = self.records.iter().enumerate().filter(|(at, it)| last[&it.key] == *at && it.value.is_some());
+        let mut topic = Self::default();
+        kept.for_each(|(_, record)| topic.append(record.clone()));
+        topic
+    }
+
+    fn state(&self) -> Vec<String> {
+        let describe = |subject: &crate::Subject| {
+            let versions: Vec<_> =
+                subject.versions().map(|it| (it.number, it.is_deleted, it.schema.id(), it.schema.guid())).collect();
+            format!(
+                "{} {versions:?} {:?} {:?}",
+                subject.name,
+                self.image.config(&subject.name),
+                self.image.mode(&subject.name)
+            )
+        };
+        self.image.subjects().map(describe).chain([format!("{:?}", self.image.totals())]).collect()
+    }
+}
+
+fn register(subject: &str, request: Value) -> Change {
+    Change::Register { subject: subject.into(), request: serde_json::from_value(request).unwrap(), normalize: false }
+}
+
+fn random_change(random: &mut StdRng) -> Change {
+    let subject = ["a", "b", ":.x:a", ":.x:b"].choose(random).unwrap().to_string();
+    let (permanent, number) = (random.random(), VersionNumber::Exact(random.random_range(1..5)));
+    match random.random_range(0..12) {
+        0..=4 => {
+            let schema = json!({ "type": "int", "note": random.random_range(0..6) }).to_string();
+            let references = random.random_bool(0.2).then(|| json!([{ "name": "B", "subject": "b", "version": -1 }]));
+            register(&subject, json!({ "schema": schema, "references": references }))
+        }
+        5 | 6 => Change::DeleteSubject { subject, permanent },
+        7 | 8 => Change::DeleteVersion { subject, number, permanent },
+        9 => Change::SetConfig {
+            scope: subject,
+            config: Config::of_request(&json!({ "normalize": permanent })).unwrap(),
+        },
+        10 => Change::SetMode {
+            scope: subject,
+            mode: *[Mode::Import, Mode::ReadWrite].choose(random).unwrap(),
+            force: false,
+        },
+        _ => Change::DeleteMode { scope: subject },
+    }
+}
+
+#[test]
+fn compaction_changes_nothing_and_no_id_gets_a_second_schema() {
+    let seed = rand::random();
+    let mut random = StdRng::seed_from_u64(seed);
+    for _ in 0..20 {
+        let (mut topic, mut guids) = (Topic::default(), BTreeMap::new());
+        for _ in 0..200 {
+            let change = random_change(&mut random);
+            if let (Ok(response), Change::Register { subject, .. }) = (topic.change(&change), &change) {
+                let id = (subject.starts_with(':'), response["id"].as_i64());
+                assert_eq!(*guids.entry(id).or_insert(response["guid"].clone()), response["guid"], "seed {seed}");
+            }
+            if random.random_bool(0.2) {
+                let compacted = topic.compacted();
+                assert_eq!(compacted.state(), topic.state(), "seed {seed}");
+                topic = compacted;
+            }
+        }
+        let mut versions = topic.image.subjects().flat_map(|subject| subject.versions());
+        assert!(versions.all(|version| topic.image.parse(&version.schema).is_ok()), "seed {seed}");
+    }
+}
+
+#[test]
+fn damaged_records_are_skipped_or_applied_without_a_panic() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let (mut random, mut topic) = (StdRng::seed_from_u64(seed), Topic::default());
+    for _ in 0..3000 {
+        let _ = topic.change(&random_change(&mut random));
+        let Some(mut record) = topic.records.choose(&mut random).cloned() else { continue };
+        let bytes = record.value.as_mut().filter(|_| random.random()).unwrap_or(&mut record.key);
+        let at = random.random_range(0..bytes.len());
+        bytes[at] ^= 1 << random.random_range(0..4);
+        topic.append(record);
+    }
+    assert!(topic.image.totals().skipped_records > 0);
+}
+
+#[test]
+fn contexts_ids_and_chains_of_references_are_bounded() {
+    let mut topic = Topic::default();
+    let mut code =
+        |subject: &str| topic.change(&register(subject, json!({ "schema": "\"int\"" }))).err().map(|it| it.code);
+    assert!((0..1000).all(|context| code(&format!(":.{context}:s")).is_none()));
+    assert_eq!([code(":.next:s"), code(":.0:t")], [Some(code::TOO_LARGE), None]);
+
+    let mut topic = Topic::default();
+    for id in 0..=1000 {
+        let references = (id > 0).then(|| json!([{ "name": "a", "subject": "chain", "version": id }]));
+        topic.append(
+            Key::Schema("chain".into(), id + 1)
+                .with(&json!({ "id": i32::MAX - id, "schema": "\"int\"", "references": references })),
+        );
+    }
+    let chained = json!({ "schema": "\"int\"", "references": [{ "name": "a", "subject": "chain", "version": -1 }] });
+    let codes = [chained, json!({ "schema": "\"long\"" })]
+        .map(|request| topic.change(&register("s", request)).unwrap_err().code);
+    assert_eq!(codes, [code::TOO_LARGE, code::NOT_PERMITTED]);
+}
+
+#[test]
+fn a_cut_batch_waits_and_a_damaged_one_is_never_skipped() {
+    let batch = |offset, scope: &str| {
+        let (mut builder, record) =
+            (BatchBuilder::new(Offset(offset)), Key::Mode(scope.into()).with(&json!({ "mode": "IMPORT" })));
+        builder.append(TimestampMs(1), Some(&record.key), record.value.as_deref(), &[]);
+        builder.build()
+    };
+    let (mut bytes, mut image) = ([batch(0, "a"), batch(5, "b")].concat(), Image::default());
+    let last = bytes.len() - 1;
+    assert_eq!((image.apply_batches(&bytes[..last]), image.next_offset), (Ok(()), Offset(1)));
+    bytes[last] ^= 1;
+    assert!(image.apply_batches(&bytes).is_err() && image.next_offset == Offset(1));
+    bytes[last] ^= 1;
+    assert_eq!((image.apply_batches(&bytes), image.next_offset, image.mode("b")), (Ok(()), Offset(6), Mode::Import));
+}
+
+#[test]
+fn messages_of_the_formats_0_and_1_are_read() {
+    let mut image = Image::default();
+    for (offset, head) in [(3_i64, &[0, 0][..]), (4, &[1, 0, 0, 0, 0, 0, 0, 0, 0, 0])] {
+        let Record { key, value } = Key::Mode(offset.to_string()).with(&json!({ "mode": "IMPORT" }));
+        let sized = |bytes: &[u8]| [&(bytes.len() as i32).to_be_bytes(), bytes].concat();
+        let message = [head, &sized(&key), &sized(&value.unwrap())].concat();
+        let mut crc = flate2::Crc::new();
+        crc.update(&message);
+        let entry = [&offset.to_be_bytes()[..], &sized(&[&crc.sum().to_be_bytes()[..], &message].concat())].concat();
+        assert_eq!((image.apply_batches(&entry), image.mode(&offset.to_string())), (Ok(()), Mode::Import));
+    }
+}

@@ -1,0 +1,93 @@
+"""A client of the schema registry's REST API, and the records of its topic."""
+
+import base64
+import http.client
+import json
+import re
+from urllib.parse import quote
+
+from kafka.record import MemoryRecords, MemoryRecordsBuilder
+
+from .console import ask
+from .observe import eventually
+
+REGISTRY = {"corelog.registry.listener": "127.0.0.1:0"}
+TOPIC = "_schemas"
+
+
+def record(*fields, name="R"):
+    """An Avro record. A field that is only a name is an optional integer."""
+    spelled = lambda field: field if isinstance(field, dict) else {"name": field, "type": "int", "default": 0}
+    return json.dumps({"type": "record", "name": name, "fields": list(map(spelled, fields))}, separators=(",", ":"))
+
+
+def basic(user, password=None):
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password or user + '-secret'}".encode()).decode()}
+
+
+class Registry:
+    def __init__(self, broker=None, headers=(), tls=None, port=None):
+        logged = lambda: re.findall(r"schema registry on \S+:(\d+)", broker.log.read_text())
+        self.port = port or int(eventually(logged, "the registry's listener")[-1])
+        self.headers, self.tls = dict(headers), tls
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
+
+    def request(self, line, body=None, headers=()):
+        """Status and JSON for a line such as `GET /subjects`. A body that is not a dictionary is sent as it is."""
+        kind, options = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
+        connection = kind("127.0.0.1", self.port, timeout=60, **options)
+        headers = {"Content-Type": "application/vnd.schemaregistry.v1+json", **self.headers, **dict(headers)}
+        try:
+            connection.request(*line.split(" "), json.dumps(body) if isinstance(body, dict) else body, headers)
+            response = connection.getresponse()
+            return response.status, json.loads(response.read() or "null")
+        finally:
+            connection.close()
+
+    def __call__(self, line, **body):
+        status, answer = self.request(line, body or None)
+        assert status in (200, 204), (line, answer)
+        return answer
+
+    def error(self, line, **body):
+        """The error of a request that must fail."""
+        status, answer = self.request(line, body or None)
+        assert status >= 400 and str(answer["error_code"]).startswith(str(status)), (line, status, answer)
+        return answer
+
+    def code(self, line, **body):
+        return self.error(line, **body)["error_code"]
+
+    def register(self, subject, schema, **more):
+        return self(f"POST /subjects/{quote(subject, safe='')}/versions", schema=schema, **more)["id"]
+
+    def versions(self, deleted=False):
+        """`{(subject, version): (id, text)}` of everything."""
+        query = f"?deleted={str(deleted).lower()}"
+        paths = [f"/subjects/{quote(subject, safe='')}/versions" for subject in self(f"GET /subjects{query}")]
+        found = [self(f"GET {path}/{number}{query}") for path in paths for number in self(f"GET {path}{query}")]
+        return {(it["subject"], it["version"]): (it["id"], it["schema"]) for it in found}
+
+
+def send(broker, topic, records, codec=0):
+    """Produces one batch of `(key, value)` or `(key, value, headers)`, and returns the partition's response."""
+    batch = MemoryRecordsBuilder(magic=2, compression_type=codec, batch_size=1 << 30)
+    for key, value, *headers in records:
+        batch.append(None, key, value, *headers)
+    batch.close()
+    data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": bytes(batch.buffer())}]}]
+    return ask(broker, 0, 9, TransactionalId=None, Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"][0]
+
+
+def fetch(broker, topic=TOPIC):
+    """`(key, value)` of the first 50 MiB."""
+    wanted = [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 50 << 20}]}]
+    response = ask(broker, 1, 11, ReplicaId=-1, MaxBytes=50 << 20, Topics=wanted)
+    batches = MemoryRecords(response["Responses"][0]["Partitions"][0]["Records"] or b"")
+    return [(it.key, it.value) for batch in iter(batches.next_batch, None) for it in batch]
+
+
+def compacted(records):
+    """What the cleaner leaves in the end."""
+    last = {key: index for index, (key, _) in enumerate(records)}
+    return [(key, value) for index, (key, value) in enumerate(records) if last[key] == index and value is not None]
