@@ -14,6 +14,8 @@ mod json_schema;
 pub mod limits;
 mod protobuf;
 mod schema;
+#[cfg(test)]
+mod tests;
 pub mod wire;
 
 pub use comparison::Finding;

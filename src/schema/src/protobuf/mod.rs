@@ -1,7 +1,7 @@
 //! Protobuf. `protox` parses the text, and `prost-reflect` resolves it and converts records.
 //!
-//! Both trust their input: they recurse without a limit, and panic on some invalid definitions. So [`source`] and
-//! [`check`] see every file first, and a descriptor is printed as text and then treated as text.
+//! Both trust their input: options may nest without a limit, and some invalid definitions cause a panic. So [`source`]
+//! and [`check`] see every file first, and a descriptor is printed as text and then treated as text.
 
 mod built_in;
 mod check;
@@ -54,18 +54,19 @@ impl Protobuf {
                 }
             }
         };
-        let Linked { written, file, encoded, has_options } = linked;
+        let stored = print::text(&linked.written, Form::Stored)?;
+        // What is stored must be readable again, and is what counts from now on.
+        let is_strict = strictness == Strictness::Strict;
+        let link_printed = |text: &str| link(text).map_err(|error| error.within("the schema cannot be stored as text"));
+        let Linked { written, file, encoded, has_options } = if is_strict { link_printed(&stored)? } else { linked };
         let normalized = match has_options {
             true => print::text(&descriptor::decode(&encoded, Some(file.parent_pool()))?, Form::Normalized)?,
             false => print::text(&written, Form::Normalized)?,
         };
-        let texts = Texts { stored: print::text(&written, Form::Stored)?, identity: normalized.clone(), normalized };
-        if strictness == Strictness::Strict {
-            // What is stored must be readable again.
-            for text in [&texts.stored, &texts.normalized] {
-                link(text).map_err(|error| error.within("the schema cannot be stored as text"))?;
-            }
+        if is_strict {
+            link_printed(&normalized)?;
         }
+        let texts = Texts { stored, identity: normalized.clone(), normalized };
         let messages: Vec<_> = file.parent_pool().all_messages().collect();
         let positions = messages.iter().enumerate().map(|(index, it)| (it.full_name().to_owned(), index)).collect();
         Ok((Self { file, encoded, messages, positions }, texts))

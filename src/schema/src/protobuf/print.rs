@@ -133,8 +133,13 @@ impl Printer {
         self.sort(&mut ranges, |range| range.start());
         self.gap(!ranges.is_empty());
         for it in ranges {
-            let numbers = range(it.start(), it.end().saturating_sub(1), FIELD_NUMBER_MAX);
-            self.line(format_args!("extensions {numbers}{};", self.bracketed(options_of!(it))));
+            let (mut numbers, options) =
+                (range(it.start(), it.end().saturating_sub(1), FIELD_NUMBER_MAX), options_of!(it));
+            // protox reads options only after a range.
+            if !options.is_empty() && !numbers.contains(' ') {
+                numbers = format!("{numbers} to {numbers}");
+            }
+            self.line(format_args!("extensions {numbers}{};", self.bracketed(options)));
         }
         self.extensions(&message.extension, &mut scope);
         self.types(&message.nested_type, &message.enum_type, &scope);

@@ -7,7 +7,7 @@ use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 /// Takes the file's size from `declarations`.
 pub(super) fn parse(name: &str, text: &str, declarations: &mut Budget) -> Result<FileDescriptorProto, SchemaError> {
     let text = without_comments(text, declarations)?;
-    if text.trim_start().starts_with("edition") {
+    if text.trim_start().starts_with("edition") || text.starts_with("syntax = \"editions\"") {
         return Err(SchemaError::invalid("Protobuf editions are not supported; use the syntax proto2 or proto3"));
     }
     // Only the debug form has the position, as "name:line:column: message".
