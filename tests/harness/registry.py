@@ -3,13 +3,17 @@
 import base64
 import http.client
 import json
+import os
 import re
+import shlex
+from contextlib import contextmanager
 from urllib.parse import quote
 
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
 
 from .console import ask
 from .observe import eventually
+from .process import Running, free_port
 
 REGISTRY = {"corelog.registry.listener": "127.0.0.1:0"}
 TOPIC = "_schemas"
@@ -91,3 +95,35 @@ def compacted(records):
     """What the cleaner leaves in the end."""
     last = {key: index for index, (key, _) in enumerate(records)}
     return [(key, value) for index, (key, value) in enumerate(records) if last[key] == index and value is not None]
+
+
+def many_versions(count):
+    """Texts of about 400 bytes, and the records that register them, ten in each subject."""
+    compact = lambda **members: json.dumps(members, separators=(",", ":")).encode()
+    texts = [record(*(f"field{n}" for n in range(8)), name=f"R{number}") for number in range(count)]
+    names = [{"subject": f"topic{number // 10}-value", "version": number % 10 + 1} for number in range(count)]
+    return texts, [(compact(keytype="SCHEMA", **name, magic=1), compact(**name, id=n + 1, schema=texts[n])) for n, name in enumerate(names)]
+
+
+@contextmanager
+def karapace(broker):
+    """The registry that the command in KARAPACE starts, once it writes. Its `pid` is that of the process."""
+    port = free_port()
+    keys = {"BOOTSTRAP_URI": broker.address, "HOST": "127.0.0.1", "PORT": port, "ADVERTISED_HOSTNAME": "127.0.0.1", "KARAPACE_REGISTRY": "true",
+            "LOG_LEVEL": "WARNING", "WAITING_TIME_BEFORE_ACTING_AS_MASTER_MS": 100, "KAFKA_SCHEMA_READER_STRICT_MODE": "true", "STATSD_HOST": "127.0.0.1",
+            "STATSD_PORT": free_port()}
+    program = Running(shlex.split(os.environ["KARAPACE"]), "Karapace", env=os.environ | {f"KARAPACE_{key}": str(it) for key, it in keys.items()})
+    registry = Registry(port=port)
+    registry.pid = program.process.pid
+
+    def is_writer():
+        try:
+            return registry.request("GET /master_available")[1].get("master_available")
+        except OSError:
+            return False
+
+    try:
+        program.wait_until(is_writer, "Karapace writes", 120)
+        yield registry
+    finally:
+        program.kill()

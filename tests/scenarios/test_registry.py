@@ -210,5 +210,8 @@ def test_keys_are_validated_by_their_record_names(broker, registry, strategy, su
     text = record(strategy, name="a.Key")
     batch = [(framed(registry.register(f"{strategy}-key", text)), b"any value")]
     assert send(broker, strategy, batch)["ErrorCode"] == INVALID_RECORD
+    registry(f"DELETE /subjects/{strategy}-key")
     registry.register(subject, text)
     assert send(broker, strategy, batch)["ErrorCode"] == 0
+    admin.incremental_alter(broker.address, (2, strategy, [("confluent.key.subject.name.strategy", DELETE, None)]))
+    eventually(lambda: send(broker, strategy, batch)["ErrorCode"] == INVALID_RECORD, "the default strategy")

@@ -48,7 +48,7 @@ def test_a_subject_follows_the_acls_of_its_topic(secured):
     assert alice(f"GET /schemas/ids/{readable}") and alice("GET /subjects/shared/versions/1")
     denied = [f"GET /schemas/ids/{hidden['id']}", f"GET /schemas/guids/{hidden['guid']}", "GET /subjects/hidden-value/versions/1",
               "GET /subjects/absent/versions", "GET /subjects/written-key/versions/1", "GET /config/hidden-value",
-              "DELETE /subjects/written-value", "DELETE /config", "DELETE /mode/written-value"]
+              "DELETE /subjects/written-value", "GET /config", "DELETE /config", "DELETE /mode/written-value"]
     assert {alice.code(line) for line in denied} == {40301} and "hidden" not in alice.error(denied[0])["message"]
     for path in "subjects/read-value/versions", "subjects/written-key/versions", "subjects/hidden-value", "compatibility/subjects/hidden-value/versions":
         assert alice.code(f"POST /{path}", schema=record(name="Hidden")) == 40301

@@ -11,7 +11,9 @@ import pytest
 
 from harness.cluster import CORELOG
 from harness.cluster_admin import wait_for
-from harness.registry import REGISTRY, TOPIC, Registry, record
+from harness.observe import audit_file, audit_lines
+from harness.registry import REGISTRY, TOPIC, Registry, basic, record
+from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow
 from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
@@ -20,7 +22,12 @@ KILLS = int(os.environ.get("KILLS", 2))
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
-    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **REGISTRY).start()
+    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], super_users="User:ANONYMOUS",
+                              corelog_registry_allow_anonymous="true", **AUTHORIZER, **REGISTRY)
+    for broker in cluster.brokers:
+        add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS})
+        broker.configure(inter_broker_listener_name="PLAINTEXT")
+    cluster.start()
     cluster.wait_for_isr(TOPIC, [1, 2, 3])
     return cluster
 
@@ -37,6 +44,16 @@ def test_what_one_broker_has_registered_the_others_serve_and_accept(cluster):
         assert registry.code("POST /subjects/validated-value/versions", schema='"int"') == 409
     registries[0]("DELETE /subjects/validated-value")
     wait_for(lambda: {cluster.produce("validated", [struct.pack(">bi", 0, schema_id)], n) for n in range(3)} == {87}, "the refusals")
+
+
+def test_a_change_is_forwarded_as_its_user(cluster):
+    leader = cluster.wait_for_leader(TOPIC)
+    alice = Registry(cluster[leader.id % 3 + 1], basic("alice"))
+    register = lambda: alice.request("POST /subjects/own-value/versions", {"schema": '"int"'})[0]
+    assert register() == 403
+    allow(leader, "alice", 4, 2, "own")
+    wait_for(lambda: register() == 200, "the ACL")
+    wait_for(lambda: audit_lines(audit_file(leader), event="changed", principal="User:alice", resource="own-value"), "the audit line")
 
 
 def test_a_client_cannot_forward_a_change_in_the_name_of_a_user(cluster):
@@ -92,3 +109,19 @@ def test_no_id_is_given_twice_while_leaders_are_killed_and_frozen(cluster):
             return all(stored.get(version) == schema for _, version, schema in acknowledged)
 
         wait_for(has_all, "every acknowledged version")
+
+
+def test_a_broker_forgets_what_an_unclean_election_has_lost(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG]).start()
+    cluster.create_topic(TOPIC, [[1, 2]], cleanup_policy="compact")
+    registry = Registry(cluster[3].restart(**REGISTRY))
+    assert registry.register("kept", '"int"') == 1
+    cluster[2].stop()
+    assert registry.register("lost", '"long"') == 2
+    wait_for(lambda: registry("GET /subjects") == ["kept", "lost"], "both subjects")
+    cluster[1].stop()
+    assert registry.register("kept", '"int"') == 1
+    cluster[2].start()
+    wait_for(lambda: cluster.elect(TOPIC, unclean=True) in (0, 84), "the election")
+    wait_for(lambda: registry("GET /subjects") == ["kept"], "the reload")
+    registry.register("next", '"float"')

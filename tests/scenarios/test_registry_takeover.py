@@ -2,16 +2,13 @@
 
 import json
 import os
-import shlex
-from contextlib import contextmanager
 
 import pytest
 
 from harness.console import create_topics
 from harness.observe import ADMIN, eventually, metric
 from harness.paths import LONG, ROOT
-from harness.process import Running, free_port
-from harness.registry import REGISTRY, TOPIC, Registry, compacted, fetch, record, send
+from harness.registry import REGISTRY, TOPIC, Registry, compacted, fetch, karapace, many_versions, record, send
 from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
@@ -98,10 +95,8 @@ def test_it_only_reads_while_another_registry_is_in_its_group(make_broker):
 
 
 def test_many_versions_take_at_most_three_times_their_text(make_broker):
-    count, compact = 100_000 if LONG else 10_000, lambda **members: json.dumps(members, separators=(",", ":")).encode()
-    texts = [record(*(f"field{n}" for n in range(8)), name=f"R{number}") for number in range(count)]
-    names = [{"subject": f"topic{number // 10}-value", "version": number % 10 + 1} for number in range(count)]
-    records = [(compact(keytype="SCHEMA", **name, magic=1), compact(**name, id=n + 1, schema=texts[n])) for n, name in enumerate(names)]
+    count = 100_000 if LONG else 10_000
+    texts, records = many_versions(count)
     broker = holding(make_broker, records)
     eventually(lambda: metric(broker, "corelog_registry_current"), "the load", 120)
     assert Registry(broker)(f"GET /schemas/ids/{count}")["schema"] == texts[-1] and len(Registry(broker)("GET /schemas")) == 1000
@@ -111,28 +106,6 @@ def test_many_versions_take_at_most_three_times_their_text(make_broker):
         grown = (resident - broker.restart(until="ready", corelog_registry_listener="").resident_mib()) * (1 << 20)
         print(f"text {text}, estimate {estimate:.0f}, resident {grown:.0f}")
         assert grown <= 3 * text
-
-
-@contextmanager
-def karapace(broker):
-    port = free_port()
-    keys = {"BOOTSTRAP_URI": broker.address, "HOST": "127.0.0.1", "PORT": port, "ADVERTISED_HOSTNAME": "127.0.0.1", "KARAPACE_REGISTRY": "true",
-            "LOG_LEVEL": "WARNING", "WAITING_TIME_BEFORE_ACTING_AS_MASTER_MS": 100, "KAFKA_SCHEMA_READER_STRICT_MODE": "true", "STATSD_HOST": "127.0.0.1",
-            "STATSD_PORT": free_port()}
-    program = Running(shlex.split(os.environ["KARAPACE"]), "Karapace", env=os.environ | {f"KARAPACE_{key}": str(it) for key, it in keys.items()})
-    registry = Registry(port=port)
-
-    def is_writer():
-        try:
-            return registry.request("GET /master_available")[1].get("master_available")
-        except OSError:
-            return False
-
-    try:
-        program.wait_until(is_writer, "Karapace writes", 120)
-        yield registry
-    finally:
-        program.kill()
 
 
 @pytest.mark.karapace

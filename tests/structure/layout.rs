@@ -115,4 +115,6 @@ pub const PURE: &[&str] = &[
     "coordinator/share_partition",
     "remote_log",
     "server/telemetry",
+    "registry/image",
+    "registry/changes",
 ];

@@ -191,7 +191,7 @@ impl<'a> Reader<'a> {
             }
             Query::Config { scope, inherits } => self.config(scope, *inherits),
             Query::Mode { scope, inherits } => {
-                self.require_settings(scope)?;
+                self.rights.require(Action::ReadSettings, scope)?;
                 let mode = if *inherits { Some(self.image.mode(scope)) } else { self.image.own_mode(scope) };
                 let message = || format!("Subject '{scope}' does not have subject-level mode configured");
                 Ok(to_json(&json!({ "mode": mode.ok_or_else(|| Error::new(code::MODE_NOT_FOUND, message()))?.name() })))
@@ -211,11 +211,6 @@ impl<'a> Reader<'a> {
     fn readable(&self, name: &str) -> Result<String> {
         let target = self.image.resolve_alias(name);
         self.rights.require(Action::Read, &target).map(|()| target)
-    }
-
-    /// The settings of a context hold for every subject in it, so each user may see them.
-    fn require_settings(&self, scope: &str) -> Result<()> {
-        if names::is_subject(scope) { self.rights.require(Action::ReadSettings, scope) } else { Ok(()) }
     }
 
     fn subjects(&self, prefix: &str) -> impl Iterator<Item = &'a Subject> {
@@ -334,7 +329,7 @@ impl<'a> Reader<'a> {
     }
 
     fn config(&self, scope: &str, inherits: bool) -> Result<Vec<u8>> {
-        self.require_settings(scope)?;
+        self.rights.require(Action::ReadSettings, scope)?;
         let in_force = self.image.config(scope);
         if inherits {
             return Ok(to_json(&in_force));

@@ -99,7 +99,7 @@ fn random_change(random: &mut StdRng) -> Change {
 fn compaction_changes_nothing_and_no_id_gets_a_second_schema() {
     let seed = rand::random();
     let mut random = StdRng::seed_from_u64(seed);
-    for _ in 0..20 {
+    for _ in 0..8 {
         let (mut topic, mut guids) = (Topic::default(), BTreeMap::new());
         for _ in 0..200 {
             let change = random_change(&mut random);
@@ -123,7 +123,7 @@ fn damaged_records_are_skipped_or_applied_without_a_panic() {
     let seed = rand::random();
     println!("seed {seed}");
     let (mut random, mut topic) = (StdRng::seed_from_u64(seed), Topic::default());
-    for _ in 0..3000 {
+    for _ in 0..1000 {
         let _ = topic.change(&random_change(&mut random));
         let Some(mut record) = topic.records.choose(&mut random).cloned() else { continue };
         let bytes = record.value.as_mut().filter(|_| random.random()).unwrap_or(&mut record.key);

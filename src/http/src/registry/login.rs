@@ -5,7 +5,7 @@ use crate::users::{Login, Users};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corelog_base::Instant;
-use corelog_config::RegistryConfig;
+use corelog_config::{LiveSettings, RegistryConfig};
 use corelog_registry::{CLIENT_ID, Error, LISTENER, code};
 use corelog_ring::clock;
 use corelog_security::Principal;
@@ -16,17 +16,29 @@ use http::header::AUTHORIZATION;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Every request carries its credentials, and checking them is expensive. A result is kept for so long.
 const LOGIN_MS_MAX: i64 = 60_000;
 const LOGINS_MAX: usize = 4096;
+const NO_METHOD: &str =
+    "set corelog.registry.sasl.listener, corelog.registry.ssl.client.auth or corelog.registry.allow.anonymous";
 
 pub struct Logins {
     node: LocalNode,
     config: RegistryConfig,
     service: Service,
     accepted: RefCell<Accepted>,
+    /// With the settings that it was derived from, which is too slow for each request.
+    policy: RefCell<Option<(Arc<LiveSettings>, Policy)>>,
+}
+
+/// What the broker's listeners mean for this one.
+#[derive(Clone, Copy)]
+struct Policy {
+    is_controlled: bool,
+    has_passwords: bool,
 }
 
 /// By the hash of the `Authorization` header.
@@ -56,6 +68,7 @@ impl Logins {
             config,
             service: Service::new(node, LISTENER, CLIENT_ID),
             accepted: RefCell::default(),
+            policy: RefCell::default(),
         }
     }
 
@@ -63,10 +76,18 @@ impl Logins {
         Users { node: &self.node, listener: self.config.sasl_listener.as_deref() }
     }
 
+    fn policy(&self) -> Policy {
+        let (live, users, mut known) = (self.node.live(), self.users(), self.policy.borrow_mut());
+        known.take_if(|(settings, _)| !Arc::ptr_eq(settings, &live));
+        let derive =
+            || Policy { is_controlled: users.are_controlled(), has_passwords: users.sasl_listener().is_some() };
+        known.get_or_insert_with(|| (live, derive())).1
+    }
+
     /// Says at startup who can get in, if that is probably not what the operator wants.
     pub fn warn_of_exposure(&self, address: SocketAddr) {
         let client_auth = self.config.tls.as_ref().and_then(|tls| tls.text("ssl.client.auth")).unwrap_or("none");
-        let (is_controlled, has_passwords) = (self.users().are_controlled(), self.users().sasl_listener().is_some());
+        let Policy { is_controlled, has_passwords } = self.policy();
         let is_open = (self.config.allows_anonymous || !is_controlled) && !client_auth.eq_ignore_ascii_case("required");
         let is_remote = !address.ip().to_canonical().is_loopback();
         if !is_open && !has_passwords && client_auth.eq_ignore_ascii_case("none") {
@@ -80,8 +101,8 @@ impl Logins {
 
     /// Credentials win over a certificate. A node without SASL has no passwords, and ignores them.
     pub async fn principal(&self, connection: &Connection, headers: &HeaderMap) -> Result<Principal, Error> {
-        let users = self.users();
-        if let Some(header) = headers.get(AUTHORIZATION).filter(|_| users.sasl_listener().is_some()) {
+        let Policy { is_controlled, has_passwords } = self.policy();
+        if let Some(header) = headers.get(AUTHORIZATION).filter(|_| has_passwords) {
             let principal = self.log_in(connection.peer, header.as_bytes()).await;
             return principal
                 .ok_or_else(|| Error::new(code::UNAUTHENTICATED, "The password or token was not accepted."));
@@ -92,13 +113,13 @@ impl Logins {
         {
             return Ok(principal);
         }
-        if self.config.allows_anonymous || !users.are_controlled() {
+        if self.config.allows_anonymous || !is_controlled {
             return Ok(Principal::anonymous());
         }
         self.node.report_failed_login(LISTENER, connection.peer, "HTTP", "no credentials".to_owned());
-        let message = match users.sasl_listener() {
-            Some(_) => "Send the name and password, or the token, of one of the broker's users.".to_owned(),
-            None => format!(
+        let message = match has_passwords {
+            true => "Send the name and password, or the token, of one of the broker's users.".to_owned(),
+            false => format!(
                 "The broker has access control, and the request no client certificate. On the broker, {NO_METHOD}."
             ),
         };
@@ -123,9 +144,6 @@ impl Logins {
         Some(principal)
     }
 }
-
-const NO_METHOD: &str =
-    "set corelog.registry.sasl.listener, corelog.registry.ssl.client.auth or corelog.registry.allow.anonymous";
 
 /// The user and the password (RFC 7617), or only a token (RFC 6750).
 fn credentials(header: &[u8]) -> Option<(Option<String>, Zeroizing<String>)> {

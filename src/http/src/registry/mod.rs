@@ -108,7 +108,7 @@ impl Handler for Api {
         let wants_plain_json =
             request.headers().get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(JSON.as_bytes()));
         let (status, body) = match self.answer(connection, request).await {
-            Ok(body) if body == "null" => (StatusCode::NO_CONTENT, Bytes::new()),
+            Ok(body) if body.is_empty() => (StatusCode::NO_CONTENT, body),
             Ok(body) => (StatusCode::OK, body),
             Err(error) => {
                 let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

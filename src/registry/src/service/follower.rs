@@ -6,7 +6,7 @@ use crate::TOPIC;
 use crate::error::{Error, Result, code};
 use crate::image::Image;
 use corelog_base::local::{Event, Lock};
-use corelog_base::{BrokerId, ErrorCode, Instant, Uuid};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Uuid};
 use corelog_cluster::peer::before;
 use corelog_protocol::Records;
 use corelog_protocol::messages::FetchRequest;
@@ -47,13 +47,26 @@ pub struct Follower {
     syncs_begun: Cell<u64>,
     /// The number of the last one that succeeded.
     last_sync: Cell<u64>,
+    /// The leader epoch in which the image was last known to match the log. Only an election can end that.
+    matched_epoch: Cell<Option<LeaderEpoch>>,
 }
 
 impl Follower {
     pub fn new(node: &LocalNode) -> Self {
-        let (image, approval, published, problem, syncing, syncs_begun, last_sync) = Default::default();
+        let (image, approval, published, problem, syncing, syncs_begun, last_sync, matched_epoch) = Default::default();
         let client = NodeClient::new(node, "registry");
-        Self { node: node.clone(), client, image, approval, published, problem, syncing, syncs_begun, last_sync }
+        Self {
+            node: node.clone(),
+            client,
+            image,
+            approval,
+            published,
+            problem,
+            syncing,
+            syncs_begun,
+            last_sync,
+            matched_epoch,
+        }
     }
 
     pub fn current(&self) -> Option<Arc<Image>> {
@@ -210,10 +223,11 @@ impl Follower {
         if from.leader == BrokerId::NONE {
             return Err("it has no leader".to_owned());
         }
+        let unverified_epoch = image.last_epoch.filter(|_| self.matched_epoch.get() != Some(from.epoch));
         let partition = FetchPartition {
             current_leader_epoch: from.epoch.0,
             fetch_offset: image.next_offset.0,
-            last_fetched_epoch: image.last_epoch.map_or(-1, |epoch| epoch.0),
+            last_fetched_epoch: unverified_epoch.map_or(-1, |epoch| epoch.0),
             partition_max_bytes: FETCH_BYTES_MAX,
             ..Default::default()
         };
@@ -248,13 +262,18 @@ impl Follower {
             return Ok(());
         }
         topic::check(data.error_code)?;
-        if let Some(Records::Bytes(bytes)) =
-            data.records.filter(|it| !matches!(it, Records::Bytes(it) if it.is_empty()))
+        self.matched_epoch.set(Some(partition.epoch));
+        let position = image.next_offset;
+        if let Some(Records::Bytes(bytes)) = data.records
+            && !bytes.is_empty()
         {
             let mut moved = std::mem::take(image);
             let applied;
             (applied, *image) = runtime::blocking(move || (moved.apply_batches(&bytes), moved)).await;
             applied?;
+        }
+        if image.next_offset == position && position.0 < data.high_watermark && self.current().is_none() {
+            return Err(format!("its leader sends no records from offset {}", position.0));
         }
         self.problem.take();
         let published = self.current().map(|published| published.next_offset);

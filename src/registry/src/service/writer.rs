@@ -51,7 +51,7 @@ impl From<Error> for Failure {
 type Attempt = Result<Value, Failure>;
 
 impl Registry {
-    /// Returns the body of the response when the change is committed.
+    /// Returns the body of the response, which may be empty, when the change is committed.
     pub async fn change(self: &Rc<Self>, mut caller: Caller, change: Change) -> Result<Vec<u8>> {
         caller.api = change.name();
         let (change, deadline) = (Arc::new(change), after(CHANGE_TIMEOUT));
@@ -76,7 +76,7 @@ impl Registry {
         if !change.is_idempotent() {
             let _ = self.follower().recent(deadline).await;
         }
-        Ok(to_json(&response))
+        Ok(if response.is_null() { Vec::new() } else { to_json(&response) })
     }
 
     /// Serializers register their schema at every start. That must work without the leader.
@@ -160,7 +160,7 @@ impl Registry {
             return Err(no_leader("was deleted"));
         }
         let (scope, end) = (change.authorized_scope(&image, caller)?, image.next_offset);
-        let audit = |event, result: &str, details| caller.audit(event, ("Subject", &scope), result, details);
+        let audit = |event, result: &str, details| caller.audit(event, ("SUBJECT", &scope), result, details);
         let decided = self.decide(image, caller, &scope, change).await;
         let audit_failure = |error: &Error| audit(Event::ChangeFailed, &error.code.to_string(), json!({}));
         let (Decision { response, details, .. }, batches) =
