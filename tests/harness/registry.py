@@ -31,7 +31,8 @@ def basic(user, password=None):
 
 class Registry:
     def __init__(self, broker=None, headers=(), tls=None, port=None):
-        logged = lambda: re.findall(r"schema registry on \S+:(\d+)", broker.log.read_text())
+        since_start = lambda: broker.log.read_text().rsplit("[corelog.broker.banner] INFO corelog ", 1)[-1]
+        logged = lambda: re.findall(r"schema registry on \S+:(\d+)", since_start())
         self.port = port or int(eventually(logged, "the registry's listener")[-1])
         self.headers, self.tls = dict(headers), tls
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
@@ -84,11 +85,17 @@ def send(broker, topic, records, codec=0):
 
 
 def fetch(broker, topic=TOPIC):
-    """`(key, value)` of the first 50 MiB."""
-    wanted = [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 50 << 20}]}]
-    response = ask(broker, 1, 11, ReplicaId=-1, MaxBytes=50 << 20, Topics=wanted)
-    batches = MemoryRecords(response["Responses"][0]["Partitions"][0]["Records"] or b"")
-    return [(it.key, it.value) for batch in iter(batches.next_batch, None) for it in batch]
+    """`(key, value)` of all records of partition 0."""
+    records, offset = [], 0
+    while True:
+        wanted = [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 50 << 20}]}]
+        response = ask(broker, 1, 11, ReplicaId=-1, MaxBytes=50 << 20, Topics=wanted)["Responses"][0]["Partitions"][0]
+        assert response["ErrorCode"] == 0, response
+        for batch in iter(MemoryRecords(response["Records"] or b"").next_batch, None):
+            records += [(it.key, it.value) for it in batch]
+            offset = batch.base_offset + batch.last_offset_delta + 1
+        if offset >= response["HighWatermark"]:
+            return records
 
 
 def compacted(records):

@@ -1,6 +1,7 @@
 """The schema registry's REST API and its limits, and the validation of produced records, on one broker."""
 
 import hashlib
+import itertools
 import json
 import socket
 import struct
@@ -11,7 +12,8 @@ import pytest
 from harness import admin
 from harness.console import ask, create_topics
 from harness.observe import ADMIN, eventually, metric
-from harness.process import run
+from harness.paths import CORELOG
+from harness.process import free_port, run
 from harness.registry import REGISTRY, TOPIC, Registry, fetch, record, send
 
 pytestmark = pytest.mark.corelog
@@ -117,6 +119,7 @@ def test_modes_decide_who_chooses_ids_and_each_context_counts_its_own(registry):
     assert [registry.code("GET /mode/s"), registry.code("PUT /mode", mode="x"), registry.code("DELETE /contexts/.two")] == [40409, 42204, 42211]
     for line in "DELETE /subjects/:.two:t", "DELETE /subjects/:.two:t?permanent=true", "DELETE /contexts/.two":
         registry(line)
+    assert registry.code("DELETE /contexts/.one:x") == 42208
     assert ".two" not in registry("GET /contexts") and registry.register(":.two:t", '"long"') == 2
 
 
@@ -148,7 +151,7 @@ def test_bad_and_oversized_requests_are_refused_with_their_cause(registry):
     assert {registry.code(path, schema='"int"', **more) for more in ({"references": references}, {"metadata": tags})} == {42209}
     assert registry.request(path, b"", {"Content-Length": str((4 << 20) + 1)})[1]["error_code"] == 42209
     assert [registry.request(path, body)[0] for body in (b"", b"[]", b'{"schema":1}', b'{"schema":"\xff"}')] == [422, 400, 400, 400]
-    assert {registry.code(f"POST /subjects/{name}/versions", schema='"int"') for name in ("a%0A", "x" * 1025, "__GLOBAL")} == {42208}
+    assert {registry.code(f"POST /subjects/{name}/versions", schema='"int"') for name in ("a%0A", "x" * 1025, "__GLOBAL", ":.::.:a")} == {42208}
     foreign = [{"Content-Type": "text/plain"}, {"Origin": "http://other.example"}, {"Host": "other.example"}]
     assert [registry.request(path, {"schema": '"int"'}, headers)[0] for headers in foreign] == [415, 403, 403]
     assert registry.code("GET /subjects/bad/versions") == 40401
@@ -178,6 +181,23 @@ def test_retention_is_kept_from_the_topic(broker, registry, make_broker):
     ask(other, 20, 5, TopicNames=[TOPIC], TimeoutMs=30000)
     eventually(lambda: registry("GET /subjects") == [], "the deletion")
     assert registry.register("s", '"long"') == 2
+
+
+def test_a_deleted_id_is_not_given_again_after_compaction_and_a_restart_in_place(make_broker):
+    broker = make_broker(corelog_registry_listener=f"127.0.0.1:{free_port()}", log_cleaner_backoff_ms=50).start(until="ready")
+    registry, changes = Registry(broker), itertools.count()
+    assert [registry.register("kept", '"int"'), registry.register("removed", '"long"')] == [1, 2]
+    eager = [("segment.ms", SET, "1"), ("delete.retention.ms", SET, "0"), ("min.cleanable.dirty.ratio", SET, "0")]
+    assert admin.incremental_alter(broker.address, (2, TOPIC, eager)) == [(0, None)]
+    assert registry("DELETE /subjects/removed") == registry("DELETE /subjects/removed?permanent=true")
+
+    def is_compacted():
+        registry("PUT /config/kept", compatibilityGroup=str(next(changes)))
+        return not any(b'"SCHEMA","subject":"removed"' in key for key, _ in fetch(broker))
+
+    eventually(is_compacted, "the compaction", 90)
+    run([CORELOG, "restart", "--override", f"log.dirs={broker.data}"])
+    assert Registry(broker).register("next", '"float"') == 3 and registry("GET /subjects") == ["kept", "next"]
 
 
 def test_a_port_that_is_taken_stops_the_start(make_broker):

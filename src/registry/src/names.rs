@@ -44,6 +44,9 @@ pub(crate) fn check_scope(scope: &str) -> Result<()> {
         format!("it is longer than {SUBJECT_BYTES_MAX} bytes")
     } else if subject.contains(char::is_control) {
         "it contains a control character".to_owned()
+    } else if qualify(DEFAULT_CONTEXT, scope) != scope {
+        // The replay would read it as another scope than the one that was checked.
+        "it names more than one context".to_owned()
     } else if matches!(subject, "__GLOBAL" | "__EMPTY")
         || subject.starts_with(":.")
         || subject.starts_with(":*:")
@@ -89,7 +92,9 @@ mod tests {
 
     #[test]
     fn names_that_cannot_be_stored_are_refused() {
-        for name in ["", ":.x:", "a\n", "__GLOBAL", ":.__GLOBAL:a", ":.a b:c", ":.x::.y:a", ":*:a", &"a".repeat(1025)] {
+        for name in
+            ["", ":.x:", "a\n", "__GLOBAL", ":.__GLOBAL:a", ":.a b:c", ":.x::.y:a", ":.:a", ":*:a", &"a".repeat(1025)]
+        {
             assert_eq!(check_subject(name).map_err(|error| error.code), Err(code::INVALID_SUBJECT), "{name}");
         }
         assert_eq!(check_subject("google/type/é 1.proto").and(check_scope(GLOBAL)), Ok(()));

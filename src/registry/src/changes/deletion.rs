@@ -61,7 +61,9 @@ impl Decider<'_> {
 
     pub(super) fn delete_context(&self) -> Result<Decision> {
         self.require_writable()?;
-        let name = names::split(self.scope).0;
+        let (name, "") = names::split(self.scope) else {
+            return Err(Error::new(code::INVALID_SUBJECT, "The name of a context has no colon."));
+        };
         if self.image.subjects_in(self.scope).next().is_some() {
             return Err(Error::new(code::CONTEXT_NOT_EMPTY, format!("The context '{name}' is not empty.")));
         }

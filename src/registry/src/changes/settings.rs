@@ -49,7 +49,7 @@ impl Decider<'_> {
         if mode == Mode::Import && !force && self.image.mode(self.scope) != Mode::Import {
             records = self.clear_for_import()?;
         }
-        if old.is_none() && names::is_subject(self.scope) {
+        if old.is_none() && !self.scope.is_empty() {
             self.require_room(0)?;
         }
         let details = json!({ "mode": mode.name(), "force": force, "removed_deleted_versions": !records.is_empty() });

@@ -163,8 +163,12 @@ impl Registry {
         let audit = |event, result: &str, details| caller.audit(event, ("SUBJECT", &scope), result, details);
         let decided = self.decide(image, caller, &scope, change).await;
         let audit_failure = |error: &Error| audit(Event::ChangeFailed, &error.code.to_string(), json!({}));
-        let (Decision { response, details, .. }, batches) =
-            decided.inspect_err(|error| _ = (error.code != code::DENIED).then(|| audit_failure(error)))?;
+        let (Decision { response, details, .. }, batches) = decided.inspect_err(|error| {
+            // A denial has its own line.
+            if error.code != code::DENIED {
+                audit_failure(error);
+            }
+        })?;
         if batches.is_empty() {
             return Ok(response);
         }
