@@ -14,7 +14,7 @@ pub(crate) const JSON_VALUES_MAX: usize = 1_000_000;
 /// The types of an Avro schema or the subschemas of a JSON Schema, with those of the references.
 pub(crate) const NODES_MAX: usize = 200_000;
 /// The statements, list items and option values of a Protobuf schema, with those of the imports.
-pub(crate) const PROTO_DECLARATIONS_MAX: usize = 50_000;
+pub(crate) const PROTO_DECLARATIONS_MAX: usize = 25_000;
 /// Nested brackets in a Protobuf schema.
 pub(crate) const PROTO_DEPTH_MAX: usize = 40;
 /// Nested messages in a Protobuf record.

@@ -30,6 +30,7 @@ pub(super) struct Documents<'a> {
 struct Scope<'a> {
     base: Rc<str>,
     resource: &'a Json,
+    document: &'a Json,
 }
 
 impl<'a> Documents<'a> {
@@ -44,10 +45,10 @@ impl<'a> Documents<'a> {
         let root_id = root.as_object().and_then(|object| object.text(id_keyword)).unwrap_or_default();
         let root_uri = documents.join(DEFAULT_BASE, without_fragment(root_id))?;
         // A reference's name wins over an id, since copied schemas often share theirs.
-        let mut scopes = vec![Scope { base: DEFAULT_BASE.into(), resource: root }];
+        let mut scopes = vec![Scope { base: DEFAULT_BASE.into(), resource: root, document: root }];
         for (name, json) in named {
             let uri = documents.join(&root_uri, without_fragment(name))?;
-            scopes.push(Scope { base: uri.as_str().into(), resource: json });
+            scopes.push(Scope { base: uri.as_str().into(), resource: json, document: json });
             documents.by_uri.entry(uri).or_insert(json);
         }
         for scope in &scopes {
@@ -66,7 +67,11 @@ impl<'a> Documents<'a> {
             _ => self.by_uri.get(&uri).or(self.by_name.get(address)).copied(),
         };
         Ok(match fragment.strip_prefix('/') {
-            Some(pointer) => resource.and_then(|resource| follow(resource, &percent_decoded(pointer))),
+            Some(pointer) => {
+                // Generators give nested schemas ids, and still write pointers from the document's root.
+                let (pointer, fallback) = (percent_decoded(pointer), address.is_empty().then_some(scope.document));
+                resource.into_iter().chain(fallback).find_map(|start| follow(start, &pointer))
+            }
             None if fragment.is_empty() => resource,
             None => self.by_uri.get(&format!("{uri}#{fragment}")).copied(),
         })
@@ -98,9 +103,7 @@ impl<'a> Documents<'a> {
         let mut scope = outer.clone();
         if !address.is_empty() {
             let uri = self.join(&outer.base, address)?;
-            // Generators give nested schemas ids, and still write pointers from the root.
-            let has_definitions = object.get("$defs").or(object.get("definitions")).is_some();
-            scope = Scope { base: uri.as_str().into(), resource: if has_definitions { json } else { outer.resource } };
+            scope = Scope { base: uri.as_str().into(), resource: json, ..scope };
             self.by_uri.entry(uri).or_insert(json);
         }
         let anchors = [Some(fragment), object.text("$anchor"), object.text("$dynamicAnchor")];

@@ -58,12 +58,13 @@ impl Protobuf {
         // What is stored must be readable again, and is what counts from now on.
         let is_strict = strictness == Strictness::Strict;
         let link_printed = |text: &str| link(text).map_err(|error| error.within("the schema cannot be stored as text"));
-        let Linked { written, file, encoded, has_options } = if is_strict { link_printed(&stored)? } else { linked };
+        let Linked { written, file, encoded, has_options } =
+            if is_strict && stored != text { link_printed(&stored)? } else { linked };
         let normalized = match has_options {
             true => print::text(&descriptor::decode(&encoded, Some(file.parent_pool()))?, Form::Normalized)?,
             false => print::text(&written, Form::Normalized)?,
         };
-        if is_strict {
+        if is_strict && normalized != stored {
             link_printed(&normalized)?;
         }
         let texts = Texts { stored, identity: normalized.clone(), normalized };

@@ -192,7 +192,11 @@ fn apply<'a>(
         // At once if possible, since a later version may have the same schema.
         match version.is_deleted {
             true if referenced.contains(&version.key()) => deferred.push(version),
-            true => soft_delete(registry, version)?,
+            true => {
+                soft_delete(registry, version)?;
+                // Before 8.1, Confluent drops a subject's mode with its last live version.
+                set_mode(registry, version.subject, Some("IMPORT"))?;
+            }
             false => {}
         }
     }
