@@ -84,6 +84,10 @@ kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which 
   cp tests/pom.xml "$tools/kafka/pom.xml"
 }
 object_stores() { tests/object_stores/install.sh "$tools"; } # MinIO, and Azurite for the long tests
+avro_jar() { # the judge of Avro's verdicts; Kafka's jars have its dependencies
+  [ -f "$tools/avro/avro-1.12.1.jar" ] ||
+    mvn -q -B -f tests/pom.xml dependency:copy -Dartifact=org.apache.avro:avro:1.12.1 -DoutputDirectory="$tools/avro"
+}
 librdkafka() { # its C code is not optimized, which takes a third of the time; CFLAGS must not reach the broker's build
   CFLAGS="-O0 -g0" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 cargo build --release -p corelog-clients --target-dir "$tools/librdkafka"
 }
@@ -145,6 +149,7 @@ scenario_tools() {
   step "Apache Kafka tools" wait "$maven"
   step "object stores" wait "$stores"
   { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
+  step "Avro" avro_jar
   step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
   step "old clients" wait "$old"
   step "registry clients" tests/registry_clients/install.sh "$tools"

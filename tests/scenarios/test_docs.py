@@ -153,5 +153,10 @@ def test_a_large_record_end_to_end(shell):
     assert shell(START_NODE + commands("docs/clients/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
 
 
+def test_the_schema_tools(shell):
+    start = START_NODE.replace("exec corelog", "exec corelog --override corelog.registry.listener=127.0.0.1:8081")
+    assert shell(start + commands("docs/operate/SCHEMA_TOOLS.md", "schema-tools"))[-1] == '{"item":"book"}'
+
+
 def test_the_secured_node(shell):
     assert "hello" in shell(commands("docs/security/SECURITY.md", "secured-node") + UNTIL_STOPPED)
