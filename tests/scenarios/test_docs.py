@@ -154,7 +154,7 @@ def test_a_large_record_end_to_end(shell):
 
 
 def test_the_schema_tools(shell):
-    start = START_NODE.replace("exec corelog", "exec corelog --override corelog.registry.listener=127.0.0.1:8081")
+    start = START_NODE.replace("exec corelog", "exec corelog --override corelog.registry.listener=127.0.0.1:8081").replace("9092", "8081")
     assert shell(start + commands("docs/operate/SCHEMA_TOOLS.md", "schema-tools"))[-1] == '{"item":"book"}'
 
 

@@ -107,6 +107,7 @@ pub const SHARD_METHODS_MAX: usize = 49;
 pub const PURE: &[&str] = &[
     "record",
     "protocol",
+    "schema",
     "base/pattern",
     "security/quota",
     "cluster/replication",
