@@ -195,11 +195,11 @@ impl Check<'_, '_> {
     fn typed(&mut self, reader: &Typed, writer: &Typed) {
         self.bounds(reader, writer);
         match (&reader.shape, &writer.shape) {
-            (Shape::String(Some(reader)), Shape::String(writer)) => {
-                if self.c.spend_on(&reader.text) && writer.as_ref().is_none_or(|writer| writer.text != reader.text) {
-                    let rule = if writer.is_some() { "PATTERN_CHANGED" } else { "PATTERN_ADDED" };
-                    self.refuse_constraint(rule, "pattern", format_args!("the pattern {}", reader.text));
-                }
+            (Shape::String(Some(reader)), Shape::String(writer))
+                if self.c.spend_on(&reader.text) && writer.as_ref().is_none_or(|writer| writer.text != reader.text) =>
+            {
+                let rule = if writer.is_some() { "PATTERN_CHANGED" } else { "PATTERN_ADDED" };
+                self.refuse_constraint(rule, "pattern", format_args!("the pattern {}", reader.text));
             }
             (
                 Shape::Number { is_integer, multiple_of },

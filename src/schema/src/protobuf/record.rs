@@ -7,7 +7,6 @@ use crate::limits::{Budget, JSON_BYTES_MAX, JSON_VALUES_MAX, PROTO_RECORD_DEPTH_
 use crate::wire::Payload;
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
-use prost_reflect::prost_types::Any;
 use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
 use std::io::{self, Write};
 
@@ -72,14 +71,6 @@ pub(super) fn count_values(
     values: &mut Budget,
     depth: usize,
 ) -> Result<(), RecordError> {
-    if descriptor.full_name() == "google.protobuf.Any"
-        && depth < PROTO_RECORD_DEPTH_MAX
-        && let Ok(Any { type_url, value }) = Any::decode(data)
-        && let Some(inner) = type_url.rsplit('/').next().and_then(|it| descriptor.parent_pool().get_message_by_name(it))
-    {
-        values.spend(value.len() / 64);
-        return count_values(&inner, &value, values, depth + 1);
-    }
     count_fields(Some(descriptor), &mut data, values, depth)
 }
 
@@ -93,6 +84,7 @@ fn count_fields(
     if depth >= PROTO_RECORD_DEPTH_MAX {
         return Err(RecordError::fatal(too_deep()));
     }
+    let is_any = descriptor.is_some_and(|message| message.full_name() == "google.protobuf.Any");
     while !data.is_empty() {
         let (number, wire_type) = decode_key(data).map_err(RecordError::new)?;
         let kind = descriptor.and_then(|message| kind_of(message, number));
@@ -110,6 +102,8 @@ fn count_fields(
         *data = rest;
         let count = match &kind {
             _ if wire_type != WireType::LengthDelimited => 1,
+            // Its type may follow in another occurrence of the field, so any byte may become a value.
+            _ if is_any => len,
             Some(Kind::Message(nested)) => count_values(nested, value, values, depth + 1).map(|()| 1)?,
             None | Some(Kind::String | Kind::Bytes) => 1,
             Some(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => len / 8,
@@ -146,7 +140,7 @@ impl Write for BoundedOutput {
     }
 }
 
-/// An `Any` is decoded while it is printed, and may be assembled from parts that [`count_values`] saw separately.
+/// An `Any` is decoded while it is printed, so [`count_values`] has not seen its depth.
 struct BoundedDepth(usize);
 
 impl serde_json::ser::Formatter for BoundedDepth {

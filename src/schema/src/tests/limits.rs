@@ -93,6 +93,9 @@ fn a_small_record_cannot_take_unbounded_stack_memory_or_time() {
         (0..200).fold(Vec::new(), |inner, _| [field(1, field(1, b"a/A".to_vec())), field(1, field(2, inner))].concat());
     let text = "import 'google/protobuf/any.proto'; message A { optional google.protobuf.Any a = 1; }";
     assert!(refusal(Format::Protobuf, text, &[&[0][..], &any].concat()).contains("nests deeper"));
+    let large =
+        [vec![0], field(1, field(2, [10, 0].repeat(JSON_VALUES_MAX))), field(1, field(1, b"a/A".to_vec()))].concat();
+    assert!(refusal(Format::Protobuf, text, &large).contains("too many values"));
     assert!(encode(&parse(Format::Json, "{'allOf':[{'$ref':'#'}]}"), "1").unwrap_err().contains("nests deeper"));
     let link = |n| format!("'{n}':{{'allOf':[{{'$ref':'#/$defs/{0}'}},{{'$ref':'#/$defs/{0}','title':''}}]}}", n + 1);
     let doubling = parse(Format::Json, &format!("{{'$ref':'#/$defs/0','$defs':{{{},'60':{{}}}}}}", listed(60, link)));
