@@ -14,8 +14,8 @@ OFFSET_OUT_OF_RANGE, KAFKA_STORAGE_ERROR = 1, 56
 #: of the record at offset 0; each later one is a second younger
 FIRST_TIMESTAMP = int(time.time() - 7200) * 1000
 #: Kafka's segments have at least a MiB, so these roll by the time of their records: two batches of `write` fill one.
-TIERED = {"remote.storage.enable": "true", "segment.ms": 7000, "local.retention.ms": 1, "file.delete.delay.ms": 0}
-SEGMENT_RECORDS, BATCH_RECORDS = 10, 5
+TIERED = {"remote.storage.enable": "true", "segment.ms": 7000, "file.delete.delay.ms": 0}
+BATCH_RECORDS = 5
 QUICK = {
     "remote.log.manager.task.interval.ms": 100,
     "log.retention.check.interval.ms": 100,
@@ -93,18 +93,22 @@ class Topic:
         data = [{"Name": self.name, "PartitionData": [{"Index": 0, "Records": bytes(batch.buffer())}]}]
         return self.cluster.ask(0, 9, self.leader(), Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"][0]
 
-    def list_offset(self, marker, via=None):
-        """Without `via` the leader answers; with it that replica, as for a debugging tool."""
+    def list_offset(self, marker):
         topics = [{"Name": self.name, "Partitions": [{"PartitionIndex": 0, "Timestamp": marker}]}]
-        response = self.cluster.ask(2, 11, via or self.leader(), ReplicaId=-2 if via else -1, Topics=topics, TimeoutMs=30000)
+        response = self.cluster.ask(2, 11, self.leader(), ReplicaId=-1, Topics=topics, TimeoutMs=30000)
         return response["Topics"][0]["Partitions"][0]
 
-    def wait_for_offset(self, marker, offset, via=None):
-        wait_for(lambda: self.list_offset(marker, via)["Offset"] == offset, lambda: f"{marker} is {offset}: {self.list_offset(marker, via)}", 90)
+    def wait_for_offset(self, marker, offset):
+        wait_for(lambda: self.list_offset(marker)["Offset"] == offset, lambda: f"{marker} is {offset}: {self.list_offset(marker)}", 90)
 
-    def wait_until_remote(self, via=None):
-        """Until all records are in the remote tier only."""
-        self.wait_for_offset(EARLIEST_LOCAL, self.end, via)
+    def wait_until_remote(self):
+        """Until all records are in the remote tier only. At other times local retention must not roll a segment."""
+        assert self.configure(local_retention_ms=1) == 0
+        self.wait_for_offset(EARLIEST_LOCAL, self.end)
+        assert self.configure(local_retention_ms=-2) == 0
+        resources = [{"ResourceType": 2, "ResourceName": self.name, "ConfigurationKeys": ["local.retention.ms"]}]
+        in_force = lambda node: self.cluster.ask(32, 4, node, Resources=resources)["Results"][0]["Configs"][0]["Value"] == "-2"
+        wait_for(lambda: all(map(in_force, self.cluster.live_brokers())), "all brokers have the configuration")
         return self
 
     def fetch_part(self, offset, max_bytes=1 << 20):

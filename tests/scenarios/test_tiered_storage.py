@@ -2,13 +2,18 @@
 
 import contextlib
 import ctypes
+import struct
 
+import crc32c
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 from harness.clients import franz_consume, java_consume, kcat_consume
-from harness.cluster_admin import wait_for
+from harness.cluster_admin import REQUEST_TIMED_OUT, wait_for
+from harness.object_store import Minio
 from harness.observe import ADMIN, metric
+from harness.paths import CORELOG
+from harness.process import run
 from harness.share import share
 from harness.tiered import (
     EARLIEST, EARLIEST_LOCAL, KAFKA_STORAGE_ERROR, LATEST_TIERED, MAX_TIMESTAMP, OFFSET_OUT_OF_RANGE, PENDING_UPLOAD, QUICK, TIERED,
@@ -54,6 +59,11 @@ def outage(root):
         exchange()
 
 
+def properties_file(broker):
+    (file := broker.directory / "server.properties").write_text("".join(f"{key}={text}\n" for key, text in broker.properties.items()))
+    return file
+
+
 def configure_broker(node, key, text):
     change = {"Name": key, "ConfigOperation": int(text is None), "Value": text}
     assert node.ask(44, 1, Resources=[{"ResourceType": 4, "ResourceName": "", "Configs": [change]}])["Responses"][0]["ErrorCode"] == 0
@@ -64,7 +74,7 @@ def test_clients_read_records_that_are_no_longer_on_the_disk(node, history, root
     wanted = [value(offset).decode() for offset in range(60)]
     for got in (kcat_consume(node.broker, "history"), franz_consume(node.broker, "history"), java_consume(node.broker, "history", 60)):
         assert [record.value for record in got] == wanted
-    assert metric(node.broker, "kafka_server_brokertopicmetrics_remotelogmetadatacount", topic="history") == 6
+    wait_for(lambda: metric(node.broker, "kafka_server_brokertopicmetrics_remotelogmetadatacount", topic="history") == 6, "the metric is 6")
     assert metric(node.broker, "kafka_server_brokertopicmetrics_remotefetchbytes_total", topic="history") > 18000
 
 
@@ -78,7 +88,6 @@ def test_list_offsets_covers_both_tiers(node):
     topic = Topic(node, "offsets").write(30).wait_until_remote()
     answer = lambda marker: topic.list_offset(marker)["Offset"]
     assert [answer(marker) for marker in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, MAX_TIMESTAMP)] == [0, 30, 29, 30, 29]
-    assert topic.configure(local_retention_ms=-2) == 0
     topic.write(5)
     assert [answer(at) for at in (0, timestamp(17), timestamp(17) + 1, timestamp(32), timestamp(35), MAX_TIMESTAMP)] == [0, 17, 18, 32, -1, 34]
     assert topic.list_offset(timestamp(17))["LeaderEpoch"] == topic.list_offset(EARLIEST)["LeaderEpoch"] >= 0
@@ -91,7 +100,7 @@ def test_a_share_group_reads_the_remote_tier(node, history):
 
 
 def test_read_committed_finds_aborts_in_later_remote_and_local_segments(node):
-    topic = Topic(node, "transactions", segment_ms=1, local_retention_ms=-2)
+    topic = Topic(node, "transactions", segment_ms=1)
     producers = {name: KafkaProducer(bootstrap_servers=node.broker.address, transactional_id=name) for name in ("a", "b", "c")}
     for producer in producers.values():
         producer.init_transactions()
@@ -118,7 +127,6 @@ def test_read_committed_finds_aborts_in_later_remote_and_local_segments(node):
     assert topic.configure(local_retention_ms=3_600_000) == 0
     topic.wait_for_offset(EARLIEST_LOCAL, 5)
     assert committed() == [b"b"] * 3
-    assert topic.configure(local_retention_ms=1) == 0
     topic.wait_until_remote()
     assert committed() == [b"b"] * 3
 
@@ -141,9 +149,10 @@ def test_retention_and_delete_records_raise_the_log_start_and_delete_objects(nod
 
 def test_copying_is_stopped_and_tiering_turned_off_and_on_by_kafkas_rules(node, root):
     topic = Topic(node, "switched").write(20).wait_until_remote()
-    for refused in ({"remote.storage.enable": "false"}, {"remote.log.copy.disable": "true"}, {"cleanup.policy": "compact"}):
+    stopped = {"remote.log.copy.disable": "true", "local.retention.ms": 1}
+    for refused in ({"remote.storage.enable": "false"}, stopped, {"cleanup.policy": "compact"}):
         assert topic.configure(**refused) == INVALID_CONFIG
-    assert topic.configure(remote_log_copy_disable="true", local_retention_ms=-2) == 0
+    assert topic.configure(remote_log_copy_disable="true") == 0
     topic.write(30).check_records()
     assert topic.segment_starts(root) == [0, 10]
     assert topic.configure(remote_storage_enable="false", remote_log_delete_on_disable="true") == 0
@@ -157,7 +166,7 @@ def test_an_outage_loses_nothing_blocks_no_local_read_and_leaves_no_object(node,
     unread, doomed = (Topic(node, name).write(20).wait_until_remote() for name in ("unread", "doomed"))
     waiting = Topic(node, "waiting")
     with outage(root):
-        waiting.write(30)
+        assert waiting.write(30).configure(local_retention_ms=1) == 0
         doomed.delete()
         wait_for(lambda: health(node.broker)["remote_storage"]["failing_partitions"] == 2, lambda: f"both fail: {health(node.broker)}")
         report = health(node.broker)
@@ -203,7 +212,7 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     topic = Topic(node, "many").write(1100)
     snapshot = node.broker.data / "corelog-remote-log-metadata"
     wait_for(snapshot.exists, "a snapshot is written")
-    topic.write(100)
+    topic.write(100).configure(local_retention_ms=1)
     node.broker.kill()
     node.broker.start()
     topic.wait_until_remote().check_records()
@@ -211,6 +220,8 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     wait_for(lambda: len(topic.objects(root)) == 3 * len(set(topic.segment_starts(root))), "an interrupted upload leaves nothing")
     node.broker.stop()
     assert "many 0 0\n" in "".join(file.read_text() for file in node.broker.directory.glob("data*/log-start-offset-checkpoint"))
+    for command in (["verify", node.broker.data], ["takeover", "--check", "--config", properties_file(node.broker)]):
+        run([CORELOG, *command])
     snapshot.write_bytes(snapshot.read_bytes()[:-9])
     # As after a power cut, which leaves only the epochs of the local segments.
     next(node.broker.directory.glob("data*/many-0/leader-epoch-checkpoint")).write_text("0\n5\n")
@@ -218,3 +229,44 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     topic.check_records(1000)
     wait_for(lambda: topic.list_offset(EARLIEST)["LeaderEpoch"] >= 0, "the epochs are restored")
     assert topic.list_offset(EARLIEST)["Offset"] == 0
+
+
+def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
+    broker = make_broker(**{**QUICK, "remote.log.manager.task.interval.ms": 30000}, **ADMIN, corelog_remote_url=f"file://{tmp_path}").start()
+    node = Standalone(broker)
+    node.create_topic("large", [[1]] * 100, remote_storage_enable="true", retention_ms=-1)
+    wait_for(lambda: health(broker)["remote_storage"]["ready"], "the metadata topic is read")
+    metadata_id, topic_id = (node.metadata(name)["Topics"][0]["TopicId"] for name in ("__remote_log_metadata", "large"))
+    broker.stop()
+    # As docs/internals/STORAGE_FORMAT.md describes it.
+    segment = struct.Struct(">16sqqqIiiBB")
+    segments = b"".join(segment.pack(n.to_bytes(16, "big"), n * 10, n * 10 + 10, 0, 1 << 30, 1, 0, 1, 1) for n in range(10_000))
+    partitions = b"".join(struct.pack(">16sii5sI", topic_id, index, 5, b"large", 10_000) + segments for index in range(100))
+    content = struct.pack(">H16sI3q", 1, metadata_id, 3, 0, 0, 0) + partitions
+    (broker.data / "corelog-remote-log-metadata").write_bytes(content + struct.pack(">I", crc32c.crc32c(content)))
+    broker.start()
+    wait_for(lambda: metric(broker, "kafka_server_brokertopicmetrics_remotelogmetadatacount", topic="large") == 1_000_000, "all are known")
+    with open(f"/proc/{broker.pid}/status") as status:
+        peak_kib = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
+    print(f"{broker.resident_mib():.0f} MiB resident, {peak_kib >> 10} MiB at most\n{broker.tail(3)}")
+    assert peak_kib * 1024 < 300e6
+
+
+@pytest.mark.long
+def test_a_store_that_hangs_holds_up_neither_local_reads_nor_a_stop(make_broker, tmp_path):
+    with contextlib.closing(Minio(tmp_path)) as minio:
+        node = Standalone(make_broker(**QUICK, **ADMIN, **(bucket := minio.bucket()).properties()).start())
+        remote, local = Topic(node, "remote").write(20).wait_until_remote(), Topic(node, "local")
+        minio.pause()
+        assert local.write(30).configure(local_retention_ms=1) == 0
+        both = node.ask(1, 12, MaxWaitMs=30000, MinBytes=1, Topics=[remote.fetch_part(0), local.fetch_part(0)])["Responses"]
+        assert [len(records_of(topic["Partitions"][0])) for topic in both] == [0, 10]
+        assert (answer := remote.fetch(0))["ErrorCode"] == 0 and not records_of(answer)
+        topics = [{"Name": "remote", "Partitions": [{"PartitionIndex": 0, "Timestamp": 0}]}]
+        assert node.ask(2, 11, ReplicaId=-1, Topics=topics, TimeoutMs=200)["Topics"][0]["Partitions"][0]["ErrorCode"] == REQUEST_TIMED_OUT
+        node.broker.restart()
+        assert local.list_offset(EARLIEST_LOCAL)["Offset"] == 0
+        minio.resume()
+        local.wait_until_remote().check_records()
+        remote.check_records()
+        wait_for(lambda: len(bucket.keys()) == 15, lambda: f"only finished segments are left: {bucket.keys()}")

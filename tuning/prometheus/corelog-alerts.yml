@@ -171,6 +171,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Controller {{ $labels.instance }} finds another cluster at the addresses of its own: were several nodes formatted with --standalone? See its /health"}
+      - alert: TieredStorageFailing
+        expr: corelog_remote_storage_failing == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations: {summary: "tiered storage fails, so local segments are kept and the disks fill: /health names the error"}
+      - alert: TieredUploadsBehind
+        expr: kafka_server_brokertopicmetrics_remotecopylagsegments{topic=""} > 10
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "segments wait for their upload: check the object store, the copy quota and open transactions"}
       - alert: VoterNotFetching
         expr: max by (job) (corelog_cluster_warning{problem="voter_not_fetching"}) == 1
         for: 5m

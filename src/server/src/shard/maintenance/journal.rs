@@ -8,6 +8,7 @@ use crate::shard::Shard;
 use crate::shard::failure::dir_failed;
 use corelog_base::Instant;
 use corelog_base::local::Event;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_log::Log;
 use corelog_log::dir::LogDir;
 use corelog_log::journal::{Commit, JournalError, JournalFile, JournalFlush};
@@ -28,7 +29,10 @@ const CHECKPOINT_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Whether the flushes of a log go to the journal where they can.
 pub(in crate::shard) fn uses_journal(shard: &Shard, log: &Log) -> bool {
-    log.flushes_every_write() && shard.shared.config.flush_journal_bytes > 0
+    // That topic has few writes, and should not give every broker with tiered storage a journal to replay.
+    log.flushes_every_write()
+        && shard.shared.config.flush_journal_bytes > 0
+        && &*log.partition().topic != REMOTE_LOG_METADATA_TOPIC
 }
 
 /// Holds those that were used.

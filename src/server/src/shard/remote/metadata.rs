@@ -88,6 +88,10 @@ impl Metadata {
         };
         if followed != (topic_id, count as usize) {
             self.change(move |logs| logs.index_mut().follow(topic_id, count as usize)).await;
+            if !followed.0.is_zero() && followed.0 != topic_id {
+                tracing::error!("{TOPIC} was deleted: only {SNAPSHOT_FILE} still names the earlier remote segments");
+                self.shard.remote.unsaved_records.set(usize::MAX);
+            }
         }
         Ok((0..count).map(|partition| TopicIdPartition { topic_id, partition }).collect())
     }
@@ -168,7 +172,7 @@ impl Metadata {
             logs.index_mut().update_position(source, |position| position.next = position.next.max(next));
             Ok(records.len())
         });
-        applied.await.map(|count| self.shard.remote.unsaved_records.update(|unsaved| unsaved + count))
+        applied.await.map(|count| self.shard.remote.unsaved_records.update(|unsaved| unsaved.saturating_add(count)))
     }
 
     /// In the first log directory that works.

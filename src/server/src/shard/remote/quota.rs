@@ -13,7 +13,7 @@ const DEBT_MAX: Duration = Duration::from_secs(3600);
 #[derive(Default)]
 pub(super) struct Quota {
     limiter: RateLimiter,
-    /// The rate by which the debt was computed.
+    /// The rate by which the debt was computed; 0 while there is no limit, which forgives the debt.
     rate: AtomicU64,
 }
 
@@ -30,6 +30,7 @@ impl Quota {
                 debt => runtime::sleep(debt.min(RECHECK_INTERVAL)).await,
             }
         }
+        self.rate.store(0, Ordering::Relaxed);
     }
 
     pub(super) fn charge(&self, bytes: u64, rate: Option<u64>) {

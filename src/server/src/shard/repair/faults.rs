@@ -112,7 +112,9 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
         ReplicaFault::Incomplete | ReplicaFault::Rebuilding => {
             "the log has lost records; the replica will not lead before it has copied them from a leader"
         }
-        ReplicaFault::Tiered => "the replica is offline; reassign it to a Java broker",
+        ReplicaFault::Tiered => {
+            "the replica is offline; configure the object store on this broker, or reassign the replica"
+        }
     };
     tracing::error!(topic = %name.topic, partition = %name, error = %cause, "{consequence}");
     announce(shard, id);

@@ -13,6 +13,7 @@ function problems({ health }) {
     ...health.failed_log_dirs.map((path) => `The log directory ${path} has failed. Its replicas are offline.`),
     ...health.full_log_dirs.map((path) => `The log directory ${path} is full. Writes to it are rejected.`),
     ...health.silent_cores.map((core) => `Core ${core} does not respond.`),
+    health.remote_storage?.error && `Tiered storage fails: ${health.remote_storage.error}`,
     (health.membership ?? 'active') !== 'active' && `This node is ${health.membership.replace('_', ' ')}. Its view may be out of date.`,
   ].filter(Boolean);
 }
@@ -43,6 +44,7 @@ function summary(data, user) {
       ['Active controller', user.member || user.controller ? controller : 'This node'],
       ['Topics', count(data.topics)],
       ['Partitions', count(data.partitions)],
+      ...(node?.health.remote_storage ? [['Waiting for upload', bytes(node.health.remote_storage.copy_lag_bytes)]] : []),
       ['Under-replicated', unhealthy(underReplicated), underReplicated && 'warn'],
       ['Offline partitions', unhealthy(offline), offline && 'bad']),
     !node && notice('Charts and disks need the DESCRIBE permission on the cluster.', 'muted'),
