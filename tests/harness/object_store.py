@@ -11,7 +11,6 @@ import http.server
 import itertools
 import os
 import re
-import signal
 import subprocess
 import threading
 import time
@@ -44,12 +43,6 @@ class _Server:
             self.process = subprocess.Popen(die_with_us(argv), stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=environment)
         until_listens(self.port, self.process, log.read_text, within=120, pause=0.05)
 
-    def pause(self):
-        self.process.send_signal(signal.SIGSTOP)
-
-    def resume(self):
-        self.process.send_signal(signal.SIGCONT)
-
     def close(self):
         self.process.kill()
         self.process.wait(30)
@@ -62,7 +55,7 @@ class Minio(_Server):
         self._start(directory, argv, MINIO_ROOT_USER=KEY_ID, MINIO_ROOT_PASSWORD=SECRET, MINIO_UPDATE="off", MINIO_BROWSER="off")
         eventually(lambda: self.request("GET", "/")[0] == 200, "MinIO serves", 120)
 
-    def request(self, method, target, body=b"", **headers):
+    def request(self, method, target, body=b"", port=None, **headers):
         """Signed with AWS Signature Version 4. Gives status, headers and body."""
         path, _, query = target.partition("?")
         path = quote(unquote(path))
@@ -75,7 +68,7 @@ class Minio(_Server):
         for text in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n" + hashlib.sha256("\n".join(lines).encode()).hexdigest()]:
             digest = hmac.digest(digest, text.encode(), "sha256")
         authorization = f"AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={';'.join(signed)}, Signature={digest.hex()}"
-        return _send(self.port, method, f"{path}?{query}", {**signed, **headers, "Authorization": authorization}, body)
+        return _send(port or self.port, method, f"{path}?{query}", {**signed, **headers, "Authorization": authorization}, body)
 
     def bucket(self):
         name = f"bucket-{next(self._numbers)}"
@@ -123,10 +116,12 @@ class Proxy(http.server.ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self, minio, sign=False):
+    def __init__(self, minio, sign=False, tls=None):
         self.minio, self.sign, self.fault = minio, sign, lambda method, target: None
         super().__init__(("127.0.0.1", 0), _Forward)
         self.port = self.server_address[1]
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def __exit__(self, *_):

@@ -6,22 +6,24 @@ import os
 import random
 import re
 import shutil
+import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import unquote
 
 import pytest
 from harness.clients import kcat
+from harness.cluster import CLUSTER_ID
 from harness.cluster import CORELOG as CORELOG_NODE
 from harness.object_store import KEY_ID, SECRET, Azurite, Minio, Proxy
 from harness.observe import ADMIN, eventually, get, metric
-from harness.paths import CORELOG, KAFKA_JARS, ROOT, SCRATCH, TOOLS
+from harness.paths import CORELOG, KAFKA_JARS, LONG, ROOT, SCRATCH, TOOLS
 from harness.process import run
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 pytestmark = pytest.mark.corelog
 
-WITHIN = 90
+WITHIN = 25
 QUICK = {
     "remote.log.manager.task.interval.ms": 50,
     "log.retention.check.interval.ms": 50,
@@ -82,13 +84,8 @@ def until_only_the_active_segment_is_local(broker):
     return eventually(base_offset, "all closed segments are remote only", WITHIN)
 
 
-def command(verb, properties, *words, check=True):
-    overrides = [word for key, value in properties.items() for word in ("--override", f"{key}={value}")]
-    return run([CORELOG, verb, *overrides, *words], check=check, timeout=WITHIN)
-
-
 def restore(broker, url, *words, check=True):
-    return command("restore", {"log.dirs": broker.data, **broker.properties}, "--from", url, *words, check=check)
+    return run([CORELOG, "restore", *broker.command()[1:], "--from", url, *words], check=check, timeout=WITHIN)
 
 
 def round_trip(broker, keys):
@@ -184,16 +181,20 @@ def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_br
     assert not any(secret in error + broker.log.read_text() for secret in (SECRET, KEY_ID))
 
 
+def doctor(file, env=None):
+    done = run([CORELOG, "doctor", "--json", "--config", file], check=False, timeout=WITHIN, env=env)
+    assert SECRET not in done.out + done.err and KEY_ID not in done.out + done.err
+    [found] = [it for it in json.loads(done.out)["findings"] if it["area"] == "tiered storage"]
+    return f"{found['verdict']}: {found['now']}"
+
+
 def test_doctor_tries_the_bucket_and_names_the_key(minio, tmp_path):
     bucket, file = minio.bucket(), tmp_path / "server.properties"
 
     def finding(**changes):
         properties = {"log.dirs": tmp_path / "data", "listeners": "PLAINTEXT://127.0.0.1:9", **bucket.properties(proxy.port), **changes}
         file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-        done = run([CORELOG, "doctor", "--json", "--config", file], check=False, timeout=WITHIN)
-        assert SECRET not in done.out + done.err and KEY_ID not in done.out + done.err
-        [found] = [it for it in json.loads(done.out)["findings"] if it["area"] == "tiered storage"]
-        return f"{found['verdict']}: {found['now']}"
+        return doctor(file)
 
     with Proxy(minio) as proxy:
         assert finding().startswith("ok") and bucket.keys() == []
@@ -209,6 +210,28 @@ def test_doctor_tries_the_bucket_and_names_the_key(minio, tmp_path):
         assert "Cannot delete" in finding()
         proxy.fault = lambda *_: (503, "ServiceUnavailable")
         assert "rsm.config.storage.s3.endpoint.url" in finding(**{"rsm.config.storage.s3.api.call.timeout": 300})
+
+
+def test_one_key_is_enough_with_the_variables_of_aws_and_tls_is_verified(minio, tmp_path):
+    key, certificate, profiles, file = (tmp_path / name for name in ("key.pem", "cert.pem", "credentials", "server.properties"))
+    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]
+    run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=store", *extensions, "-keyout", key, "-out", certificate])
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    profiles.write_text(f"[default]\naws_access_key_id=a\n[other]\r\naws_access_key_id = {KEY_ID}\r\naws_secret_access_key = {SECRET}\r\n")
+    file.write_text(f"log.dirs={tmp_path}/data\ncorelog.remote.url={minio.bucket().url}\n")
+
+    def finding(**variables):
+        # Should the credentials be overlooked, the metadata service is MinIO.
+        stores = {"AWS_ENDPOINT_URL": f"https://127.0.0.1:{proxy.port}", "AWS_METADATA_ENDPOINT": f"http://127.0.0.1:{minio.port}"}
+        return doctor(file, env={"PATH": os.environ["PATH"], **stores, **variables})
+
+    with Proxy(minio, tls=tls) as proxy:
+        keys, trust = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET}, {"SSL_CERT_FILE": str(certificate)}
+        assert finding(**keys, **trust).startswith("ok")
+        assert finding(AWS_SHARED_CREDENTIALS_FILE=str(profiles), AWS_PROFILE="other", **trust).startswith("ok")
+        assert "SSL_CERT_FILE" in finding(**keys)
+        assert "rsm.config.storage.aws.access.key.id" in finding(**trust)
 
 
 def committed(broker, group):
@@ -244,6 +267,9 @@ def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_bro
     described = lambda node: re.search(r"TopicId: \S+\s+PartitionCount: 2.*retention.ms=123456789", tool(node, "topics", "--describe", "--topic", "t"))[0].split()[1]
     topic_id = described(old)
     old.kill()
+    # Uploads that never finished. A page of a listing has 1,000 keys.
+    for number in range(1100 if LONG else 2):
+        bucket.put(f"kafka/t-{topic_id}/0/{0:020}-{number:021}A.log")
 
     def check(node):
         assert consume(node, "-p", "0") == sent[7:end]
@@ -261,11 +287,12 @@ def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_bro
     new.stop()
 
     cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, **properties, corelog_shards=3, **{"rlmm.config.remote.log.metadata.topic.replication.factor": 2})
-    plans = set()
+    ids = set()
     for node in cluster.nodes:
         node.format()
-        plans.add(re.search(r"Plan \w+", run([CORELOG, "restore", "--config", node.file, "--from", bucket.url, "--brokers", "1,2"]).out)[0])
-    assert len(plans) == 1
+        report = run([CORELOG, "restore", "--config", node.file, "--from", bucket.url, "--brokers", "1,2"]).out
+        ids.add(re.search(r"cluster id (\S+)\.", report)[1])
+    assert len(ids) == 1 and CLUSTER_ID not in ids, "a node that was only formatted must not be able to join"
     check(cluster.start()[1])
     produce(cluster[1], more := values(2))
     assert consume(cluster[2], "-p", "0") == sent[7:end] + more

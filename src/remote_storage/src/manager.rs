@@ -24,6 +24,8 @@ const PENDING_READS_MAX: usize = 1024;
 const OBJECT_BYTES_MAX: usize = 64 << 20;
 /// At 50 ms a request, this feeds a consumer with more than a gigabyte a second.
 const READ_AHEAD_BYTES: usize = 64 << 20;
+/// Somebody is waiting at a terminal.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Kafka's `RemoteStorageManager`. A broker has one, and its shards hold clones. The threads end with the last clone.
@@ -245,7 +247,9 @@ impl RemoteStorage {
         let mut id = Uuid::ZERO;
         corelog_ring::process::random_bytes(&mut id.0);
         let (store, directory, name) = (self.0.store.clone(), self.own_key("probe"), id.to_hex());
-        self.spawn(async move {
+        let executor = store.executor.clone();
+        let hangs = self.0.store.timed_out_writing(&directory, PROBE_TIMEOUT);
+        let probe = async move {
             let key = format!("{directory}/{name}");
             store.put(&key, name.clone().into()).await?;
             let checked = async {
@@ -255,7 +259,8 @@ impl RemoteStorage {
                 store.list(&directory).await.map(drop)
             };
             checked.await.and(store.delete(&key).await)
-        })
+        };
+        self.spawn(async move { executor.within(PROBE_TIMEOUT, probe).await.unwrap_or(Err(hangs)) })
     }
 
     pub fn stats(&self) -> StorageStats {

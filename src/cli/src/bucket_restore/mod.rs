@@ -45,8 +45,8 @@ pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -
     let outcome = if arguments.dry_run {
         "Nothing was written.".to_owned()
     } else {
-        write::write(config, &plan)?;
-        report::next_steps(config, url)
+        let cluster_id = write::write(config, &plan)?;
+        report::next_steps(config, url, &cluster_id)
     };
     Ok(format!("{}\n{outcome}", report::describe(&plan)))
 }
@@ -59,7 +59,7 @@ fn brokers(config: &Config, given: &[i32]) -> Result<Vec<i32>, String> {
         _ if ids.is_empty() => {
             Err("This node belongs to a cluster: name all its brokers, such as --brokers 1,2,3".into())
         }
-        _ if !config.listeners.broker.is_empty() && !ids.contains(&node_id) => {
+        Role::Broker | Role::Combined if !ids.contains(&node_id) => {
             Err(format!("--brokers must include this broker, {node_id}"))
         }
         _ => Ok(ids.into_iter().collect()),

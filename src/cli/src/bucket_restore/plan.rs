@@ -192,6 +192,20 @@ impl Plan {
         }
     }
 
+    /// The id of a cluster that was formatted with `formatted_id` and restored by this plan. A broker that was not
+    /// restored, or by another plan, would lead its partitions without their epochs and delete their remote segments.
+    /// It has another id, so it cannot join.
+    pub fn cluster_id(&self, formatted_id: &str) -> String {
+        let fingerprint = self.assignments().fold(0, |crc, (name, topic, index, replicas)| {
+            let log = topic.logs.get(&index).map(|log| (log.start, log.end, log.segments.len()));
+            crc32c::crc32c_append(crc, format!("{name} {} {replicas:?} {log:?}", topic.id).as_bytes())
+        });
+        let mut id = Uuid::parse(formatted_id).unwrap_or(Uuid([1; 16]));
+        let changed = crc32c::crc32c_append(fingerprint, formatted_id.as_bytes()) | 1;
+        id.0[12..].iter_mut().zip(changed.to_be_bytes()).for_each(|(byte, change)| *byte ^= change);
+        id.to_string()
+    }
+
     /// Each partition with its replicas, the leader first, spread over the brokers in turn.
     pub fn assignments(&self) -> impl Iterator<Item = (&str, &Topic, i32, Vec<i32>)> {
         let partitions =

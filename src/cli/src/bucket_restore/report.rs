@@ -39,22 +39,13 @@ pub(super) fn describe(plan: &Plan) -> String {
         lines.push(format!("group {group:?}: {count} offset(s), {lowered} lowered to the end of the partition"));
     }
     lines.extend(plan.notes.iter().cloned());
-    lines.push(format!("Plan {:08x}.", fingerprint(plan)));
     lines.join("\n")
 }
 
-/// Nodes that print the same one have made the same plan.
-fn fingerprint(plan: &Plan) -> u32 {
-    plan.assignments().fold(0, |crc, (name, topic, index, replicas)| {
-        let log = topic.logs.get(&index).map(|log| (log.start, log.end, log.segments.len()));
-        crc32c::crc32c_append(crc, format!("{name} {} {replicas:?} {log:?}", topic.id).as_bytes())
-    })
-}
-
-pub(super) fn next_steps(config: &Config, url: &str) -> String {
-    let mut text = format!("Restored node {}.", config.node.node_id);
+pub(super) fn next_steps(config: &Config, url: &str, cluster_id: &str) -> String {
+    let mut text = format!("Restored node {} with the cluster id {cluster_id}.", config.node.node_id);
     if config.role != Role::Standalone {
-        text += " Restore every other node, and check that all print the same plan, before you start any.";
+        text += " Before you start any node, restore every other one and check that it prints this id.";
     }
     if config.remote_log.is_none() {
         text += &format!(" Start it with {URL_KEY}={url}.");

@@ -5,14 +5,14 @@ use super::plan::{CommittedOffset, Plan};
 use corelog_base::java_hash::partition_for;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, REMOTE_LOG_METADATA_TOPIC};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs, TopicPartition, Uuid};
-use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};
 use corelog_log::checkpoint::{HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint};
 use corelog_log::dir::{self, DirState};
 use corelog_log::epochs::Epochs;
 use corelog_log::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, write_partition_metadata};
 use corelog_log_dirs::features::Release;
-use corelog_log_dirs::{FormatRequest, Quorum, all_dirs, format, random_uuid};
+use corelog_log_dirs::{FormatRequest, Quorum, all_dirs, format, random_uuid, read_meta};
 use corelog_metadata::store::{self, BOOTSTRAP_CHECKPOINT, METADATA_PARTITION_DIR};
 use corelog_metadata::{MetadataRecord, ResourceType};
 use corelog_protocol::messages::{
@@ -65,36 +65,47 @@ pub(super) fn check_unused(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn write(config: &Config, plan: &Plan) -> Result<(), String> {
+/// Gives the cluster id.
+pub(super) fn write(config: &Config, plan: &Plan) -> Result<String, String> {
     // Reading the bucket may have taken long.
     check_unused(config)?;
     try_write(config, plan)
         .map_err(|error| format!("The restore failed: {error}. Empty the log directories and begin again"))
 }
 
-fn try_write(config: &Config, plan: &Plan) -> Outcome<()> {
-    let (dirs, now) = (all_dirs(config), clock::now().wall);
-    let meta_files: Vec<_> = dirs.iter().map(|dir| dir.join(META_PROPERTIES)).collect();
-    if !meta_files.iter().all(|file| fs::exists(file)) {
+fn try_write(config: &Config, plan: &Plan) -> Outcome<String> {
+    let (dirs, first, now) = (all_dirs(config), &config.metadata_log_dir, clock::now().wall);
+    if !dirs.iter().all(|dir| fs::exists(&dir.join(META_PROPERTIES))) {
         format_standalone(config, now)?;
     }
     let locks = dirs.iter().map(|dir| DirLock::acquire(dir)).collect::<Result<Vec<_>, _>>()?;
+    let identities = dirs.iter().map(|dir| read_meta(dir)).collect::<Result<Vec<_>, _>>()?;
+    let mut cluster_id = read_meta(first)?.cluster_id;
+    if identities.iter().any(|it| it.node_id != config.node.node_id || it.cluster_id != cluster_id) {
+        return Err("a log directory is formatted for another node or cluster".into());
+    }
+    if config.role != Role::Standalone {
+        cluster_id = plan.cluster_id(&cluster_id);
+    }
     // No node starts without these files, so a restore that is interrupted is not mistaken for a whole one.
-    for (dir, file) in dirs.iter().zip(&meta_files) {
-        fs::rename(file, &dir.join(format!("{META_PROPERTIES}.restoring")))?;
+    for dir in &dirs {
+        fs::remove_file(&dir.join(META_PROPERTIES))?;
+        fs::sync_dir(dir)?;
     }
     write_logs(config, plan, now)?;
-    let first = &config.metadata_log_dir;
-    let mut bootstrap =
-        store::read_bootstrap_checkpoint(first)?.unwrap_or_else(|| Release::LATEST.bootstrap_records(&[]));
+    let formatted = store::read_bootstrap_checkpoint(first)?;
+    let mut bootstrap = formatted.unwrap_or_else(|| Release::LATEST.bootstrap_records(&[]));
     bootstrap.extend(metadata_records(plan));
     store::write_bootstrap_checkpoint(first, bootstrap, now)?;
     copy_owner(first, &first.join(BOOTSTRAP_CHECKPOINT))?;
     locks.iter().try_for_each(DirLock::sync_file_system)?;
-    for (dir, file) in dirs.iter().zip(&meta_files).rev() {
-        fs::rename(&dir.join(format!("{META_PROPERTIES}.restoring")), file)?;
+    for (dir, identity) in dirs.iter().zip(identities).rev() {
+        let (file, identity) =
+            (dir.join(META_PROPERTIES), MetaProperties { cluster_id: cluster_id.clone(), ..identity });
+        fs::write_atomic(&file, identity.text().as_bytes())?;
+        copy_owner(dir, &file)?;
     }
-    Ok(())
+    Ok(cluster_id)
 }
 
 fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {

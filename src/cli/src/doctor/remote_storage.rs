@@ -1,14 +1,14 @@
 //! Tries the object store of tiered storage.
 
 use super::Report;
-use corelog_config::Config;
+use corelog_config::{Config, Role};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, block_on};
 
 const AREA: &str = "tiered storage";
 
 /// It uses the credentials of the user who runs it. A node starts without its store, so that only deviates.
 pub fn examine_remote_storage(report: &mut Report, config: &Config) {
-    if config.remote_log.is_none() || config.listeners.broker.is_empty() {
+    if config.remote_log.is_none() || config.role == Role::Controller {
         return;
     }
     let started = StorageConfig::from_settings(&config.settings).and_then(|store| {

@@ -198,8 +198,7 @@ impl Downloads {
         let _memory = self.reserve_uncached(range.size as usize).await?;
         let start = u64::from(range.position);
         let stored = self.store.get_range(&key, start..start + u64::from(range.size)).await?;
-        // A copy, because a small response shares the connection's much larger buffer.
-        let mut bytes = stored.to_vec();
+        let mut bytes = Vec::from(stored);
         if let Some(data_key) = &open.transform.key {
             bytes = data_key.decrypt(&mut bytes).map_err(|damage| self.store.damaged(&key, &damage))?.to_vec();
         }

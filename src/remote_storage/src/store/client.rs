@@ -7,19 +7,20 @@ use super::{Action, Listing};
 use crate::config::{StoreConfig, is_host_label};
 use crate::error::{Result, StorageError};
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use object_store::path::Path;
 use object_store::signer::Url;
 use object_store::{
-    Attributes, BackoffConfig, ClientOptions, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload,
-    RetryConfig,
+    Attributes, BackoffConfig, ClientOptions, GetOptions, GetResultPayload, MultipartUpload, ObjectStore,
+    ObjectStoreExt, PutPayload, RetryConfig,
 };
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Long enough for a part of 25 MiB at 2 Mbit/s.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
+/// A download may be slow, but one that stalls holds up consumers. Their next fetch starts a new one.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a kind of store needs beyond the common interface.
 pub(super) enum Extension {
@@ -61,11 +62,20 @@ impl Client {
     pub async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
         let (path, options) = (self.path(key)?, GetOptions::new().with_range(range));
         let request = async {
-            let response = self.objects.get_opts(&path, options).await?;
-            if response.range.end - response.range.start > bytes_max {
+            let response = unless_stalled(self.objects.get_opts(&path, options)).await?;
+            let len = response.range.end - response.range.start;
+            if len > bytes_max {
                 return Ok(None);
             }
-            response.bytes().await.map(Some)
+            let GetResultPayload::Stream(mut body) = response.payload else { return response.bytes().await.map(Some) };
+            let mut bytes = Vec::with_capacity(len as usize);
+            while let Some(piece) = unless_stalled(body.try_next()).await? {
+                if bytes.len() + piece.len() > len as usize {
+                    return Ok(None);
+                }
+                bytes.extend_from_slice(&piece);
+            }
+            Ok(Some(bytes.into()))
         };
         let too_large =
             || StorageError::corrupt(format!("{} has more than {bytes_max} bytes", self.explainer.url(key)));
@@ -111,6 +121,12 @@ impl Client {
     }
 }
 
+async fn unless_stalled<T>(step: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {
+    let source = || format!("no answer within {STALL_TIMEOUT:?}").into();
+    let stalled = |_| Err(object_store::Error::Generic { store: "download", source: source() });
+    tokio::time::timeout(STALL_TIMEOUT, step).await.unwrap_or_else(stalled)
+}
+
 /// Throttling, server errors and lost connections are retried with a random, growing pause. It gives up within
 /// seconds, because every caller tries again later and reports the error meanwhile.
 pub(super) fn retries() -> RetryConfig {
@@ -123,7 +139,7 @@ pub(super) fn http_options(config: &StoreConfig, endpoint: Option<&Url>) -> Clie
     // The HTTP client takes the process's provider. It fails only if one is installed already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     ClientOptions::new()
-        .with_timeout(config.attempt_timeout.unwrap_or(ATTEMPT_TIMEOUT))
+        .with_timeout(config.attempt_timeout.unwrap_or(super::REQUEST_TIMEOUT))
         .with_allow_http(endpoint.is_some_and(|endpoint| endpoint.scheme() == "http"))
         // S3 closes a connection that has been idle for 20 s.
         .with_pool_idle_timeout(Duration::from_secs(15))

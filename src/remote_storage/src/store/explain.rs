@@ -109,7 +109,7 @@ impl Explainer {
     fn error(&self, kind: ErrorKind, action: Action, key: &str, cause: &str, advice: &str) -> StorageError {
         let verb = match action {
             Action::Read => "read",
-            Action::Write | Action::WritePart => "write",
+            Action::Write | Action::WriteLarge => "write",
             Action::Delete => "delete",
             Action::List => "list",
         };

@@ -27,14 +27,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A read that hangs holds up consumers, and their next fetch starts a new one.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
-/// For all pages of a listing.
-const LIST_TIMEOUT: Duration = Duration::from_secs(600);
+/// With its wait for a turn and its retries. All parts in flight get through in this time at 4 Mbit/s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+/// For writing less than a MiB, so that a store that hangs is soon reported.
+const SMALL_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 const READS_MAX: usize = 128;
-/// Of other requests, except the parts of uploads, which their memory bounds.
-const WRITES_MAX: usize = 32;
+/// Of small writes, and again of deletions and listings. Large writes are bounded by their memory.
+const REQUESTS_MAX: usize = 32;
 const PARTS_PER_UPLOAD_MAX: usize = 4;
 
 /// A part of an object, with the memory that it was granted.
@@ -59,7 +58,7 @@ enum Connection {
 enum Action {
     Read,
     Write,
-    WritePart,
+    WriteLarge,
     Delete,
     List,
 }
@@ -74,6 +73,7 @@ pub(crate) struct Store {
     call_timeout: Option<Duration>,
     reads: Semaphore,
     writes: Semaphore,
+    other_requests: Semaphore,
 }
 
 impl Store {
@@ -100,13 +100,18 @@ impl Store {
             explainer,
             call_timeout: config.call_timeout,
             reads: Semaphore::new(READS_MAX),
-            writes: Semaphore::new(WRITES_MAX),
+            writes: Semaphore::new(REQUESTS_MAX),
+            other_requests: Semaphore::new(REQUESTS_MAX),
         })
     }
 
     /// The error for an object whose bytes are wrong.
     pub fn damaged(&self, key: &str, damage: &str) -> StorageError {
         StorageError::corrupt(format!("{} is damaged: {damage}", self.explainer.url(key)))
+    }
+
+    pub fn timed_out_writing(&self, key: &str, timeout: Duration) -> StorageError {
+        self.explainer.timed_out(Action::Write, key, timeout)
     }
 
     /// A whole object of at most `bytes_max`.
@@ -137,7 +142,7 @@ impl Store {
             Connection::Client(client) => client.put(key, payload).boxed(),
             Connection::Memory(memory) => memory.write(key, Some(payload.into())).boxed(),
         };
-        self.request(Action::Write, key, request).await?;
+        self.request(if len < 1 << 20 { Action::Write } else { Action::WriteLarge }, key, request).await?;
         self.counters.update(|stats| stats.uploaded_bytes += len);
         Ok(())
     }
@@ -152,7 +157,7 @@ impl Store {
         let send = |Part { payload, memory }| {
             let (len, request) = (payload.content_length() as u64, upload.put_part(payload));
             async move {
-                self.request(Action::WritePart, key, client.explained(Action::Write, key, request).boxed()).await?;
+                self.request(Action::WriteLarge, key, client.explained(Action::Write, key, request).boxed()).await?;
                 self.counters.update(|stats| stats.uploaded_bytes += len);
                 drop(memory);
                 Ok(())
@@ -163,11 +168,11 @@ impl Store {
         let mut result = sent.await;
         if result.is_ok() {
             let request = client.explained(Action::Write, key, upload.complete()).boxed();
-            result = self.request(Action::Write, key, request).await.map(drop);
+            result = self.request(Action::WriteLarge, key, request).await.map(drop);
         }
         if result.is_err() {
             // If this fails too, the deletion of the segment removes the parts.
-            self.executor.within(READ_TIMEOUT, upload.abort()).await;
+            self.executor.within(SMALL_WRITE_TIMEOUT, upload.abort()).await;
         }
         result
     }
@@ -206,11 +211,13 @@ impl Store {
 
     async fn request<T>(&self, action: Action, key: &str, request: BoxFuture<'_, Result<T>>) -> Result<T> {
         let (timeout, turns) = match action {
-            Action::Read => (self.call_timeout.unwrap_or(READ_TIMEOUT), Some(&self.reads)),
-            Action::Write | Action::Delete => (self.call_timeout.unwrap_or(WRITE_TIMEOUT), Some(&self.writes)),
-            Action::WritePart => (self.call_timeout.unwrap_or(WRITE_TIMEOUT), None),
-            Action::List => (LIST_TIMEOUT, Some(&self.writes)),
+            Action::Read => (REQUEST_TIMEOUT, Some(&self.reads)),
+            Action::Write => (SMALL_WRITE_TIMEOUT, Some(&self.writes)),
+            Action::WriteLarge => (REQUEST_TIMEOUT, None),
+            Action::Delete | Action::List => (REQUEST_TIMEOUT, Some(&self.other_requests)),
         };
+        // A listing is many calls.
+        let timeout = self.call_timeout.filter(|_| action != Action::List).unwrap_or(timeout);
         let in_turn = async {
             let _turn = match turns {
                 Some(turns) => turns.acquire().await.ok(),
@@ -223,7 +230,7 @@ impl Store {
         self.counters.update(|stats| {
             *match action {
                 Action::Read => &mut stats.get_requests,
-                Action::Write | Action::WritePart => &mut stats.put_requests,
+                Action::Write | Action::WriteLarge => &mut stats.put_requests,
                 Action::Delete => &mut stats.delete_requests,
                 Action::List => &mut stats.list_requests,
             } += 1;

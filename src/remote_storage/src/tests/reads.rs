@@ -116,7 +116,8 @@ fn a_single_read_downloads_one_block_and_a_flood_of_reads_is_refused() {
 
         bucket.set_faults(Faults { latency_max: Duration::from_secs(1 << 30), ..Faults::default() });
         let error = storage.read_batches(segments[2].request(400, 1)).await.unwrap_err();
-        assert!(error.to_string().contains("no answer within 30s"), "{error}");
+        assert!(error.to_string().contains("no answer within 600s"), "{error}");
+        assert!(storage.probe().await.unwrap_err().to_string().contains("no answer within 20s"));
     });
 }
 

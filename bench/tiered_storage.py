@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""tiered_storage.py BINARY [MEGABYTES]: what tiered storage costs, and how fast one consumer reads from a distant store.
+
+It needs the tools that scripts/test.sh installs. With BROKER=apache-kafka it measures Kafka with Aiven's plugin and its
+cache, on the directory only: the plugin's S3 backend is not on Maven Central.
+"""
+
+import os
+import random
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+BINARY = str(Path(sys.argv[1]).resolve())
+MEGABYTES = int(sys.argv[2]) if len(sys.argv) > 2 else 1000
+os.environ["CORELOG_BIN"] = BINARY
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness.broker import IS_CORELOG, Broker  # noqa: E402
+from harness.clients import kcat  # noqa: E402
+from harness.object_store import Bucket, Minio, Proxy  # noqa: E402
+from harness.observe import ADMIN, eventually, metric  # noqa: E402
+from harness.paths import SCRATCH  # noqa: E402
+from harness.process import run  # noqa: E402
+from harness.tiered import plugin_properties  # noqa: E402
+
+MIB = 1 << 20
+LATENCY_SECONDS = 0.05
+COMMON = {
+    "remote.log.manager.task.interval.ms": 200,
+    "log.retention.check.interval.ms": 200,
+    "log.initial.task.delay.ms": 0,
+    "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
+    "rsm.config.chunk.size": 4 * MIB,
+    "rsm.config.fetch.chunk.cache.class": "io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache",
+    "rsm.config.fetch.chunk.cache.size": 256 * MIB,
+    "rsm.config.fetch.chunk.cache.prefetch.max.size": 64 * MIB,
+}
+
+
+def cost(broker: Broker, work: Callable[[], object]) -> tuple[float, float]:
+    """The broker's CPU seconds, and the seconds that passed."""
+    cpu, began = broker.cpu_seconds(), time.monotonic()
+    work()
+    return broker.cpu_seconds() - cpu, time.monotonic() - began
+
+
+def upload(broker: Broker) -> tuple[int, int, float]:
+    """Fills a topic, and then turns tiering on. Gives the remote records, their bytes, and the upload's CPU seconds."""
+    server = ["--bootstrap-server", broker.address, "--topic", "t"]
+    run([BINARY, "topics", *server, "--create", "--config", f"segment.bytes={min(128, MEGABYTES // 4) * MIB}"])
+    megabyte = b"".join(random.randbytes(5000).hex().encode() + b"\n" for _ in range(100))
+    with subprocess.Popen(kcat(broker, "-Pt", "t"), stdin=subprocess.PIPE) as producer:
+        producer.stdin.writelines(megabyte for _ in range(MEGABYTES))
+    *closed, active = sorted((broker.data / "t-0").glob("*.log"))
+    remote_bytes = sum(log.stat().st_size for log in closed)
+    run([BINARY, "configs", *server, "--alter", "--add-config", "remote.storage.enable=true,local.retention.bytes=1"])
+    cpu, _ = cost(broker, lambda: eventually(lambda: not closed[-1].exists(), "the upload", 300))
+    return int(active.stem), remote_bytes, cpu
+
+
+def measure(name: str, broker: Broker, before_reading: Callable[[], None] = lambda: None) -> float:
+    """Prints the costs, and gives the consumer's bytes per second."""
+    broker.start()
+    try:
+        records, remote_bytes, upload_cpu = upload(broker)
+        before_reading()
+        options = ["-c", records, "-f", "", "-X", "queued.max.messages.kbytes=2000000", "-X", "queued.min.messages=1000000"]
+        read_cpu, seconds = cost(broker, lambda: run(kcat(broker, "-Cet", "t", "-o", "beginning", *options), timeout=300))
+        gigabytes = remote_bytes / 1e9
+        print(f"{name}: {upload_cpu / gigabytes:.2f} CPU s/GB uploaded, {read_cpu / gigabytes:.2f} CPU s/GB read back")
+        print(f"{name}: one consumer reads {remote_bytes / seconds / 1e6:.0f} MB/s")
+        if IS_CORELOG:
+            downloaded = metric(broker, "corelog_remote_storage_downloaded_bytes_total")
+            print(f"{name}: {downloaded / remote_bytes:.3f} bytes downloaded per byte served")
+        return remote_bytes / seconds
+    finally:
+        broker.kill()
+
+
+def bandwidth(bucket: Bucket, proxy: Proxy) -> float:
+    """Bytes per second of 16 ranged reads at a time, through the proxy."""
+    keys, size = bucket.keys(".log"), min(128, MEGABYTES // 4) - 2
+
+    def read(key_and_start: tuple[str, int]) -> int:
+        key, start = key_and_start
+        ranged = f"bytes={start * MIB}-{(start + 4) * MIB - 1}"
+        return len(bucket.server.request("GET", f"/{bucket.name}/{key}", port=proxy.port, Range=ranged)[2])
+
+    began = time.monotonic()
+    with ThreadPoolExecutor(16) as pool:
+        return sum(pool.map(read, [(key, start) for key in keys for start in range(0, size, 4)])) / (time.monotonic() - began)
+
+
+def measure_s3(scratch: Path) -> None:
+    minio = Minio(scratch / "minio")
+    try:
+        with Proxy(minio) as proxy:
+
+            def add_latency() -> None:
+                proxy.fault = lambda *_: time.sleep(LATENCY_SECONDS)
+
+            bucket = minio.bucket()
+            rate = measure("S3 at 50 ms", Broker(scratch / "s3", **COMMON, **ADMIN, **bucket.properties(proxy.port)), add_latency)
+            most = bandwidth(bucket, proxy)
+            print(f"S3 at 50 ms: that is {rate / most:.0%} of the store's {most / 1e6:.0f} MB/s")
+    finally:
+        minio.close()
+
+
+def main() -> None:
+    SCRATCH.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=SCRATCH) as name:
+        scratch = Path(name)
+        measure("directory", Broker(scratch / "node", **{**plugin_properties(scratch / "store", 1), **COMMON, **ADMIN}))
+        if IS_CORELOG:
+            measure_s3(scratch)
+
+
+if __name__ == "__main__":
+    main()
