@@ -33,7 +33,8 @@ def root(tmp_path_factory):
 def node(_module_brokers, root):
     keys = {"corelog.remote.url": f"file://{root}", "corelog.shards": 5, "rsm.config.chunk.size": 512, "remote.fetch.max.wait.ms": 30000}
     internal = {f"{topic}.num.partitions": 1 for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}
-    broker = _module_brokers(**QUICK, **ADMIN, **keys, **internal, group_initial_rebalance_delay_ms=0)
+    heartbeats = {"group.share.heartbeat.interval.ms": 200, "group.share.min.heartbeat.interval.ms": 200}
+    broker = _module_brokers(**QUICK, **ADMIN, **keys, **internal, **heartbeats, group_initial_rebalance_delay_ms=0)
     broker.properties["log.dirs"] = f"{broker.data},{broker.data}2"
     return Standalone(broker.start())
 
@@ -236,7 +237,7 @@ def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
     node = Standalone(broker)
     node.create_topic("large", [[1]] * 100, remote_storage_enable="true", retention_ms=-1)
     wait_for(lambda: health(broker)["remote_storage"]["ready"], "the metadata topic is read")
-    metadata_id, topic_id = (node.metadata(name)["Topics"][0]["TopicId"] for name in ("__remote_log_metadata", "large"))
+    metadata_id, topic_id = (node.metadata(name)["Topics"][0]["TopicId"].bytes for name in ("__remote_log_metadata", "large"))
     broker.stop()
     # As docs/internals/STORAGE_FORMAT.md describes it.
     segment = struct.Struct(">16sqqqIiiBB")

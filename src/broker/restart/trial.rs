@@ -96,6 +96,9 @@ pub fn try_start(config: &Config, running: &str) -> Result<String, String> {
     listeners.iter_mut().filter(|listener| had("ports", listener.port.into())).for_each(|listener| listener.port = 0);
     node::try_bind(&listeners).map_err(|failure| failure.0)?;
     storage::takeover::check_restart(config).map_err(|error| error.to_string())?;
+    if config.remote_log.is_some() && config.role != corelog_config::Role::Controller {
+        corelog_remote_storage::StorageConfig::from_settings(&config.settings).map_err(|error| error.to_string())?;
+    }
     audit::open(config).map_err(|error| error.to_string())?;
     Ok(PASSED.into())
 }

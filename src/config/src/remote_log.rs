@@ -30,7 +30,9 @@ impl RemoteLogConfig {
         if !settings.flag(ENABLE) {
             return Ok(None);
         }
-        if manager != settings.get(METADATA_MANAGER).and_then(|setting| setting.key.default) {
+        // A controller uses neither class, and may serve Java brokers that have their own.
+        let is_default = manager == settings.get(METADATA_MANAGER).and_then(|setting| setting.key.default);
+        if !is_default && Role::of(settings) != Role::Controller {
             return Err(format!(
                 "{METADATA_MANAGER} is not supported: corelog keeps the metadata of remote segments only in \
                  __remote_log_metadata, as Kafka's default class does"

@@ -84,7 +84,8 @@ pub fn run(
     }
     if let Some(config) = &config {
         security::check(config, &mut report);
-        if let Some(Err(error)) = config.remote_log.as_ref().map(|_| StorageConfig::from_settings(&config.settings)) {
+        let has_store = config.remote_log.is_some() && config.role != corelog_config::Role::Controller;
+        if has_store && let Err(error) = StorageConfig::from_settings(&config.settings) {
             report.against(error.to_string());
         }
     }
