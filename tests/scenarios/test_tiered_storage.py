@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import shutil
 import struct
 
 import crc32c
@@ -216,7 +217,7 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     topic.write(100).configure(local_retention_ms=1)
     node.broker.kill()
     node.broker.start()
-    topic.wait_until_remote().check_records()
+    topic.wait_until_remote().check_records(1050)
     assert "remote segments from" in node.broker.log.read_text()
     wait_for(lambda: len(topic.objects(root)) == 3 * len(set(topic.segment_starts(root))), "an interrupted upload leaves nothing")
     node.broker.stop()
@@ -227,9 +228,21 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     # As after a power cut, which leaves only the epochs of the local segments.
     next(node.broker.directory.glob("data*/many-0/leader-epoch-checkpoint")).write_text("0\n5\n")
     node.broker.start()
-    topic.check_records(1000)
+    topic.check_records(1150)
     wait_for(lambda: topic.list_offset(EARLIEST)["LeaderEpoch"] >= 0, "the epochs are restored")
     assert topic.list_offset(EARLIEST)["Offset"] == 0
+
+
+def test_lost_metadata_is_reported_and_gives_up_no_record(make_broker, tmp_path):
+    node = Standalone(make_broker(**QUICK, **ADMIN, corelog_remote_url=f"file://{tmp_path}").start())
+    topic = Topic(node, "t").write(20).wait_until_remote()
+    node.broker.stop()
+    for directory in node.broker.data.glob("__remote_log_metadata-*"):
+        shutil.rmtree(directory)
+    node.broker.start()
+    wait_for(lambda: "from offset 0 to 20" in str(health(node.broker).get("remote_storage")), lambda: f"the gap is named: {health(node.broker)}")
+    assert (topic.list_offset(EARLIEST)["Offset"], topic.fetch(0, wait_ms=30000)["ErrorCode"]) == (0, KAFKA_STORAGE_ERROR)
+    assert topic.segment_starts(tmp_path) == [0, 10]
 
 
 def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
@@ -242,7 +255,7 @@ def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
     # As docs/internals/STORAGE_FORMAT.md describes it.
     segment = struct.Struct(">16sqqqIiiBB")
     segments = b"".join(segment.pack(n.to_bytes(16, "big"), n * 10, n * 10 + 10, 0, 1 << 30, 1, 0, 1, 1) for n in range(10_000))
-    partitions = b"".join(struct.pack(">16sii5sI", topic_id, index, 5, b"large", 10_000) + segments for index in range(100))
+    partitions = b"".join(struct.pack(">16sii5sqI", topic_id, index, 5, b"large", 0, 10_000) + segments for index in range(100))
     content = struct.pack(">H16sI3q", 1, metadata_id, 3, 0, 0, 0) + partitions
     (broker.data / "corelog-remote-log-metadata").write_bytes(content + struct.pack(">I", crc32c.crc32c(content)))
     broker.start()

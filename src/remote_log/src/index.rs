@@ -75,7 +75,8 @@ impl RemoteIndex {
     }
 
     fn forget_if_empty(&mut self, id: TopicIdPartition) {
-        if self.partitions.get(&id).is_some_and(|known| known.segments.is_empty()) {
+        if self.partitions.get(&id).is_some_and(|known| known.segments.is_empty() && known.deleted_end == Offset::ZERO)
+        {
             self.partitions.remove(&id);
         }
     }
@@ -94,7 +95,12 @@ impl RemoteIndex {
 
     /// The partitions that have segments.
     pub fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.partitions.keys().copied()
+        self.partitions.values().filter(|known| !known.segments.is_empty()).map(|known| known.id)
+    }
+
+    /// Forgets where deletions ended in the partitions that have no segments and whose topic does not `exist`.
+    pub fn forget_deleted(&mut self, exists: impl Fn(&Uuid) -> bool) {
+        self.partitions.retain(|id, known| !known.segments.is_empty() || exists(&id.topic_id));
     }
 
     /// Segments in any state.

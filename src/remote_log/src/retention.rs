@@ -2,6 +2,7 @@
 
 use crate::{Lineage, Segment, SegmentState};
 use corelog_base::{Offset, TimestampMs};
+use std::ops::Range;
 
 /// The limits for both tiers together.
 #[derive(Clone, Copy, Debug)]
@@ -15,11 +16,27 @@ pub struct RetentionLimits {
 }
 
 impl<'a> Lineage<'a> {
-    /// The first offset that still exists. A former leader may have deleted segments before this replica learned of the
-    /// new log start offset. Epochs do not count here, so that a wrong history cannot give up any segment.
+    /// Where the log really starts: a former leader may have deleted segments before this replica learned of its log start
+    /// offset, or a crash may have taken the checkpoint.
+    ///
+    /// That no segment is known is not enough, since the metadata or this replica may be incomplete. The deletion must be
+    /// on record, or the leader epochs must have been trimmed there.
     pub fn first_existing(self, log_start: Offset, local_start: Offset) -> Offset {
-        let first = self.segments.finished_from(log_start).next();
-        first.map_or(local_start, |segment| segment.start.clamp(log_start, local_start))
+        let first = self.segments.finished_from(log_start).next().map_or(local_start, |segment| segment.start);
+        let trimmed = self.epochs.entries().first().map_or(Offset::ZERO, |entry| entry.start);
+        first.min(self.segments.deleted_end.max(trimmed)).clamp(log_start, local_start)
+    }
+
+    /// The first offsets before `local_start` that neither tier has.
+    pub fn first_gap(self, log_start: Offset, local_start: Offset) -> Option<Range<Offset>> {
+        let mut end = log_start;
+        for span in self.spans(log_start) {
+            if end >= local_start || span.from > end {
+                return Some(end..span.from.min(local_start)).filter(|gap| !gap.is_empty());
+            }
+            end = end.max(span.end);
+        }
+        Some(end..local_start).filter(|gap| !gap.is_empty())
     }
 
     /// The log start offset that `limits` ask for. As in Kafka, a segment goes only if the excess is at least its size.

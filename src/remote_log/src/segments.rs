@@ -14,6 +14,8 @@ pub struct PartitionSegments {
     pub(crate) topic: Arc<str>,
     /// By start offset. None has finished its deletion.
     pub(crate) segments: VecDeque<Segment>,
+    /// The highest end of a finished segment whose deletion has begun. Some leader had its log start offset there.
+    pub(crate) deleted_end: Offset,
     /// No segment has ever had more offsets, so a search for an offset looks back no further.
     offsets_max: i64,
     finished_bytes: u64,
@@ -23,7 +25,7 @@ pub struct PartitionSegments {
 impl PartitionSegments {
     pub(crate) fn new(id: TopicIdPartition, topic: Arc<str>, capacity: usize) -> Self {
         let segments = VecDeque::with_capacity(capacity);
-        Self { id, topic, segments, offsets_max: 0, finished_bytes: 0, unfinished: 0 }
+        Self { id, topic, segments, deleted_end: Offset::ZERO, offsets_max: 0, finished_bytes: 0, unfinished: 0 }
     }
 
     pub(crate) fn none() -> &'static Self {
@@ -53,6 +55,9 @@ impl PartitionSegments {
         let segment = &mut self.segments[at];
         self.finished_bytes -= finished_bytes(segment);
         self.unfinished -= usize::from(!segment.is_finished());
+        if segment.is_finished() && state == SegmentState::DeleteStarted {
+            self.deleted_end = self.deleted_end.max(segment.end);
+        }
         if state == SegmentState::DeleteFinished {
             self.segments.remove(at);
             return;

@@ -42,6 +42,7 @@ impl RemoteIndex {
             out.put_slice(&partition.id.topic_id.0);
             out.put_i32(partition.id.partition);
             put_bytes(&mut out, Some(partition.topic.as_bytes()));
+            out.put_i64(partition.deleted_end.0);
             out.put_u32(partition.segments.len() as u32);
             partition.iter().for_each(|segment| put_segment(&mut out, segment));
         }
@@ -68,8 +69,9 @@ impl RemoteIndex {
         while !input.is_empty() {
             let id = TopicIdPartition { topic_id: uuid(input)?, partition: input.try_get_i32()? };
             let topic = get_bytes(input)?.and_then(|name| str::from_utf8(name).ok()).ok_or(SnapshotError::Corrupt)?;
-            let count = input.try_get_u32()? as usize;
+            let (deleted_end, count) = (Offset(input.try_get_i64()?), input.try_get_u32()? as usize);
             let mut segments = PartitionSegments::new(id, topic.into(), count.min(input.len() / SEGMENT_BYTES_MIN));
+            segments.deleted_end = deleted_end;
             for _ in 0..count {
                 index.segment_count += usize::from(segments.add(get_segment(input)?));
             }

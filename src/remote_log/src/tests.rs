@@ -220,7 +220,22 @@ fn retention_takes_whole_segments_from_the_start_and_stops_at_a_gap() {
     assert_eq!([start(0, None, None), start(0, Some(20), None), start(0, Some(99), None)], [0, 10, 30]);
     assert_eq!([start(0, None, Some(351)), start(0, None, Some(350)), start(10, None, Some(350))], [0, 10, 10]);
     assert_eq!(deletable(&index, &epochs, 25), [id_of(0), id_of(1)]);
-    assert_eq!(lineage(&index, &epochs).first_existing(Offset(30), Offset(60)), Offset(40));
+    assert_eq!(lineage(&index, &epochs).first_gap(Offset(5), Offset(50)), Some(Offset(30)..Offset(40)));
+    assert_eq!(lineage(&index, &epochs).first_gap(Offset(5), Offset(30)), None);
+}
+
+#[test]
+fn a_log_start_offset_is_raised_over_missing_segments_only_with_evidence_of_their_deletion() {
+    let (mut index, epochs) = (index_of(&[(&[(0, 0)], 10)]), history(&[(0, 0)]));
+    let first = |index: &RemoteIndex, epochs: &Epochs| lineage(index, epochs).first_existing(Offset(0), Offset(30)).0;
+    assert_eq!((first(&empty_index(), &epochs), first(&empty_index(), &history(&[(0, 20)]))), (0, 20));
+    push(&mut index, &update(0, DeleteStarted));
+    push(&mut index, &update(0, DeleteFinished));
+    let mut restored = RemoteIndex::decode(&index.encode()).unwrap();
+    restored.update_position(SOURCE, |position| position.is_ready = true);
+    assert_eq!(first(&restored, &epochs), 10);
+    restored.forget_deleted(|_| false);
+    assert_eq!(first(&restored, &epochs), 0);
 }
 
 #[test]

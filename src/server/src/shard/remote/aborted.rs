@@ -1,12 +1,16 @@
 //! The aborted transactions among remote records. An abort is indexed in the segment of its marker, which may be a later
 //! remote segment or a local one.
 
+use super::read::BUSY_PAUSE;
 use super::{ReadFailure, RemoteLogs, with_lineage};
 use crate::shard::Shard;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{AbortedLookup, snapshot, txn_index};
-use corelog_remote_storage::{IndexType, RemoteSegment};
+use corelog_remote_storage::{ErrorKind, IndexType, RemoteSegment};
+use corelog_ring::runtime;
 use std::ops::Range;
+
+const DECODED_ON_CORE_BYTES_MAX: usize = 64 << 10;
 
 /// Where the markers from some offset on are.
 enum Markers {
@@ -36,21 +40,40 @@ pub(super) async fn aborted_transactions(
                 return Ok(found);
             }
         };
+        let (base, upto) = (segment.start_offset, read.end);
         if has_index {
-            let index = logs.storage.read_index(segment.clone(), IndexType::Transaction).await?;
-            let malformed =
-                || ReadFailure::TransactionIndex(format!("that of segment {} is malformed", segment.start_offset));
-            let aborted = txn_index::decode(&index, segment.start_offset).ok_or_else(malformed)?;
-            let aborted = aborted.iter().filter(|txn| (from..end).contains(&txn.last) && txn.first < read.end);
-            found.extend(aborted.map(|txn| (txn.producer.0, txn.first.0)));
+            let aborted = decode_index(logs, &segment, IndexType::Transaction, move |index| {
+                let all = txn_index::decode(index, base)?.into_iter();
+                let aborted = all.filter(|txn| (from..end).contains(&txn.last) && txn.first < upto);
+                Some(aborted.map(|txn| (txn.producer.0, txn.first.0)).collect::<Vec<_>>())
+            });
+            let malformed = || ReadFailure::TransactionIndex(format!("that of segment {base} is malformed"));
+            found.extend(aborted.await?.ok_or_else(malformed)?);
         }
-        if is_whole
-            && !has_open_transaction(&logs.storage.read_index(segment, IndexType::ProducerSnapshot).await?, read.end)
-        {
+        let is_open = move |snapshot: &[u8]| has_open_transaction(snapshot, upto);
+        if is_whole && !decode_index(logs, &segment, IndexType::ProducerSnapshot, is_open).await? {
             return Ok(found);
         }
         from = end;
     }
+}
+
+async fn decode_index<R: Send + 'static>(
+    logs: &RemoteLogs,
+    segment: &RemoteSegment,
+    index: IndexType,
+    decode: impl FnOnce(&[u8]) -> R + Send + 'static,
+) -> Result<R, ReadFailure> {
+    let bytes = loop {
+        match logs.storage.read_index(segment.clone(), index).await {
+            Err(error) if error.kind == ErrorKind::Busy => runtime::sleep(BUSY_PAUSE).await,
+            read => break read?,
+        }
+    };
+    if bytes.len() <= DECODED_ON_CORE_BYTES_MAX {
+        return Ok(decode(&bytes));
+    }
+    Ok(runtime::blocking_for_requests(move || decode(&bytes)).await)
 }
 
 fn locate(

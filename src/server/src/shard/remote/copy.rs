@@ -66,7 +66,10 @@ impl Manager {
         if !self.is_wanted(&upload).await {
             return Ok(false);
         }
-        let files = files.map_err(|error| format!("cannot read segment {}: {error}", upload.source.base))?;
+        let files = match files {
+            Ok(files) => files,
+            Err(error) => return Err(self.report_unreadable(&upload, error).await),
+        };
         self.check_complete(&upload, files.records_end).await?;
         let (metadata, data) = self.describe(&upload, files);
         let (segment_id, size) = (metadata.segment.id, u64::from(metadata.size_bytes));
@@ -106,6 +109,19 @@ impl Manager {
         } else {
             Err("this replica may lack records that another one has".into())
         }
+    }
+
+    /// Has the segment verified, so that a replica that has it intact takes over. Returns the message for the operator.
+    async fn report_unreadable(&self, upload: &Upload, cause: impl std::fmt::Display) -> String {
+        let (base, next) = (upload.source.base, upload.source.next);
+        let suspect = on_owner(&self.metadata.shard, upload.id, move |_, partition| {
+            partition.suspect(base.max(partition.start_offset())..next);
+            ready(())
+        });
+        suspect.await;
+        format!(
+            "cannot read segment {base}: {cause}. If no replica has it intact, use DeleteRecords up to offset {next}"
+        )
     }
 
     /// False once the leader has changed, or the log has given up the segment.
@@ -169,16 +185,11 @@ impl Manager {
         };
         match or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await {
             Some(Ok(custom_metadata)) if self.is_wanted(upload).await => segment.custom_metadata = custom_metadata,
+            Some(Err(error)) if error.kind == ErrorKind::Local => {
+                self.discard(segment).await;
+                return Err(self.report_unreadable(upload, error).await);
+            }
             ended => {
-                if matches!(&ended, Some(Err(error)) if error.kind == ErrorKind::Local) {
-                    // Another replica may have the segment intact.
-                    let (start, end) = (upload.source.base, upload.source.next);
-                    on_owner(&self.metadata.shard, upload.id, move |_, partition| {
-                        partition.suspect(start.max(partition.start_offset())..end);
-                        ready(())
-                    })
-                    .await;
-                }
                 self.discard(segment).await;
                 return ended.transpose().map(|_| false).map_err(|error| error.to_string());
             }

@@ -8,9 +8,8 @@ use crate::shard::Shard;
 use crate::shard::cluster::until_image_is_current;
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, TopicIdPartition, Uuid};
-use corelog_config::value::is_true;
 use corelog_log_dirs::tiered::is_tiered;
-use corelog_metadata::{MetadataImage, ResourceType};
+use corelog_metadata::MetadataImage;
 use corelog_remote_log::SegmentState;
 use corelog_remote_storage::{ErrorKind, RemoteSegment};
 use corelog_ring::runtime;
@@ -65,12 +64,12 @@ impl Purges {
     }
 }
 
-/// Whether `node` leads a partition whose tiered storage was turned off with the deletion of its segments (KIP-950).
+/// Whether `node` leads a partition whose tiered storage was turned off, which the controller allows only with the deletion of
+/// its segments (KIP-950).
 fn leads_disabled(image: &MetadataImage, id: TopicIdPartition, node: BrokerId) -> bool {
     image.topic_by_id(&id.topic_id).is_some_and(|topic| {
         topic.partition(id.partition).is_some_and(|partition| partition.leader == node)
             && !is_tiered(image, &topic.name)
-            && image.config_value(ResourceType::Topic, &topic.name, "remote.log.delete.on.disable").is_some_and(is_true)
     })
 }
 

@@ -23,6 +23,9 @@ const UNREADY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// After failures in a row a job leaves out up to so many intervals, but waits no longer than the next.
 const BACKOFF_INTERVALS_MAX: u32 = 8;
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
+/// After so many failed uploads in a row, a scan starts only one until that succeeds. Each failure leaves records in the
+/// metadata topic for good.
+const FAILED_COPIES_MAX: usize = 16;
 
 /// What is done for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +63,8 @@ pub(super) struct Manager {
     /// Waiting or running.
     active: RefCell<BTreeSet<Job>>,
     failures: RefCell<BTreeMap<Job, Failure>>,
+    /// In a row, of any partitions.
+    failed_copies: Cell<usize>,
 }
 
 /// Does nothing on a node without tiered storage.
@@ -68,8 +73,9 @@ pub fn start_manager(shard: &Rc<Shard>) {
         return;
     };
     let (metadata, config) = (Metadata { shard: shard.clone(), logs: logs.clone() }, config.clone());
-    let (purges, uploading, copies, deletions, active, failures) = Default::default();
-    let manager = Rc::new(Manager { metadata, purges, uploading, config, copies, deletions, active, failures });
+    let (purges, uploading, copies, deletions, active, failures, failed_copies) = Default::default();
+    let manager =
+        Rc::new(Manager { metadata, purges, uploading, config, copies, deletions, active, failures, failed_copies });
     spawn_until_stop(shard, manager.run());
 }
 
@@ -83,9 +89,10 @@ impl Manager {
         let mut pause = UNREADY_PAUSE_MIN;
         loop {
             let read = self.read_metadata().await;
-            let has_replicas = self.scan().await;
+            let scanned = self.scan().await;
             // Brokers that start one after the other cannot create the topic at once, and nothing needs it yet.
-            self.report(read.err().filter(|_| has_replicas));
+            let error = read.err().filter(|_| !scanned.is_empty());
+            self.report(error.or_else(|| scanned.into_iter().find_map(|replica| replica.gap)));
             self.metadata.save_when_due().await;
             let is_ready = self.metadata.logs.index().is_ready();
             runtime::sleep(if is_ready { self.config.task_interval } else { pause.min(self.config.task_interval) })
@@ -102,8 +109,8 @@ impl Manager {
         self.metadata.catch_up_all().await
     }
 
-    /// Submits the jobs that are due. True if this broker has tiered replicas.
-    async fn scan(self: &Rc<Self>) -> bool {
+    /// Submits the jobs that are due, and returns the tiered replicas of this broker.
+    async fn scan(self: &Rc<Self>) -> Vec<Scanned> {
         let scanned = self.scan_cores().await;
         let (mut sizes, mut due) = (BTreeMap::<Uuid, RemoteSizes>::new(), BTreeSet::new());
         for one in &scanned {
@@ -117,8 +124,14 @@ impl Manager {
         self.failures.borrow_mut().retain(|job, _| due.contains(job));
         let now = self.metadata.shard.now().mono;
         due.retain(|job| self.failures.borrow().get(job).is_none_or(|failure| failure.retry_at <= now));
+        if self.failed_copies.get() >= FAILED_COPIES_MAX {
+            let copies = due.iter().filter(|job| job.1 == Work::Copy && !self.active.borrow().contains(job));
+            let probe =
+                copies.min_by_key(|job| self.failures.borrow().get(job).map(|failure| failure.retry_at)).copied();
+            due.retain(|job| job.1 != Work::Copy || Some(*job) == probe);
+        }
         due.into_iter().for_each(|job| self.submit(job));
-        !scanned.is_empty()
+        scanned
     }
 
     async fn scan_cores(&self) -> Vec<Scanned> {
@@ -134,14 +147,14 @@ impl Manager {
         join_all(scans.collect()).await.into_iter().flatten().flatten().collect()
     }
 
-    fn report(&self, metadata_error: Option<String>) {
-        if let Some(error) = &metadata_error {
+    fn report(&self, scan_error: Option<String>) {
+        if let Some(error) = &scan_error {
             tracing::warn!("{error}");
         }
         let failures = self.failures.borrow();
         let partitions: BTreeSet<_> = failures.keys().map(|(id, _)| id).collect();
         let error = failures.values().max_by_key(|failure| failure.retry_at).map(|failure| failure.message.clone());
-        self.metadata.logs.status.set_task_error(partitions.len(), metadata_error.or(error));
+        self.metadata.logs.status.set_task_error(partitions.len(), scan_error.or(error));
     }
 
     /// The queue for `work`, and how many of its jobs may run at once.
@@ -180,6 +193,9 @@ impl Manager {
                 queue.waiting.borrow_mut().push_back(job);
             } else {
                 self.active.borrow_mut().remove(&job);
+            }
+            if work == Work::Copy && outcome != Ok(false) {
+                self.failed_copies.update(|failed| if outcome.is_ok() { 0 } else { failed.saturating_add(1) });
             }
             self.note_outcome(job, outcome.err());
         }

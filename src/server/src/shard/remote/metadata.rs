@@ -52,8 +52,12 @@ impl Metadata {
     pub(super) async fn append(&self, id: TopicIdPartition, values: &[Bytes]) -> Result<(), String> {
         let (source, mut batch) = (self.source_of(id).await?, BatchBuilder::new(Offset::ZERO));
         values.iter().for_each(|value| batch.append(self.shard.now().wall, None, Some(value), &[]));
+        let before = self.position(source).next;
         let append = async { Leader::of_metadata(&self.shard, source)?.append(batch.build()).await };
         let base = append.await.map_err(|error| format!("cannot write to {TOPIC}-{}: {error}", source.partition))?;
+        if base < before {
+            self.read_again(source, base).await;
+        }
         self.read_up_to(source, base.plus(values.len() as i64)).await
     }
 
@@ -114,14 +118,18 @@ impl Metadata {
         let before = self.position(source).next;
         let end = self.list_offset(source, LATEST).await?;
         if end < before {
-            tracing::warn!("{TOPIC}-{} has lost its records from offset {end} on; reading it again", source.partition);
-            self.update_position(source, |position| *position = Position::default()).await;
+            self.read_again(source, end).await;
         }
         self.read_up_to(source, end).await?;
         if !self.position(source).is_ready {
             self.update_position(source, move |position| position.is_ready |= position.next >= end).await;
         }
         Ok(())
+    }
+
+    async fn read_again(&self, source: TopicIdPartition, end: Offset) {
+        tracing::warn!("{TOPIC}-{} has lost its records from offset {end} on; reading it again", source.partition);
+        self.update_position(source, |position| *position = Position::default()).await;
     }
 
     async fn list_offset(&self, source: TopicIdPartition, marker: i64) -> Result<Offset, String> {
@@ -210,7 +218,12 @@ impl Metadata {
             return;
         };
         self.shard.remote.unsaved_records.set(0);
-        let bytes = self.change(|logs| logs.index().encode()).await;
+        let image = self.shard.image();
+        let encode = self.change(move |logs| {
+            logs.index_mut().forget_deleted(|topic| image.topic_by_id(topic).is_some());
+            logs.index().encode()
+        });
+        let bytes = encode.await;
         if let Err(error) = runtime::blocking(move || fs::write_atomic(&path, &bytes)).await {
             tracing::warn!(%error, "cannot write {SNAPSHOT_FILE}; the next start reads more of {TOPIC}");
         }

@@ -4,7 +4,7 @@ use super::read::BUSY_PAUSE;
 use super::{ReadFailure, RemoteLogs, with_lineage};
 use crate::partition::{MAX_TIMESTAMP, OffsetAnswer, OffsetAsk};
 use crate::shard::Shard;
-use corelog_base::{ErrorCode, Instant, TimestampMs, TopicIdPartition};
+use corelog_base::{ErrorCode, Instant, Offset, TimestampMs, TopicIdPartition};
 use corelog_cluster::peer::before;
 use corelog_log::TimestampOffset;
 use corelog_remote_storage::ErrorKind;
@@ -42,14 +42,31 @@ async fn search_remote(
     timestamp: i64,
     local: OffsetAnswer,
 ) -> Result<Option<TimestampOffset>, ReadFailure> {
-    let (mut from, wanted) = with_lineage(shard, logs, id, |log, lineage| {
-        let wanted = match timestamp {
-            MAX_TIMESTAMP => lineage.max_timestamp(log.start_offset(), log.local_start_offset()),
-            time => Some(TimestampMs(time)),
-        };
-        (log.start_offset(), wanted.filter(|wanted| timestamp != MAX_TIMESTAMP || wanted.0 >= local.timestamp))
+    let (start, first_end) = with_lineage(shard, logs, id, |log, lineage| {
+        (log.start_offset(), lineage.find(log.start_offset()).map(|span| span.end))
     })?;
-    let Some(wanted) = wanted else { return Ok(None) };
+    if timestamp != MAX_TIMESTAMP {
+        return first_since(shard, logs, id, TimestampMs(timestamp), start).await;
+    }
+    // The largest timestamp of the first segment may be before the log start offset.
+    for from in [start].into_iter().chain(first_end) {
+        let largest =
+            with_lineage(shard, logs, id, |log, lineage| lineage.max_timestamp(from, log.local_start_offset()))?;
+        let Some(largest) = largest.filter(|largest| largest.0 >= local.timestamp) else { break };
+        if let Some(found) = first_since(shard, logs, id, largest, start).await? {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+async fn first_since(
+    shard: &Shard,
+    logs: &RemoteLogs,
+    id: TopicIdPartition,
+    wanted: TimestampMs,
+    mut from: Offset,
+) -> Result<Option<TimestampOffset>, ReadFailure> {
     loop {
         let next = with_lineage(shard, logs, id, |log, lineage| {
             let span = lineage.first_since(wanted, from.max(log.start_offset()), log.local_start_offset())?;

@@ -51,7 +51,9 @@ enum Outcome {
 
 /// The reads of one core: `None` while they run. Dropping the sender ends the task that would drop the result.
 #[derive(Default)]
-pub(super) struct Reads(RefCell<BTreeMap<Key, Option<(Outcome, Sender<()>)>>>);
+pub(super) struct Reads(RefCell<BTreeMap<Key, Option<Finished>>>);
+
+type Finished = (Outcome, Sender<()>);
 
 /// What a fetch allows for one of its partitions.
 pub struct ReadLimits<'a> {

@@ -8,6 +8,7 @@ use corelog_log::Log;
 use corelog_remote_log::{Lineage, PartitionSegments, RetentionLimits};
 use corelog_ring::runtime;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -18,6 +19,8 @@ pub(super) struct Scanned {
     pub id: TopicIdPartition,
     pub sizes: RemoteSizes,
     pub has_upload: bool,
+    /// Names the records that neither tier has.
+    pub gap: Option<String>,
 }
 
 /// The segments of `purged` partitions are being deleted, so no log may count on them.
@@ -38,7 +41,7 @@ pub(super) async fn scan_core(
 }
 
 fn scan(shard: &Rc<Shard>, logs: &RemoteLogs, partition: &Rc<Partition>) -> Scanned {
-    let mut scanned = Scanned { id: partition.id, sizes: RemoteSizes::default(), has_upload: false };
+    let mut scanned = Scanned { id: partition.id, sizes: RemoteSizes::default(), has_upload: false, gap: None };
     let index = logs.index();
     let segments = index.segments(partition.id);
     if let Some(segments) = segments {
@@ -58,10 +61,22 @@ fn scan(shard: &Rc<Shard>, logs: &RemoteLogs, partition: &Rc<Partition>) -> Scan
             }
         });
     }
+    scanned.gap = segments.and_then(|segments| describe_gap(partition, segments));
     let last_stable = partition.last_stable_offset();
     let ((segments, bytes), has_upload) = partition.with_log(|log| (log.copy_lag(), log.has_upload(last_stable)));
     (sizes.copy_lag_segments, sizes.copy_lag_bytes, scanned.has_upload) = (segments as u64, bytes, has_upload);
     scanned
+}
+
+fn describe_gap(partition: &Partition, segments: &PartitionSegments) -> Option<String> {
+    let find = |log: &mut Log| {
+        Lineage { segments, epochs: log.epochs() }.first_gap(log.start_offset(), log.local_start_offset())
+    };
+    let (Range { start, end }, name) = (partition.with_log(find)?, &partition.name);
+    Some(format!(
+        "the records of {name} from offset {start} to {end} are neither on this broker nor in __remote_log_metadata. \
+         Let a replica lead that has them, or give them up with DeleteRecords up to offset {end}"
+    ))
 }
 
 /// Tells the log how far its local records are in finished segments. This alone lets retention delete them.
@@ -84,9 +99,9 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
     }
     shard.maintenance.checkpoints.schedule(shard, partition);
     if existing > start {
-        tracing::warn!(
+        tracing::info!(
             topic = %name.topic, partition = %name,
-            "no remote segment has the records from offset {start} to {existing}; raising the log start offset"
+            "the records from offset {start} to {existing} were deleted earlier; raising the log start offset"
         );
     }
     if retained > existing {
