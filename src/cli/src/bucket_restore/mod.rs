@@ -24,6 +24,9 @@ pub struct BucketArguments {
     /// With --from: the node ids of all brokers of the new cluster; not needed for a standalone node
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "dir", value_parser = clap::value_parser!(i32).range(0..))]
     pub brokers: Vec<i32>,
+    /// With --from: the replicas of every partition; by default as many as before, or as there are brokers
+    #[arg(long, value_name = "COUNT", conflicts_with = "dir", value_parser = clap::value_parser!(u16).range(1..))]
+    pub replication_factor: Option<u16>,
     /// With --from: the id of the cluster to restore, if several have used the bucket; by default the last to change
     #[arg(long, value_name = "ID", conflicts_with = "dir", allow_hyphen_values = true)]
     pub source_cluster: Option<String>,
@@ -35,13 +38,19 @@ pub struct BucketArguments {
 /// Gives the report. It writes nothing to the bucket.
 pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -> Result<String, String> {
     let brokers = brokers(config, &arguments.brokers)?;
+    if arguments.replication_factor.is_some_and(|factor| usize::from(factor) > brokers.len()) {
+        return Err(format!("--replication-factor cannot exceed the {} broker(s)", brokers.len()));
+    }
     let store = store_config(config, url)?;
     if !arguments.dry_run {
         write::check_unused(config)?;
     }
     let storage = block_on(RemoteStorage::start(store)).map_err(|error| error.to_string())?;
     let content = bucket::read(&storage, arguments.source_cluster.as_deref())?;
-    let plan = Plan::new(&storage, content, config, brokers)?;
+    let mut plan = Plan::new(&storage, content, config, brokers)?;
+    if let Some(factor) = arguments.replication_factor {
+        plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
+    }
     let outcome = if arguments.dry_run {
         "Nothing was written.".to_owned()
     } else {

@@ -121,7 +121,7 @@ fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {
     Ok(format(&request, now).map(drop)?)
 }
 
-/// The epoch in which the restore writes. The first leader's is higher.
+/// The epoch in which the restore writes, and the partition's first in the new cluster.
 fn restore_epoch(log: Option<&RemoteLog>) -> LeaderEpoch {
     LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(1)))
 }
@@ -139,12 +139,12 @@ fn metadata_records(plan: &Plan) -> Vec<MetadataRecord> {
             records.push(TopicRecord { name: name.into(), topic_id: topic.id }.into());
             records.extend(topic.configs.iter().map(|entry| config(ResourceType::Topic, name, entry)));
         }
-        // Only the first replica has the log. It is elected when it registers.
+        // Only the first replica has the log. It leaves the ISR when it registers, and is elected as the last known leader.
         let partition = PartitionRecord {
             partition_id: index,
             topic_id: topic.id,
             isr: replicas[..1].to_vec(),
-            leader: -1,
+            leader: replicas[0],
             leader_epoch: restore_epoch(topic.logs.get(&index)).0,
             partition_epoch: 0,
             directories: vec![Uuid::ZERO; replicas.len()],
