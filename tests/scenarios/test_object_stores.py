@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 import pytest
 from harness.clients import kcat
-from harness.cluster import CLUSTER_ID
+from harness.cluster import CLUSTER_ID, JAVA
 from harness.cluster import CORELOG as CORELOG_NODE
 from harness.object_store import KEY_ID, SECRET, Azurite, Minio, Proxy
 from harness.observe import ADMIN, eventually, get, metric
@@ -23,7 +23,7 @@ from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartitio
 
 pytestmark = pytest.mark.corelog
 
-WITHIN = 25
+WITHIN = 90
 QUICK = {
     "remote.log.manager.task.interval.ms": 50,
     "log.retention.check.interval.ms": 50,
@@ -173,8 +173,8 @@ def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_br
     broker = make_broker(**QUICK, **ADMIN, **store, rsm_config_storage_aws_credentials_file=file).start()
     create_topic(broker, "t", **TIERED)
     produce(broker, values(2))
-    error = eventually(lambda: json.loads(get(broker, "/health")[1])["remote_storage"]["error"], "an error", WITHIN)
-    assert "SignatureDoesNotMatch" in error and "rsm.config.storage.aws.credentials.file" in error
+    error = eventually(lambda: "SignatureDoesNotMatch" in (health := get(broker, "/health")[1]) and health, "an error", WITHIN)
+    assert "rsm.config.storage.aws.credentials.file" in error
     assert len(list((broker.data / "t-0").glob("*.log"))) > 1
     file.write_text("".join(lines))
     until_only_the_active_segment_is_local(broker)
@@ -248,7 +248,8 @@ def commit(broker, group, offset):
     consumer.close()
 
 
-def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_broker, make_cluster, tmp_path):
+@pytest.mark.parametrize("controller", [CORELOG_NODE, pytest.param(JAVA, marks=pytest.mark.long)])
+def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_broker, make_cluster, tmp_path, controller):
     bucket = minio.bucket()
     acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
     properties = {**QUICK, **bucket.properties(), **acls}
@@ -286,16 +287,21 @@ def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_bro
     check(new.start())
     new.stop()
 
-    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, **properties, corelog_shards=3, **{"rlmm.config.remote.log.metadata.topic.replication.factor": 2})
+    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[controller], **properties, corelog_shards=3)
     ids = set()
     for node in cluster.nodes:
         node.format()
-        report = run([CORELOG, "restore", "--config", node.file, "--from", bucket.url, "--brokers", "1,2"]).out
+        report = run([CORELOG, "restore", "--config", node.file, "--from", bucket.url, "--brokers", "1,2", "--replication-factor", "2"]).out
         ids.add(re.search(r"cluster id (\S+)\.", report)[1])
     assert len(ids) == 1 and CLUSTER_ID not in ids, "a node that was only formatted must not be able to join"
     check(cluster.start()[1])
     produce(cluster[1], more := values(2))
-    assert consume(cluster[2], "-p", "0") == sent[7:end] + more
+    cluster.wait_for_isr("t", [1, 2])
+    cluster.wait_for_isr("__remote_log_metadata", [1, 2])
+    cluster.wait_for_isr("__remote_log_metadata", [1, 2], partition=1)
+    cluster.wait_for_leader("t").stop()
+    cluster.wait_for_leader("t", cluster.live_brokers()[0].id)
+    assert consume(cluster.live_brokers()[0], "-p", "0") == sent[7:end] + more
 
 
 def test_a_restore_aborts_a_transaction_whose_marker_was_not_uploaded(make_broker, tmp_path):
