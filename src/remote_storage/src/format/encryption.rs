@@ -72,7 +72,7 @@ pub(crate) struct KeyRing {
 
 impl KeyRing {
     /// Reads the key files. Blocking.
-    pub fn load(config: &EncryptionConfig) -> Result<Self, String> {
+    pub(crate) fn load(config: &EncryptionConfig) -> Result<Self, String> {
         let load = |files: &KeyPairFiles| Ok((files.id.clone(), load_pair(files, &config.pairs_key)?));
         let pairs = config.pairs.iter().map(load).collect::<Result<_, String>>()?;
         Ok(Self { active: config.active.clone(), pairs, pairs_key: config.pairs_key.clone() })

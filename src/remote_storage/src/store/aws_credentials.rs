@@ -29,7 +29,7 @@ pub(super) struct CredentialsFile {
 }
 
 impl CredentialsFile {
-    pub fn properties(path: PathBuf) -> Result<Self, String> {
+    pub(super) fn properties(path: PathBuf) -> Result<Self, String> {
         Self::open(Source { path, profile: None })
     }
 

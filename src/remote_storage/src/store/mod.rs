@@ -78,7 +78,7 @@ pub(crate) struct Store {
 
 impl Store {
     /// Sends no request, but reads files unless the store is in memory.
-    pub fn open(config: &StoreConfig, executor: impl FnOnce() -> Executor) -> std::result::Result<Self, String> {
+    pub(crate) fn open(config: &StoreConfig, executor: impl FnOnce() -> Executor) -> std::result::Result<Self, String> {
         let explainer = Arc::new(Explainer::new(config));
         let client = |client| Connection::Client(Box::new(client));
         let connection = match &config.backend {
@@ -188,12 +188,12 @@ impl Store {
 
     /// Removes what a killed upload of `key` has left, where the store lets us find it.
     pub async fn abort_uploads(&self, key: &str) -> Result<()> {
-        match &self.connection {
-            Connection::Client(client) if client.can_abort_uploads() => {
-                self.request(Action::List, key, client.abort_uploads(key).boxed()).await
-            }
-            _ => Ok(()),
+        let Connection::Client(client) = &self.connection else { return Ok(()) };
+        // An object that exists has no parts left, and a read costs a tenth of a listing.
+        if !client.can_abort_uploads() || self.get_range(key, 0..1).await.is_ok() {
+            return Ok(());
         }
+        self.request(Action::List, key, client.abort_uploads(key).boxed()).await
     }
 
     /// `directory` has no slash at its end, and is empty for the top of the bucket.

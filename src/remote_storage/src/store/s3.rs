@@ -51,9 +51,13 @@ pub(super) fn connect(config: &StoreConfig, s3: &S3Config, explainer: Arc<Explai
         .with_no_system_certificates(needs_no_tls);
     let refusal = |error| format!("Cannot use the store in {}: {}", config.names.bucket, explainer.cause(&error));
     let http = ReqwestConnector::default().connect(&options).map_err(refusal)?;
+    // The library signs a URL even for anonymous access, and would go looking for credentials.
+    let is_signed = builder.get_config_value(&Key::SkipSignature).is_none_or(|skips| skips == "false");
     let store = builder.with_client_options(options).build().map_err(refusal)?;
     let mut client = Client::new(store.clone(), explainer);
-    client.extension = Extension::S3(UploadLister { store, http });
+    if is_signed {
+        client.extension = Extension::S3(UploadLister { store, http });
+    }
     if let Some(class) = s3.storage_class.clone() {
         client.attributes.insert(Attribute::StorageClass, class.into());
     }

@@ -38,7 +38,10 @@ fn a_compressed_segment_of_the_plugin_is_found_by_its_custom_metadata() {
     local.metadata.segment.custom_metadata = custom;
     block_on_test(async {
         let storage = in_memory(&bucket, ".key.prefix=changed/").await;
-        assert_eq!(crc32c::crc32c(&consume(&storage, &[local.clone()], 1000).await.unwrap()), 3_920_487_900);
+        assert_eq!(
+            crc32c::crc32c(&consume(&storage, std::slice::from_ref(&local), 1000).await.unwrap()),
+            3_920_487_900
+        );
         let found = storage.find_timestamp(local.segment(), TimestampMs(1_700_000_050_500), Offset(0)).await.unwrap();
         assert_eq!(found.map(|found| found.offset), Some(Offset(50)));
         storage.delete_segment(local.segment()).await.unwrap();

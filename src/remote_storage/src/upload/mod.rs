@@ -64,11 +64,12 @@ impl Uploads {
             let _ = ended.await;
         }
         let key = SegmentKey::new(&self.store.key_prefix, segment)?;
+        self.store.abort_uploads(&key.object(LOG)).await?;
         // The manifest goes first, so that a segment that has one is always complete.
         for suffix in [MANIFEST, INDEXES, LOG] {
             self.store.delete(&key.object(suffix)).await?;
         }
-        self.store.abort_uploads(&key.object(LOG)).await
+        Ok(())
     }
 
     async fn throttle(&self, bytes: usize) {
