@@ -11,7 +11,7 @@ use corelog_protocol::messages::offset_fetch_request::{OffsetFetchRequest, Offse
 use corelog_remote_storage::RemoteStorage;
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, GroupOffsets, TopicEntry};
 use corelog_ring::runtime;
-use corelog_server::local::{Client, LocalNode, Service};
+use corelog_server::local::{Client, LocalNode, Service, SharedServices};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
@@ -64,10 +64,12 @@ impl Writer {
         }
     }
 
-    /// The live broker with the lowest id does this.
+    /// The live corelog broker with the lowest id does this.
     async fn write_cluster(&mut self, storage: &RemoteStorage) -> Result<()> {
         let (image, identity, now) = (self.node.image(), &self.node.shared().identity, self.node.now().wall);
-        if image.live_brokers().map(|broker| broker.id).min() != Some(identity.node_id) {
+        // Only corelog reports its log ends.
+        let candidates = image.live_brokers().filter(|it| it.id == identity.node_id || it.reports_log_ends());
+        if candidates.map(|broker| broker.id).min() != Some(identity.node_id) {
             (self.image, self.cluster) = (None, None);
             return Ok(());
         }
@@ -76,9 +78,9 @@ impl Writer {
         if !is_due || self.image.as_ref().is_some_and(|written| written.shares_content_with(&image)) {
             return Ok(());
         }
-        let (source, cluster_id, written) = (image.clone(), identity.cluster_id.clone(), self.cluster.clone());
+        let (source, shared, written) = (image.clone(), self.node.shared().clone(), self.cluster.clone());
         let (catalog, changed) = runtime::blocking_in_background(move || {
-            let catalog = describe_cluster(&source, &cluster_id);
+            let catalog = describe_cluster(&source, &shared);
             let changed = (written.as_deref() != Some(&catalog)).then(|| catalog::encode(&catalog, now.0));
             (Arc::new(catalog), changed)
         })
@@ -182,7 +184,9 @@ async fn group_offsets(client: &Client<'_>) -> Result<BTreeMap<String, GroupOffs
 }
 
 /// It leaves out credentials, and the brokers' configuration that may hold secrets.
-fn describe_cluster(image: &MetadataImage, cluster_id: &str) -> ClusterCatalog {
+fn describe_cluster(image: &MetadataImage, shared: &SharedServices) -> ClusterCatalog {
+    let defaults = shared.topic_defaults(image).config();
+    let retention = [("retention.ms", defaults.retention_ms), ("retention.bytes", defaults.retention_bytes)];
     let entry = |topic: &TopicImage| TopicEntry {
         id: topic.id.to_string(),
         partitions: topic.partition_count(),
@@ -202,7 +206,8 @@ fn describe_cluster(image: &MetadataImage, cluster_id: &str) -> ClusterCatalog {
     let records = image.records().into_iter().filter(is_kept);
     let encoded = records.filter_map(|record| record.encode_for(image.metadata_version()).ok());
     ClusterCatalog {
-        cluster_id: cluster_id.to_owned(),
+        cluster_id: shared.identity.cluster_id.to_string(),
+        default_retention: retention.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())).collect(),
         brokers: image.brokers().map(|broker| broker.id.0).collect(),
         next_producer_id: image.producer_ids().map_or(0, |block| block.next.0),
         topics: image.topics().map(|topic| (topic.name.to_string(), entry(topic))).collect(),

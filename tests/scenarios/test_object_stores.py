@@ -304,6 +304,25 @@ def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_bro
     assert consume(cluster.live_brokers()[0], "-p", "0") == sent[7:end] + more
 
 
+def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_cluster_alone(make_broker, tmp_path):
+    url, ends = tmp_path.as_uri(), {}
+    for megabytes, catalog_ms in [(2, 100), (3, 100), (4, 0)]:
+        old = make_broker(**{**QUICK, "corelog.remote.catalog.interval.ms": catalog_ms}, corelog_remote_url=url, log_retention_hours=-1).start()
+        cluster_id = re.search("cluster.id=(.*)", (old.data / "meta.properties").read_text())[1]
+        create_topic(old, "t", **TIERED)
+        produce(old, values(megabytes))
+        ends[cluster_id] = until_only_the_active_segment_is_local(old)
+        eventually(lambda: not catalog_ms or (tmp_path / f"corelog/catalog/{cluster_id}.json").exists(), "the catalog", WITHIN)
+        old.kill()
+    first, _, without_catalog = ends
+    new = make_broker(**QUICK, corelog_remote_url=url, log_retention_ms=1)
+    assert "--source-cluster" in restore(new, url, check=False).err
+    for flags, expected in [(["--dry-run", "--include-unlisted"], without_catalog), ([], first)]:
+        assert f"t-0: offsets 0 to {ends[expected] - 1}\n" in restore(new, url, "--source-cluster", first, *flags).out
+    assert "retention.ms=-1" in tool(new.start(), "topics", "--describe", "--topic", "t")
+    assert consume(new) == values(2)[: ends[first]]
+
+
 def test_a_restore_aborts_a_transaction_whose_marker_was_not_uploaded(make_broker, tmp_path):
     store = {**QUICK, "corelog.remote.url": tmp_path.as_uri()}
     old = make_broker(**store).start()

@@ -20,6 +20,8 @@ pub struct ClusterCatalog {
     pub brokers: Vec<i32>,
     pub next_producer_id: i64,
     pub topics: BTreeMap<String, TopicEntry>,
+    /// The `retention.ms` and `retention.bytes` of a topic that does not set them. The properties files may be lost.
+    pub default_retention: Configs,
     /// The cluster-wide dynamic defaults for topics.
     pub broker_configs: Configs,
     /// ACLs, quotas and the configuration of groups and client metrics, as records of the metadata log in base64.

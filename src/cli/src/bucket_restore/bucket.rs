@@ -1,9 +1,9 @@
 //! Reads the catalog and all manifests.
 
-use corelog_base::{TopicIdPartition, Uuid};
+use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Stored};
 use corelog_remote_storage::{ErrorKind, Pending, RemoteStorage, SegmentMetadata, StorageError, block_on};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const REQUESTS_AT_ONCE: usize = 64;
 
@@ -16,6 +16,8 @@ pub(super) struct Content {
     /// What all brokers have written, merged.
     pub brokers: BrokerCatalog,
     pub topics: BTreeMap<(String, Uuid), TopicSegments>,
+    /// The topic ids in the catalogs of other clusters.
+    pub topics_of_others: BTreeSet<Uuid>,
     pub notes: Vec<String>,
 }
 
@@ -32,21 +34,10 @@ pub(super) fn for_each<I, T: Send>(
 }
 
 pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>) -> Result<Content, String> {
-    let mut content = Content::default();
-    let mut clusters = read_clusters(storage).map_err(|error| error.to_string())?;
-    let ids: Vec<_> = clusters.iter().map(|cluster| cluster.content.cluster_id.clone()).collect();
-    content.cluster = match source_cluster {
-        None => clusters.pop(),
-        Some(id) => Some(
-            (clusters.into_iter().find(|cluster| cluster.content.cluster_id == id))
-                .ok_or_else(|| format!("The bucket has no catalog of cluster {id}. It has those of: {ids:?}"))?,
-        ),
-    };
-    if ids.len() > 1 && source_cluster.is_none() {
-        content
-            .notes
-            .push(format!("Several clusters have used this bucket: {ids:?}. --source-cluster selects another."));
-    }
+    let mut others = read_clusters(storage).map_err(|error| error.to_string())?;
+    let cluster = choose_cluster(&mut others, source_cluster)?;
+    let ids = others.iter().flat_map(|other| other.content.topics.values()).filter_map(|topic| Uuid::parse(&topic.id));
+    let mut content = Content { cluster, topics_of_others: ids.collect(), ..Content::default() };
     read_brokers(storage, &mut content)
         .and_then(|()| read_segments(storage, &mut content))
         .map_err(|e| e.to_string())?;
@@ -57,6 +48,32 @@ pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>) -> Res
         ));
     }
     Ok(content)
+}
+
+/// Takes the named one out of `clusters`, or else the newest if all are restores of one another.
+fn choose_cluster(
+    clusters: &mut Vec<Stored<ClusterCatalog>>,
+    named: Option<&str>,
+) -> Result<Option<Stored<ClusterCatalog>>, String> {
+    let describe = |it: &Stored<ClusterCatalog>| {
+        format!("{} (changed {})", it.content.cluster_id.escape_debug(), TimestampMs(it.written_at_ms).utc())
+    };
+    let known = clusters.iter().map(describe).collect::<Vec<_>>().join(", ");
+    if let Some(id) = named {
+        let place = clusters.iter().position(|cluster| cluster.content.cluster_id == id);
+        let place = place.ok_or_else(|| format!("The bucket has no catalog of cluster {id}. It has: [{known}]"))?;
+        return Ok(Some(clusters.remove(place)));
+    }
+    let Some(newest) = clusters.pop() else { return Ok(None) };
+    // Restores of different clusters may share the ids of internal topics.
+    let shares_a_topic = |other: &Stored<ClusterCatalog>| {
+        let mut topics = other.content.topics.iter().filter(|(name, _)| !name.starts_with("__"));
+        topics.any(|(name, topic)| newest.content.topics.get(name).is_some_and(|own| own.id == topic.id))
+    };
+    if clusters.iter().all(shares_a_topic) {
+        return Ok(Some(newest));
+    }
+    Err(format!("Several clusters have used this bucket: {known}. Name one with --source-cluster"))
 }
 
 /// The newest comes last.

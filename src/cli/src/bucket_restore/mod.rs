@@ -12,6 +12,7 @@ mod write;
 use clap::Args;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY, block_on};
+use corelog_ring::clock;
 use plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +28,12 @@ pub struct BucketArguments {
     /// With --from: the replicas of every partition; by default as many as before, or as there are brokers
     #[arg(long, value_name = "COUNT", conflicts_with = "dir", value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: Option<u16>,
-    /// With --from: the id of the cluster to restore, if several have used the bucket; by default the last to change
+    /// With --from: the id of the cluster to restore, if several have used the bucket
     #[arg(long, value_name = "ID", conflicts_with = "dir", allow_hyphen_values = true)]
     pub source_cluster: Option<String>,
+    /// With --from: also restore topics that are newer than the catalog; never use it if another cluster shares the prefix
+    #[arg(long, conflicts_with = "dir")]
+    pub include_unlisted: bool,
     /// With --from: only print what would be restored
     #[arg(long, conflicts_with = "dir")]
     pub dry_run: bool,
@@ -47,7 +51,7 @@ pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -
     }
     let storage = block_on(RemoteStorage::start(store)).map_err(|error| error.to_string())?;
     let content = bucket::read(&storage, arguments.source_cluster.as_deref())?;
-    let mut plan = Plan::new(&storage, content, config, brokers)?;
+    let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted)?;
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
     }
@@ -57,7 +61,7 @@ pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -
         let cluster_id = write::write(config, &plan)?;
         report::next_steps(config, url, &cluster_id)
     };
-    Ok(format!("{}\n{outcome}", report::describe(&plan)))
+    Ok(format!("{}\n{outcome}", report::describe(&plan, clock::now().wall)))
 }
 
 fn brokers(config: &Config, given: &[i32]) -> Result<Vec<i32>, String> {

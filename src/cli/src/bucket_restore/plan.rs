@@ -51,7 +51,7 @@ pub(super) struct Plan {
 }
 
 impl Topic {
-    fn from_catalog(name: &str, entry: TopicEntry) -> Result<Self, String> {
+    fn from_catalog(name: &str, entry: TopicEntry, default_retention: &Configs) -> Result<Self, String> {
         let is_valid = validate_topic_name(name).is_ok() && (1..=PARTITIONS_MAX).contains(&entry.partitions);
         let id = Uuid::parse(&entry.id).filter(|_| is_valid);
         let id = id.ok_or_else(|| format!("The catalog's entry for topic {name:?} is damaged"))?;
@@ -59,7 +59,12 @@ impl Topic {
         // They name the old cluster's brokers.
         configs.retain(|key, _| !key.ends_with(".replication.throttled.replicas"));
         let replication_factor = entry.replication_factor.max(1).into();
-        Ok(Self { id, partitions: entry.partitions, replication_factor, configs, logs: BTreeMap::new() })
+        let mut topic = Self { id, partitions: entry.partitions, replication_factor, configs, logs: BTreeMap::new() };
+        if topic.is_tiered() {
+            // A shorter default on the new nodes would delete the only copy of the records.
+            topic.configs = default_retention.clone().into_iter().chain(topic.configs).collect();
+        }
+        Ok(topic)
     }
 
     fn new(id: Uuid, partitions: i32, configs: &[(&str, &str)]) -> Self {
@@ -73,14 +78,20 @@ impl Topic {
 }
 
 impl Plan {
-    pub fn new(storage: &RemoteStorage, content: Content, config: &Config, brokers: Vec<i32>) -> Result<Self, String> {
+    pub fn new(
+        storage: &RemoteStorage,
+        content: Content,
+        config: &Config,
+        brokers: Vec<i32>,
+        include_unlisted: bool,
+    ) -> Result<Self, String> {
         let mut plan = Self { brokers, notes: content.notes, ..Self::default() };
         if let Some(stored) = content.cluster {
             let cluster = stored.content;
             for (name, entry) in cluster.topics {
                 // Transactions and share groups start anew.
                 if !is_internal(&name) || name == GROUP_METADATA_TOPIC {
-                    plan.topics.insert(name.clone(), Topic::from_catalog(&name, entry)?);
+                    plan.topics.insert(name.clone(), Topic::from_catalog(&name, entry, &cluster.default_retention)?);
                 }
             }
             let decode = |text: &String| MetadataRecord::decode(&STANDARD.decode(text).ok()?.into()).ok();
@@ -89,7 +100,8 @@ impl Plan {
             (plan.broker_configs, plan.next_producer_id) = (cluster.broker_configs, cluster.next_producer_id);
             plan.source = Some((cluster.cluster_id, TimestampMs(stored.written_at_ms)));
         }
-        let chosen = plan.choose_topics(content.topics);
+        let adopts_unlisted = include_unlisted || plan.source.is_none();
+        let chosen = plan.choose_topics(content.topics, |id| adopts_unlisted && !content.topics_of_others.contains(id));
         plan.add_logs(storage, chosen, &content.brokers)?;
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);
@@ -100,7 +112,12 @@ impl Plan {
     }
 
     /// A name may have several ids in the bucket. It goes to the one that was in use last.
-    fn choose_topics(&mut self, found: BTreeMap<(String, Uuid), TopicSegments>) -> BTreeMap<String, TopicSegments> {
+    /// An id that the catalog lacks may belong to a running cluster, whose segments the new one could then delete.
+    fn choose_topics(
+        &mut self,
+        found: BTreeMap<(String, Uuid), TopicSegments>,
+        may_adopt: impl Fn(&Uuid) -> bool,
+    ) -> BTreeMap<String, TopicSegments> {
         let last_upload = |topic: &TopicSegments| topic.values().flatten().map(|it| it.event_timestamp).max();
         let catalog_time = self.source.as_ref().map(|(_, time)| *time);
         let mut found: Vec<_> = found.into_iter().collect();
@@ -111,21 +128,31 @@ impl Plan {
             let known = self.topics.get(&name).filter(|topic| topic.id == id);
             let partitions = segments.keys().max().map_or(1, |index| index.saturating_add(1));
             let is_free = !chosen.contains_key(&name) && !is_internal(&name) && partitions <= PARTITIONS_MAX;
-            if !is_free || !is_newer && !known.is_some_and(Topic::is_tiered) {
+            let is_in_use = is_newer || known.is_some_and(Topic::is_tiered);
+            if !is_free || !is_in_use {
                 self.notes
                     .push(format!("Skipped the segments of {name} with id {id}: it was deleted, or is not tiered."));
+                continue;
+            }
+            if known.is_none() && !may_adopt(&id) {
+                self.notes.push(format!(
+                    "Skipped the segments of {name} with id {id}, which is not in the catalog. Unless it is another \
+                     cluster's, --include-unlisted restores it."
+                ));
                 continue;
             }
             if known.is_none() {
                 self.notes.push(format!(
                     "{name} is not in the catalog: it gets unlimited retention, and as many partitions as have segments."
                 ));
-                let unlimited = [("retention.ms", "-1"), ("retention.bytes", "-1"), ("local.retention.ms", "86400000")];
-                self.topics.insert(name.clone(), Topic::new(id, partitions, &unlimited));
+                self.topics.insert(name.clone(), Topic::new(id, partitions, &[("local.retention.ms", "86400000")]));
             }
             if let Some(topic) = self.topics.get_mut(&name) {
                 topic.partitions = topic.partitions.max(partitions);
                 topic.configs.insert(tiered::KEY.into(), "true".into());
+                for key in ["retention.ms", "retention.bytes"] {
+                    topic.configs.entry(key.into()).or_insert_with(|| "-1".into());
+                }
             }
             chosen.insert(name, segments);
         }

@@ -1,11 +1,12 @@
 //! What the operator is told.
 
 use super::plan::Plan;
+use corelog_base::TimestampMs;
 use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
 use corelog_config::{Config, Role};
 use corelog_remote_storage::URL_KEY;
 
-pub(super) fn describe(plan: &Plan) -> String {
+pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
     let mut lines = vec![match &plan.source {
         Some((id, time)) => format!("Cluster {}, with its topics as of {}.", id.escape_debug(), time.utc()),
         None => "The bucket has no catalog, so it holds no configuration and no group offsets.".to_owned(),
@@ -16,6 +17,8 @@ pub(super) fn describe(plan: &Plan) -> String {
             lines.push(format!("{name}: empty, because it was not tiered"));
             continue;
         }
+        let retention_ms = topic.configs.get("retention.ms").and_then(|text| text.trim().parse::<i64>().ok());
+        let kept_from = retention_ms.filter(|ms| *ms >= 0).map_or(i64::MIN, |ms| now.0.saturating_sub(ms));
         for index in 0..topic.partitions {
             let Some(log) = topic.logs.get(&index) else {
                 lines.push(format!("{name}-{index}: empty, because no segment is in the bucket"));
@@ -27,6 +30,10 @@ pub(super) fn describe(plan: &Plan) -> String {
             };
             if log.segments_before_gap > 0 {
                 line += &format!("; {} older segment(s) left out, because one is missing", log.segments_before_gap);
+            }
+            let expired = log.segments.iter().take_while(|segment| segment.max_timestamp.0 < kept_from).count();
+            if expired > 0 {
+                line += &format!("; {expired} segment(s) are past retention.ms, and are deleted after the start");
             }
             if !log.open_transactions.is_empty() {
                 line += &format!("; {} transaction(s) aborted whose outcome is unknown", log.open_transactions.len());
