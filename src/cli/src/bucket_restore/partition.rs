@@ -10,7 +10,7 @@ pub(super) struct RemoteLog {
     pub start: Offset,
     /// Exclusive.
     pub end: Offset,
-    /// In the order in which the new cluster is told of them.
+    /// By start offset.
     pub segments: Vec<SegmentMetadata>,
     /// Segments before a missing one. The new cluster does not learn of them, so it does not delete them.
     pub segments_before_gap: usize,
@@ -51,7 +51,7 @@ impl RemoteLog {
         // The history begins at the log start of its time, and the catalog may be older or newer.
         let log_start = log_start.max(epochs.entries().first().map_or(Offset::ZERO, |first| first.start));
 
-        segments.sort_by_key(|segment| (segment.end_offset, segment.segment.start_offset, segment.segment.id));
+        segments.sort_by_key(|segment| (segment.segment.start_offset, segment.end_offset, segment.segment.id));
         let mut covered_from = end;
         for segment in segments.iter().rev() {
             let before = covered_from.plus(-1);
