@@ -23,6 +23,7 @@ fn start_services(node: &LocalNode) {
     Admin::start(node);
     corelog_http::registry::start(node);
     catalog::start(node);
+    corelog_mqtt::Mqtt::start(node);
 }
 
 fn describe_machine() -> Option<String> {

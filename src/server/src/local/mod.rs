@@ -4,6 +4,7 @@
 //! Kafka requests through the node's own handlers. A [`NodeClient`] sends them with the node's own rights, to any broker.
 //! Metrics and health come from [`LocalNode::monitor`].
 
+mod access;
 mod change;
 mod client;
 mod cores;

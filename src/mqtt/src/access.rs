@@ -1,0 +1,183 @@
+//! Who a client is, and what it may do: logins, ACLs, filter templates and quotas.
+
+use crate::codec::{Connect, Reason};
+use crate::context::{Context, LISTENER};
+use crate::topics::{TopicIndex, template_covers};
+use corelog_base::Instant;
+use corelog_protocol::ApiKey;
+use corelog_ring::clock;
+use corelog_security::acl::{Operation, Requester, ResourceType};
+use corelog_security::quota::{ClientBuckets, QuotaType};
+use corelog_security::sasl::SaslListener;
+use corelog_security::{Principal, scram};
+use corelog_server::local::{Authenticated, Service};
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const OAUTHBEARER: &str = "OAUTHBEARER";
+/// The resource type of an MQTT topic or filter in the audit log.
+const MQTT_TOPIC: &str = "MQTT_TOPIC";
+/// Subscribers expect the broker to speak there, or cannot name these topics.
+const RESERVED_PREFIXES: [&str; 2] = ["$SYS/", "$share/"];
+
+/// One core's checks.
+pub struct Access {
+    context: Rc<Context>,
+    service: Service,
+}
+
+/// An authenticated client.
+pub struct User {
+    pub principal: Principal,
+    pub peer: SocketAddr,
+    pub client_id: Arc<str>,
+    /// When its token or its SASL session ends.
+    pub expires: Option<Instant>,
+    /// `None` without an authorizer.
+    requester: Option<Box<Requester>>,
+    is_exempt: bool,
+    /// With the version of the quotas that they were looked up in.
+    buckets: RefCell<Option<Box<(u64, ClientBuckets)>>>,
+}
+
+/// Whether clients may connect without a password or certificate.
+pub fn allows_anonymous(context: &Context) -> bool {
+    let (node, config) = (&context.node, context.config());
+    let is_secured = || node.has_access_control() || config.asks_for_certificates(&node.shared().config.settings);
+    config.allows_anonymous.unwrap_or_else(|| !is_secured())
+}
+
+impl Access {
+    pub fn new(context: &Rc<Context>) -> Self {
+        Self { context: context.clone(), service: Service::new(&context.node, LISTENER, "corelog-mqtt") }
+    }
+
+    /// A password is checked if the node has users, and then counts for more than a certificate.
+    pub async fn log_in(
+        &self,
+        connect: &Connect,
+        client_id: Arc<str>,
+        peer: SocketAddr,
+        certificate: Principal,
+    ) -> Result<User, Reason> {
+        let (node, config) = (&self.context.node, self.context.config());
+        let listener = node.login_listener(config.sasl_listener.as_deref());
+        let (principal, expires) = match listener.zip(connect.password.as_ref()) {
+            Some((listener, password)) => {
+                let user = connect.user.as_deref().unwrap_or_default();
+                self.check_password(listener, peer, user, password).await.ok_or(Reason::BadUserNameOrPassword)?
+            }
+            None if !certificate.is_anonymous() || allows_anonymous(&self.context) => (certificate, None),
+            None => {
+                let why =
+                    "no certificate, no password of a SASL listener, and corelog.mqtt.allow.anonymous is not true";
+                node.report_failed_login(LISTENER, peer, "", why.into());
+                return Err(Reason::NotAuthorized);
+            }
+        };
+        let authorizer = node.shared().config.authorizer.clone();
+        let is_exempt = config.exempt_users.iter().any(|user| user == principal.as_str())
+            || authorizer.as_ref().is_some_and(|it| it.super_users.contains(principal.as_str()));
+        let requester = |config| Box::new(Requester { config, principal: principal.clone(), host: peer.into() });
+        let requester = authorizer.map(requester);
+        Ok(User { principal, peer, client_id, expires, requester, is_exempt, buckets: RefCell::default() })
+    }
+
+    /// Without a user name, or without a mechanism for passwords, the password is an OAuth token.
+    async fn check_password(
+        &self,
+        listener: &Arc<SaslListener>,
+        peer: SocketAddr,
+        user: &str,
+        password: &[u8],
+    ) -> Option<(Principal, Option<Instant>)> {
+        let node = &self.context.node;
+        let rank = |name: &'static str| match scram::Mechanism::named(name) {
+            _ if name == OAUTHBEARER => Some(if user.is_empty() { 0 } else { 4 }),
+            Some(it) if node.with_image(|image| image.scram_credential(user, it.id()).is_some()) => Some(1),
+            Some(_) => Some(3),
+            None => (name == "PLAIN").then_some(2),
+        };
+        let mechanism = listener.mechanisms().filter_map(|name| Some((rank(name)?, name))).min();
+        let Some(((_, mechanism), password)) = mechanism.zip(std::str::from_utf8(password).ok()) else {
+            node.report_failed_login(LISTENER, peer, "", "the password is not UTF-8, or no mechanism takes one".into());
+            return None;
+        };
+        let Authenticated { identity, session_lifetime_ms } =
+            self.service.log_in(listener, mechanism, peer, user, password).await?;
+        let now = clock::now();
+        let token_ms = identity.expires.map(|at| at.0.saturating_sub(now.wall.0));
+        let lifetime_ms = token_ms.into_iter().chain(session_lifetime_ms).min();
+        Some((identity.principal, lifetime_ms.map(|ms| now.mono.plus_ms(ms))))
+    }
+
+    /// A denial is audited.
+    pub fn may_publish(&self, user: &User, name: &str, topic: TopicIndex) -> bool {
+        let is_reserved = RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if is_reserved || !user.is_within(&self.context.config().publish_filters, name) {
+            return self.deny(user, Operation::Write, (MQTT_TOPIC, name));
+        }
+        self.allows(user, Operation::Write, topic) || self.deny(user, Operation::Write, self.resource(topic))
+    }
+
+    /// One readable Kafka topic is enough, since each delivery is checked. A member of a shared subscription must be able
+    /// to take every message. A denial is audited.
+    pub fn may_subscribe(&self, user: &User, filter: &str, is_shared: bool) -> bool {
+        if !user.is_within(&self.context.config().subscribe_filters, filter) {
+            return self.deny(user, Operation::Read, (MQTT_TOPIC, filter));
+        }
+        let topics = self.context.shared.routing.topics_of(filter);
+        let (allowed, denied): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| self.may_read(user, *topic));
+        match denied.first() {
+            Some(topic) if is_shared || allowed.is_empty() => self.deny(user, Operation::Read, self.resource(*topic)),
+            _ => true,
+        }
+    }
+
+    pub fn may_read(&self, user: &User, topic: TopicIndex) -> bool {
+        self.allows(user, Operation::Read, topic)
+    }
+
+    /// Charges the user's quota, and returns the end of the pause that it demands.
+    pub fn throttle(&self, user: &User, quota_type: QuotaType, bytes: usize) -> Option<Instant> {
+        let quotas = &self.context.node.shared().quotas;
+        let (version, now) = (quotas.version()?, clock::mono());
+        let mut known = user.buckets.borrow_mut();
+        known.take_if(|known| known.0 != version);
+        let look_up = || Box::new((version, quotas.of_client(user.principal.name(), &user.client_id, now)));
+        let bucket = known.get_or_insert_with(look_up).1.get(quota_type)?;
+        let pause = Some(bucket.charge(bytes as u64, now)).filter(|pause| !pause.is_zero())?;
+        bucket.count_throttle(pause);
+        Some(now.plus(pause))
+    }
+
+    fn allows(&self, user: &User, operation: Operation, topic: TopicIndex) -> bool {
+        let name = self.context.shared.routing.name(topic);
+        user.requester.as_ref().is_none_or(|requester| {
+            self.context
+                .node
+                .with_image(|it| requester.authorizer(it.acls()).allows(operation, ResourceType::Topic, name))
+        })
+    }
+
+    fn resource(&self, topic: TopicIndex) -> (&'static str, &str) {
+        (ResourceType::Topic.name(), self.context.shared.routing.name(topic))
+    }
+
+    /// Always false.
+    fn deny(&self, user: &User, operation: Operation, resource: (&'static str, &str)) -> bool {
+        let api_key = if operation == Operation::Write { ApiKey::Produce } else { ApiKey::Fetch };
+        tracing::info!(principal = ?user.principal.as_str(), peer = %user.peer, ?resource, operation = operation.name(), "MQTT access denied");
+        self.service.report_denial((user.peer, user.principal.clone()), api_key, operation, resource);
+        false
+    }
+}
+
+impl User {
+    fn is_within(&self, templates: &[String], filter: &str) -> bool {
+        let covers = |template: &String| template_covers(template, self.principal.name(), &self.client_id, filter);
+        templates.is_empty() || self.is_exempt || templates.iter().any(covers)
+    }
+}

@@ -1,0 +1,77 @@
+//! The memory for messages that wait on one core.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// A connection may hold this much whatever the others hold, so that none of them starves.
+const GUARANTEED_BYTES: usize = 4 << 10;
+
+/// A limit that the connections of one core share.
+pub struct Budget {
+    used: Cell<usize>,
+    limit: usize,
+}
+
+/// Bytes of a budget, which are given back on drop.
+pub struct Charge {
+    budget: Rc<Budget>,
+    bytes: Cell<usize>,
+}
+
+impl Budget {
+    pub fn new(limit: usize) -> Rc<Self> {
+        Rc::new(Self { used: Cell::new(0), limit })
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.used.get() >= self.limit
+    }
+
+    /// An empty charge.
+    pub fn charge(self: &Rc<Self>) -> Charge {
+        Charge { budget: self.clone(), bytes: Cell::new(0) }
+    }
+}
+
+impl Charge {
+    pub fn set(&self, bytes: usize) {
+        self.budget.used.set(self.budget.used.get() + bytes - self.bytes.replace(bytes));
+    }
+
+    pub fn add(&self, bytes: usize) {
+        self.set(self.bytes.get() + bytes);
+    }
+
+    pub fn subtract(&self, bytes: usize) {
+        self.set(self.bytes.get().saturating_sub(bytes));
+    }
+
+    /// Whether its owner, who has a limit of its own, may take one more message.
+    pub fn has_room(&self, own_limit: usize) -> bool {
+        let bytes = self.bytes.get();
+        bytes < own_limit && (bytes < GUARANTEED_BYTES || !self.budget.is_exhausted())
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exhausted_budget_leaves_each_owner_its_guarantee_until_memory_is_given_back() {
+        let budget = Budget::new(10_000);
+        let (first, second) = (budget.charge(), budget.charge());
+        first.add(9_000);
+        assert!(first.has_room(9_001) && !first.has_room(9_000));
+        second.add(GUARANTEED_BYTES - 1);
+        assert!(second.has_room(usize::MAX) && !first.has_room(usize::MAX));
+        drop(second);
+        assert!(first.has_room(usize::MAX));
+    }
+}

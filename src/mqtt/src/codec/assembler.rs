@@ -1,0 +1,85 @@
+//! Cuts the byte stream into packets. Between packets it holds no memory.
+
+use super::reader::varint;
+use super::{ProtocolError, Reason};
+use bytes::Bytes;
+
+/// One packet that is not decoded yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frame {
+    /// Type and flags.
+    pub first_byte: u8,
+    /// What follows the fixed header. It may lie in a receive buffer.
+    pub body: Bytes,
+}
+
+/// The bytes that were received and not yet handed on.
+#[derive(Default)]
+pub struct Assembler {
+    chunk: Bytes,
+    /// The beginning of a packet that did not arrive in one chunk.
+    partial: Vec<u8>,
+}
+
+impl Assembler {
+    /// Takes the next bytes, after [`Self::next_frame`] has returned `None`.
+    pub fn push(&mut self, chunk: Bytes) {
+        self.chunk = chunk;
+    }
+
+    /// Whether [`Self::next_frame`] has bytes left to look at.
+    pub fn has_input(&self) -> bool {
+        !self.chunk.is_empty()
+    }
+
+    /// The bytes of an incomplete packet.
+    pub fn partial_bytes(&self) -> usize {
+        self.partial.len()
+    }
+
+    /// The next whole packet. One of more than `bytes_max` is refused by its header.
+    pub fn next_frame(&mut self, bytes_max: usize) -> Result<Option<Frame>, ProtocolError> {
+        if self.partial.is_empty()
+            && let Some((header, total)) = lengths(&self.chunk, bytes_max)?
+            && total <= self.chunk.len()
+        {
+            return Ok(Some(frame(self.take(total), header)));
+        }
+        loop {
+            let known = lengths(&self.partial, bytes_max)?;
+            let missing = match known {
+                Some((header, total)) if total == self.partial.len() => {
+                    return Ok(Some(frame(std::mem::take(&mut self.partial).into(), header)));
+                }
+                Some((_, total)) => total - self.partial.len(),
+                None => 1,
+            };
+            if self.chunk.is_empty() {
+                return Ok(None);
+            }
+            let piece = self.take(missing.min(self.chunk.len()));
+            self.partial.extend_from_slice(&piece);
+        }
+    }
+
+    fn take(&mut self, len: usize) -> Bytes {
+        // Even an empty slice would hold the receive buffer.
+        if len == self.chunk.len() { std::mem::take(&mut self.chunk) } else { self.chunk.split_to(len) }
+    }
+}
+
+fn frame(mut packet: Bytes, header_bytes: usize) -> Frame {
+    let first_byte = packet[0];
+    bytes::Buf::advance(&mut packet, header_bytes);
+    Frame { first_byte, body: packet }
+}
+
+/// The lengths of the fixed header and of the whole packet.
+fn lengths(bytes: &[u8], bytes_max: usize) -> Result<Option<(usize, usize)>, ProtocolError> {
+    let Some((remaining, len)) = varint(bytes.get(1..).unwrap_or_default())? else { return Ok(None) };
+    let total = 1 + len + remaining as usize;
+    if total > bytes_max {
+        return Err(ProtocolError::new(Reason::PacketTooLarge, "a packet exceeds corelog.mqtt.packet.max.bytes"));
+    }
+    Ok(Some((1 + len, total)))
+}

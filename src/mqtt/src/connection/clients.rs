@@ -1,0 +1,138 @@
+//! The connections of one core, and their deadlines.
+
+use super::{Connection, End, connect};
+use crate::access::Access;
+use crate::codec::Reason;
+use crate::context::Context;
+use crate::delivery::Fanout;
+use crate::publishing::Publishing;
+use crate::stats::Counts;
+use corelog_base::Instant;
+use corelog_config::mqtt::MqttListener;
+use corelog_ring::{clock, runtime};
+use corelog_server::local::ServiceListener;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// One timer serves all connections, so that a packet costs none.
+const DEADLINE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// See the module.
+pub struct Clients {
+    pub context: Rc<Context>,
+    pub(super) access: Access,
+    pub(super) publishing: Rc<Publishing>,
+    pub(super) fanout: Rc<Fanout>,
+    pub(super) connections: RefCell<BTreeMap<u64, Rc<Connection>>>,
+    /// When to look at a connection again.
+    deadlines: RefCell<BTreeSet<(Instant, u64)>>,
+    pub(super) is_stopping: Cell<bool>,
+}
+
+impl Clients {
+    pub fn new(publishing: Rc<Publishing>, fanout: Rc<Fanout>) -> Rc<Self> {
+        let (context, (connections, deadlines, is_stopping)) = (publishing.context.clone(), Default::default());
+        Rc::new(Self {
+            access: Access::new(&context),
+            context,
+            publishing,
+            fanout,
+            connections,
+            deadlines,
+            is_stopping,
+        })
+    }
+
+    /// Serves what connects, until it is dropped.
+    pub async fn accept(self: Rc<Self>, mut listener: ServiceListener, config: MqttListener) {
+        loop {
+            let (stream, peer, permit) = listener.accept().await;
+            if self.context.node.shared().refuses_connections.load(Ordering::Relaxed) {
+                continue;
+            }
+            // Each phase is boxed, so that an idle connection holds only the memory of the one that it is in.
+            let connecting =
+                Box::pin(connect::run(self.clone(), (stream, peer), config.uses_tls, config.uses_websocket));
+            let task = async move {
+                if let Some((connection, mut assembler)) = connecting.await {
+                    connection.serve(&mut assembler).await;
+                    drop(assembler);
+                    Box::pin(connection.finish()).await;
+                }
+                drop(permit);
+            };
+            runtime::spawn(task).detach();
+        }
+    }
+
+    /// Closes the connections whose clients are silent or whose credentials have expired, until it is dropped.
+    pub async fn watch_deadlines(self: Rc<Self>) {
+        loop {
+            runtime::sleep(DEADLINE_INTERVAL).await;
+            let now = clock::mono();
+            while let Some(connection) = self.pop_due(now) {
+                match connection.next_deadline(now) {
+                    Some((at, reason)) if at <= now => connection.close(End::ByServer(reason)),
+                    _ => self.watch(&connection, now),
+                }
+            }
+        }
+    }
+
+    /// Closes all connections. With [`Reason::ServerShuttingDown`], later ones are refused too.
+    pub fn close_all(&self, reason: Reason) {
+        self.is_stopping.set(self.is_stopping.get() || reason == Reason::ServerShuttingDown);
+        self.connections.borrow().values().for_each(|connection| connection.close(End::ByServer(reason)));
+    }
+
+    pub fn counts(&self) -> Counts {
+        *self.context.counts()
+    }
+
+    pub(super) fn add(&self, connection: &Rc<Connection>) {
+        self.connections.borrow_mut().insert(connection.id, connection.clone());
+        self.context.counts().connections += 1;
+        self.watch(connection, clock::mono());
+    }
+
+    pub(super) fn remove(&self, connection: &Connection) {
+        self.connections.borrow_mut().remove(&connection.id);
+        self.context.counts().connections -= 1;
+        if let Some(at) = connection.deadline.take() {
+            self.deadlines.borrow_mut().remove(&(at, connection.id));
+        }
+    }
+
+    fn watch(&self, connection: &Connection, now: Instant) {
+        connection.deadline.set(connection.next_deadline(now).map(|(at, _)| at));
+        self.deadlines.borrow_mut().extend(connection.deadline.get().map(|at| (at, connection.id)));
+    }
+
+    fn pop_due(&self, now: Instant) -> Option<Rc<Connection>> {
+        let mut deadlines = self.deadlines.borrow_mut();
+        deadlines.first().filter(|(at, _)| *at <= now)?;
+        self.connections.borrow().get(&deadlines.pop_first()?.1).cloned()
+    }
+}
+
+impl Connection {
+    /// When it is closed unless a packet comes, and why.
+    fn next_deadline(&self, now: Instant) -> Option<(Instant, Reason)> {
+        let silence_ms = Some(i64::from(self.keep_alive_seconds) * 1500).filter(|ms| *ms > 0);
+        let silent =
+            silence_ms.map(|ms| (self.silent_since.get().unwrap_or(now).plus_ms(ms), Reason::KeepAliveTimeout));
+        silent.into_iter().chain(self.user.expires.map(|at| (at, Reason::MaximumConnectTime))).min_by_key(|(at, _)| *at)
+    }
+}
+
+/// On the home core: closes a connection that has lost its session.
+pub(super) fn fence(context: &Context, id: u64) {
+    context.tell(id as usize % context.node.core_count(), move |clients: Rc<Clients>| {
+        if let Some(connection) = clients.connections.borrow().get(&id) {
+            connection.close(End::ByServer(Reason::SessionTakenOver));
+        }
+    });
+}

@@ -1,0 +1,159 @@
+//! What a client has sent and is not finished: its messages on their way to the log, and the answers that it awaits.
+
+use super::{Connection, End};
+use crate::buffers::Charge;
+use crate::codec::{AckKind, ProtocolError, Publish, Reason, Version, encode};
+use crate::context::Context;
+use crate::log::{AppendError, Receipt};
+use crate::sessions::Intent;
+use crate::stats::DropReason;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::task::{self, Poll};
+
+pub(super) const TOPIC_ALIASES_MAX: u16 = 64;
+/// Beyond this, the socket is not read.
+pub(super) const PENDING_BYTES_MAX: usize = 1 << 20;
+const READY_BYTES_MAX: usize = 64 << 10;
+/// What a message is charged beside its bytes.
+const REPLY_BYTES: usize = 128;
+
+/// See the module.
+pub(super) struct Inbound {
+    /// In the order of arrival.
+    replies: VecDeque<Reply>,
+    pending: Charge,
+    /// Packets that can be sent.
+    pub ready: Vec<u8>,
+    /// The QoS 2 messages that the client has not released. One with an intent is not known to be in the log.
+    pub received: BTreeMap<u16, Option<Intent>>,
+    /// A message has failed. No later one is taken or acknowledged, or it would overtake the retry of that one.
+    pub failure: Option<End>,
+    /// Indexed by the alias less one.
+    aliases: Vec<Box<str>>,
+}
+
+/// With its packet id; `None` for QoS 0.
+pub(super) type Ack = Option<(AckKind, u16)>;
+
+/// What a reply waits for.
+pub(super) enum Gate {
+    Open(Reason),
+    Append(Receipt),
+    /// A save of the session, by its number.
+    Save(u64),
+}
+
+struct Reply {
+    gate: Gate,
+    ack: Ack,
+    bytes: usize,
+}
+
+impl Inbound {
+    pub fn new(context: &Context) -> Self {
+        let (replies, ready, received, aliases) = Default::default();
+        Self { replies, pending: context.inbound.charge(), ready, received, failure: None, aliases }
+    }
+
+    pub fn push(&mut self, gate: Gate, ack: Ack, message_bytes: usize) {
+        self.pending.add(REPLY_BYTES + message_bytes);
+        self.replies.push_back(Reply { gate, ack, bytes: REPLY_BYTES + message_bytes });
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.replies.is_empty()
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.pending.has_room(PENDING_BYTES_MAX) && self.ready.len() < READY_BYTES_MAX
+    }
+
+    pub fn alias_bytes(&self) -> usize {
+        self.aliases.iter().map(|name| name.len()).sum()
+    }
+
+    /// Sets the message's alias, or its topic from that.
+    pub fn apply_alias(&mut self, publish: &mut Publish) -> Result<(), ProtocolError> {
+        let index = match publish.alias {
+            None => return Ok(()),
+            Some(alias @ 1..=TOPIC_ALIASES_MAX) => usize::from(alias - 1),
+            Some(_) => return Err(ProtocolError::new(Reason::TopicAliasInvalid, "a topic alias is out of range")),
+        };
+        if publish.topic.is_empty() {
+            let known = self.aliases.get(index).filter(|name| !name.is_empty());
+            publish.topic = known.ok_or(ProtocolError::violation("a topic alias is not set"))?.to_string();
+        } else {
+            self.aliases.resize(self.aliases.len().max(index + 1), Box::default());
+            self.aliases[index] = publish.topic.as_str().into();
+        }
+        Ok(())
+    }
+
+    /// The oldest reply, if it no longer waits. `None` in place of the reason if its message may or may not be in the log.
+    fn pop(&mut self, saved: u64, cx: Option<&mut task::Context<'_>>) -> Option<(Ack, Option<Reason>)> {
+        let reason = match &mut self.replies.front_mut()?.gate {
+            Gate::Open(reason) => Some(*reason),
+            Gate::Save(number) => (*number <= saved).then_some(Some(Reason::Success))?,
+            Gate::Append(receipt) => {
+                if let Some(cx) = cx {
+                    let _ = Pin::new(&mut *receipt).poll(cx);
+                }
+                match receipt.result()? {
+                    Ok(_) => Some(Reason::Success),
+                    Err(AppendError::Refused) => Some(Reason::QuotaExceeded),
+                    Err(AppendError::Fenced | AppendError::Unavailable) => None,
+                }
+            }
+        };
+        let reply = self.replies.pop_front()?;
+        self.pending.subtract(reply.bytes);
+        if self.replies.is_empty() {
+            self.replies = VecDeque::new();
+        }
+        Some((reply.ack, reason))
+    }
+}
+
+impl Connection {
+    /// Turns the replies that no longer wait into packets. With `cx`, its task is woken when the next one can follow.
+    /// Returns whether there was one.
+    pub(super) fn settle(&self, mut cx: Option<&mut task::Context<'_>>) -> bool {
+        let (mut inbound, mut has_settled) = (self.inbound.borrow_mut(), false);
+        while let Some((ack, reason)) = inbound.pop(self.session.saved.get(), cx.as_deref_mut()) {
+            has_settled = true;
+            if reason == Some(Reason::QuotaExceeded) {
+                self.context().count_dropped(DropReason::PublishRefused, 1);
+                tracing::warn!(client_id = ?self.user.client_id, "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages");
+            }
+            let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));
+            if let Some((AckKind::PubRec, packet_id)) = ack.filter(|_| is_refused || reason.is_none()) {
+                inbound.received.remove(&packet_id);
+            }
+            match (reason, ack) {
+                (None, _) => self.fail(&mut inbound, Reason::ServerUnavailable),
+                // Version 3.1.1 cannot refuse a message, and an acknowledgement would say that it is stored.
+                (Some(reason), Some(_)) if is_refused && self.version == Version::V3 => self.fail(&mut inbound, reason),
+                (Some(reason), Some((kind, packet_id))) if inbound.failure.is_none() => {
+                    encode::ack(&mut inbound.ready, self.version, kind, packet_id, reason);
+                }
+                (Some(_), _) => {}
+            }
+        }
+        has_settled
+    }
+
+    fn fail(&self, inbound: &mut Inbound, reason: Reason) {
+        self.close(*inbound.failure.get_or_insert(End::ByServer(reason)));
+    }
+
+    /// Waits until no message of the client is on its way to the log.
+    pub(super) async fn await_appends(&self) {
+        self.inbound.borrow_mut().replies.retain(|reply| matches!(reply.gate, Gate::Append(_)));
+        std::future::poll_fn(|cx| {
+            self.settle(Some(cx));
+            if self.inbound.borrow().is_settled() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}

@@ -1,0 +1,158 @@
+//! One client's connection: a single task that reads and writes, and holds no buffer while it is idle.
+//!
+//! The reader may wait for the log or for the session, and meanwhile does not read the socket. The writer goes on.
+
+mod clients;
+mod connect;
+mod describe;
+mod inbound;
+mod outbound;
+mod publish;
+mod read;
+mod session;
+mod socket;
+mod subscribe;
+mod write;
+
+pub use clients::Clients;
+pub use describe::{ClientInfo, ClientPage, SubscriptionInfo};
+
+use crate::access::User;
+use crate::codec::{Assembler, ProtocolError, Reason, SubscriptionOptions, Version};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, until, within};
+use crate::delivery::Subscriber;
+use crate::sessions::SessionError;
+use corelog_base::{Instant, TimestampMs};
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use inbound::Inbound;
+use outbound::Outbound;
+use session::Session;
+use socket::Socket;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a connection that ends may take to handle what it has received, and then to send its last packets.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Why a connection ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The client has sent DISCONNECT, or its socket is closed.
+    ByClient,
+    /// For what the client sent.
+    Violation(ProtocolError),
+    ByServer(Reason),
+}
+
+struct Connection {
+    clients: Rc<Clients>,
+    id: u64,
+    socket: Socket,
+    user: User,
+    version: Version,
+    keep_alive_seconds: u16,
+    /// The client's limits.
+    receive_maximum: u16,
+    packet_bytes_max: u32,
+    connected_at: TimestampMs,
+    /// Its wakeup is that of the connection's task.
+    subscriber: Rc<Subscriber>,
+    shared_subscriptions: RefCell<Vec<(Arc<str>, SubscriptionOptions)>>,
+    session: Session,
+    inbound: RefCell<Inbound>,
+    outbound: RefCell<Outbound>,
+    /// When the reader began to wait for the next packet; `None` while it is busy.
+    silent_since: Cell<Option<Instant>>,
+    /// Its entry among the deadlines of `clients`.
+    deadline: Cell<Option<Instant>>,
+    /// The reader waits for the writer.
+    is_waiting: Cell<bool>,
+    /// The reader is to stop.
+    closing: Cell<Option<End>>,
+    /// The reader has stopped.
+    ended: Cell<Option<End>>,
+    /// A SUBSCRIBE is in progress, whose SUBACK and retained messages go first.
+    is_subscribing: Cell<bool>,
+}
+
+impl From<ProtocolError> for End {
+    fn from(error: ProtocolError) -> Self {
+        Self::Violation(error)
+    }
+}
+
+impl From<Unavailable> for End {
+    fn from(Unavailable: Unavailable) -> Self {
+        Self::ByServer(Reason::ServerUnavailable)
+    }
+}
+
+impl From<SessionError> for End {
+    fn from(error: SessionError) -> Self {
+        Self::ByServer(match error {
+            SessionError::Unavailable => Reason::ServerUnavailable,
+            SessionError::NoRoom => Reason::QuotaExceeded,
+            SessionError::Fenced => Reason::SessionTakenOver,
+        })
+    }
+}
+
+impl End {
+    fn reason(self) -> Option<Reason> {
+        match self {
+            Self::ByClient => None,
+            Self::Violation(ProtocolError { reason, .. }) | Self::ByServer(reason) => Some(reason),
+        }
+    }
+}
+
+impl Connection {
+    fn context(&self) -> &Context {
+        &self.clients.context
+    }
+
+    fn wake(&self) {
+        self.subscriber.wakeup.wake();
+    }
+
+    /// The first reason counts.
+    fn close(&self, end: End) {
+        self.closing.set(self.closing.get().or(Some(end)));
+        self.wake();
+    }
+
+    /// Serves the client after CONNACK. `assembler` has what followed CONNECT.
+    async fn serve(self: &Rc<Self>, assembler: &mut Assembler) {
+        let read = async {
+            let interrupted = async {
+                let end = until(|| self.closing.get()).await;
+                runtime::sleep(LINGER).await;
+                end
+            };
+            self.ended.set(Some(or(self.read(assembler), interrupted).await));
+            runtime::sleep(LINGER).await;
+        };
+        or(read, self.write()).await;
+    }
+
+    /// Closes the socket, and gives up the session after the client's last messages, which its will must not overtake.
+    async fn finish(self: &Rc<Self>) {
+        self.socket.shutdown();
+        self.clients.remove(self);
+        let (client_id, peer) = (&self.user.client_id, self.user.peer);
+        match self.ended.get() {
+            Some(End::Violation(error)) => {
+                self.context().counts().protocol_errors += 1;
+                tracing::warn!(?client_id, %peer, %error, "MQTT connection closed for a protocol error");
+            }
+            Some(End::ByServer(reason)) => tracing::debug!(?client_id, %peer, ?reason, "MQTT connection closed"),
+            Some(End::ByClient) | None => {}
+        }
+        self.leave_groups();
+        let _ = within(OPERATION_TIMEOUT, self.await_appends()).await;
+        self.release_session().await;
+    }
+}

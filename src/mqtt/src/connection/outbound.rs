@@ -1,0 +1,237 @@
+//! Messages for a client: their packet ids, flow control, and the steps of QoS 1 and 2.
+
+use super::socket::Output;
+use super::{Connection, End};
+use crate::buffers::Charge;
+use crate::codec::encode::{self, PublishHead};
+use crate::codec::{AckKind, Qos, Reason};
+use crate::context::Context;
+use crate::delivery::{Delivery, Origin, Ticket};
+use crate::sessions::SavedDelivery;
+use crate::shared::Groups;
+use crate::stats::DropReason;
+use corelog_ring::clock;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// Each message in flight is a part of every save of its session.
+const IN_FLIGHT_MAX: usize = 1024;
+/// So much is encoded for one send.
+const OUTPUT_BYTES_MAX: usize = 64 << 10;
+
+/// See the module.
+pub(super) struct Outbound {
+    /// In the order of their packet ids, which wrap around.
+    in_flight: VecDeque<InFlight>,
+    charge: Charge,
+    /// How many of them have a packet to send.
+    unsent: usize,
+    last_id: u16,
+    /// Of shared subscriptions' messages that are finished.
+    tickets: Vec<Ticket>,
+}
+
+struct InFlight {
+    packet_id: u16,
+    /// `None` after PUBREC.
+    delivery: Option<Delivery>,
+    /// Its PUBLISH or PUBREL is to be sent after the save with this number.
+    send_after: Option<u64>,
+    is_duplicate: bool,
+}
+
+impl Outbound {
+    pub fn new(context: &Context) -> Self {
+        Self {
+            in_flight: VecDeque::new(),
+            charge: context.outbound.charge(),
+            unsent: 0,
+            last_id: 0,
+            tickets: Vec::new(),
+        }
+    }
+
+    pub fn count(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    pub fn saved(&self) -> Vec<(u16, Option<SavedDelivery>)> {
+        let own = self
+            .in_flight
+            .iter()
+            .filter(|it| !it.delivery.as_ref().is_some_and(|it| matches!(it.origin, Origin::Shared(_))));
+        own.map(|it| (it.packet_id, it.delivery.as_ref().map(Delivery::saved))).collect()
+    }
+
+    fn push(&mut self, entry: InFlight) {
+        self.charge.add(entry.delivery.as_ref().map_or(0, Delivery::bytes));
+        self.unsent += usize::from(entry.send_after.is_some());
+        self.last_id = entry.packet_id;
+        self.in_flight.push_back(entry);
+    }
+
+    fn next_id(&mut self) -> u16 {
+        loop {
+            self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+            if self.in_flight.front().is_none_or(|oldest| oldest.packet_id != self.last_id) {
+                return self.last_id;
+            }
+            self.in_flight.rotate_left(1);
+        }
+    }
+
+    fn finish(&mut self, delivery: &Delivery) {
+        if let Origin::Shared(ticket) = delivery.origin {
+            self.tickets.push(ticket);
+        }
+    }
+}
+
+fn head_of(delivery: &Delivery, packet_id: u16, is_duplicate: bool) -> PublishHead<'_> {
+    let message = &delivery.message;
+    PublishHead {
+        topic: &message.topic,
+        qos: delivery.qos,
+        retain: delivery.retain,
+        is_duplicate,
+        packet_id,
+        expiry_seconds: message.expires_at.and_then(|_| message.expiry_seconds(clock::now().wall)),
+        subscription_ids: &delivery.subscription_ids,
+        properties: &message.properties,
+        payload_bytes: message.payload.len(),
+    }
+}
+
+impl Connection {
+    /// Takes up what a stored session had in flight. For a message that can no longer be sent, PUBREL frees its id.
+    pub(super) fn resume_deliveries(&self, stored: Vec<(u16, Option<Delivery>)>) {
+        for (packet_id, delivery) in stored {
+            if packet_id == 0 {
+                delivery.into_iter().for_each(|delivery| self.subscriber.push(delivery));
+            } else {
+                let delivery = delivery.filter(|delivery| self.obstacle(delivery).is_none());
+                self.outbound.borrow_mut().push(InFlight {
+                    packet_id,
+                    delivery,
+                    send_after: Some(0),
+                    is_duplicate: true,
+                });
+            }
+        }
+    }
+
+    /// PUBACK, PUBREC or PUBCOMP. One that fits no message in flight is ignored.
+    pub(super) fn acknowledged(self: &Rc<Self>, kind: AckKind, packet_id: u16, is_failure: bool) {
+        let outbound = &mut *self.outbound.borrow_mut();
+        let index = outbound.in_flight.iter().position(|it| it.packet_id == packet_id);
+        let Some((index, entry)) = index.and_then(|index| Some((index, outbound.in_flight.get_mut(index)?))) else {
+            if kind == AckKind::PubRec && !is_failure {
+                let ready = &mut self.inbound.borrow_mut().ready;
+                encode::ack(ready, self.version, AckKind::PubRel, packet_id, Reason::PacketIdentifierNotFound);
+            }
+            return;
+        };
+        let awaited = match &entry.delivery {
+            Some(delivery) if delivery.qos == Qos::AtLeastOnce => AckKind::PubAck,
+            Some(_) => AckKind::PubRec,
+            None => AckKind::PubComp,
+        };
+        if kind != awaited {
+            return;
+        }
+        let delivery = entry.delivery.take();
+        outbound.unsent -= usize::from(entry.send_after.take().is_some());
+        if kind == AckKind::PubRec && !is_failure {
+            // After PUBREL the client would take the same PUBLISH for a new message.
+            entry.send_after = Some(self.save_soon());
+            outbound.unsent += 1;
+        } else {
+            outbound.in_flight.remove(index);
+            self.save_later();
+        }
+        if let Some(delivery) = delivery {
+            outbound.charge.subtract(delivery.bytes());
+            outbound.finish(&delivery);
+        }
+        if outbound.in_flight.is_empty() {
+            outbound.in_flight = VecDeque::new();
+        }
+    }
+
+    /// Encodes what can be sent now.
+    pub(super) fn write_deliveries(self: &Rc<Self>, out: &mut Output) {
+        let (outbound, window) = (&mut *self.outbound.borrow_mut(), IN_FLIGHT_MAX.min(self.receive_maximum.into()));
+        self.write_unsent(outbound, out, window);
+        while out.len() < OUTPUT_BYTES_MAX {
+            let has_room =
+                outbound.count() < window && outbound.charge.has_room(self.context().config().queue_bytes_max);
+            // QoS 0 cannot wait among the messages in flight, and must not overtake them.
+            let is_ready = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room };
+            let Some(delivery) = self.subscriber.pop_if(is_ready) else { return };
+            let is_expired = delivery.message.expires_at.is_some() && delivery.message.is_expired(clock::now().wall);
+            match self.obstacle(&delivery).or(is_expired.then_some(DropReason::Expired)) {
+                // It would swallow its share of the group's messages.
+                Some(DropReason::ReadDenied) if matches!(delivery.origin, Origin::Shared(_)) => {
+                    return self.close(End::ByServer(Reason::NotAuthorized));
+                }
+                Some(reason) => {
+                    self.context().count_dropped(reason, 1);
+                    outbound.finish(&delivery);
+                }
+                None if delivery.qos == Qos::AtMostOnce => {
+                    self.write_publish(out, &delivery, 0, false);
+                    outbound.finish(&delivery);
+                }
+                None => self.begin_delivery(outbound, out, delivery),
+            }
+        }
+    }
+
+    fn begin_delivery(self: &Rc<Self>, outbound: &mut Outbound, out: &mut Output, delivery: Delivery) {
+        let (packet_id, save) =
+            (outbound.next_id(), if delivery.qos == Qos::ExactlyOnce { self.save_soon() } else { 0 });
+        let send_after = (save > 0 || outbound.unsent > 0).then_some(save);
+        if send_after.is_none() {
+            self.write_publish(out, &delivery, packet_id, false);
+        }
+        outbound.push(InFlight { packet_id, delivery: Some(delivery), send_after, is_duplicate: false });
+    }
+
+    /// A resumed session may have more in flight than its client now takes.
+    fn write_unsent(&self, outbound: &mut Outbound, out: &mut Output, window: usize) {
+        let unsent =
+            outbound.in_flight.iter_mut().take(window).filter(|it| it.send_after.is_some()).take(outbound.unsent);
+        for entry in unsent.take_while(|it| it.send_after <= Some(self.session.saved.get())) {
+            match &entry.delivery {
+                Some(delivery) => self.write_publish(out, delivery, entry.packet_id, entry.is_duplicate),
+                None => encode::ack(&mut out.tail, self.version, AckKind::PubRel, entry.packet_id, Reason::Success),
+            }
+            entry.send_after = None;
+            outbound.unsent -= 1;
+        }
+    }
+
+    fn write_publish(&self, out: &mut Output, delivery: &Delivery, packet_id: u16, is_duplicate: bool) {
+        let (head, payload) = (head_of(delivery, packet_id, is_duplicate), &delivery.message.payload);
+        out.tail.reserve(head.packet_len(self.version).min(OUTPUT_BYTES_MAX / 16));
+        head.write(&mut out.tail, self.version);
+        out.push_payload(payload);
+        self.context().counts().sent[delivery.qos as usize] += 1;
+    }
+
+    fn obstacle(&self, delivery: &Delivery) -> Option<DropReason> {
+        if !self.clients.access.may_read(&self.user, delivery.message.route) {
+            return Some(DropReason::ReadDenied);
+        }
+        (head_of(delivery, 0, false).packet_len(self.version) > self.packet_bytes_max as usize)
+            .then_some(DropReason::TooLarge)
+    }
+
+    /// Tells the shared subscriptions which of their messages are finished.
+    pub(super) fn return_tickets(&self) {
+        let (context, tickets) = (self.context(), std::mem::take(&mut self.outbound.borrow_mut().tickets));
+        if !tickets.is_empty() {
+            context.tell(context.shared.home_core, move |groups: Rc<Groups>| groups.acknowledge(&tickets));
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! PUBLISH from a client.
+//!
+//! Most messages join a batch of the producer at once. The others need a write before their own, and wait in a [`Batch`]:
+//! a retained one, and one with QoS 2 in a persistent session. For that the session first stores an intent: the producer
+//! id under which the message will be appended, and an offset before it. Whoever resumes the session fences that producer
+//! id, and then knows from the log whether the message is there.
+
+use super::inbound::{Ack, Gate, PENDING_BYTES_MAX};
+use super::{Connection, End};
+use crate::buffers::Charge;
+use crate::codec::{AckKind, ProtocolError, Publish, Qos, Reason, Version};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off};
+use crate::log::{self, AppendError, Bound, Position};
+use crate::message::{Message, Publisher, SEQUENCE, header};
+use crate::sessions::Intent;
+use crate::stats::DropReason;
+use crate::topics::is_name;
+use corelog_base::topic::MQTT_RETAINED_TOPIC;
+use corelog_base::{Offset, ProducerId, TopicIdPartition};
+use corelog_ring::{clock, runtime};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// How often messages are bound to a new producer id because other sessions have fenced theirs.
+const BINDINGS_MAX: usize = 10;
+
+/// Messages that wait for earlier writes, and all that follow them.
+pub(super) struct Batch {
+    /// A message that is not appended has its answer instead.
+    entries: Vec<(Ack, Result<Message, Reason>)>,
+    charge: Charge,
+}
+
+/// A message of a batch, with its partition.
+type Routed = (Ack, Result<(Message, TopicIdPartition), Reason>);
+
+impl Batch {
+    pub fn new(context: &Context) -> Self {
+        Self { entries: Vec::new(), charge: context.inbound.charge() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.charge.has_room(PENDING_BYTES_MAX)
+    }
+
+    fn has(&self, ack: Ack) -> bool {
+        self.entries.iter().any(|(other, _)| *other == ack)
+    }
+}
+
+impl Connection {
+    pub(super) fn publish(&self, mut publish: Publish, batch: &mut Batch) -> Result<(), End> {
+        let (context, publishing, mut inbound) = (self.context(), &self.clients.publishing, self.inbound.borrow_mut());
+        inbound.apply_alias(&mut publish)?;
+        let route =
+            Some(&publish.topic).filter(|it| is_name(it.as_bytes())).and_then(|it| context.shared.routing.route(it));
+        let invalid = "a topic name is empty, or has wildcards, control characters or more than 200 levels";
+        let route = route.ok_or(ProtocolError::new(Reason::TopicNameInvalid, invalid))?;
+        context.counts().received[publish.qos as usize] += 1;
+        let (packet_id, is_exactly_once) = (publish.packet_id, publish.qos == Qos::ExactlyOnce);
+        let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
+        let ack = (publish.qos != Qos::AtMostOnce).then_some((kind, packet_id));
+        let message = if is_exactly_once && (inbound.received.contains_key(&packet_id) || batch.has(ack)) {
+            Err(Reason::Success)
+        } else if self.clients.access.may_publish(&self.user, &publish.topic, route) {
+            Ok(Message::new(publish, route, || clock::now().wall))
+        } else {
+            context.count_dropped(DropReason::PublishDenied, 1);
+            Err(Reason::NotAuthorized)
+        };
+        let is_new = is_exactly_once && message.is_ok();
+        if is_new && self.version == Version::V5 && inbound.received.len() >= context.config().receive_maximum.into() {
+            return Err(
+                ProtocolError::new(Reason::ReceiveMaximumExceeded, "too many QoS 2 messages are not released").into()
+            );
+        }
+        let is_plain =
+            |it: &&Message| batch.is_empty() && !it.retain && !(is_exactly_once && self.session.is_persistent());
+        match message.as_ref().ok().filter(is_plain).and_then(|it| Some((it, publishing.topics.partition_of(it)?))) {
+            Some((message, partition)) => {
+                inbound.received.extend(is_new.then_some((packet_id, None)));
+                inbound.push(
+                    Gate::Append(publishing.append(partition, message, self.publisher(), None)),
+                    ack,
+                    message.bytes(),
+                );
+            }
+            None => {
+                batch.charge.add(message.as_ref().map_or(size_of::<Message>(), Message::bytes));
+                batch.entries.push((ack, message));
+            }
+        }
+        Ok(())
+    }
+
+    fn publisher(&self) -> Publisher<'_> {
+        self.subscriber.key.publisher().unwrap_or(Publisher { user: None, client_id: b"" })
+    }
+
+    /// Empties the batch.
+    pub(super) async fn publish_batch(self: &Rc<Self>, batch: &mut Batch) -> Result<(), End> {
+        let mut routed = self.retain_all(std::mem::take(&mut batch.entries)).await?;
+        if self.session.is_persistent() {
+            self.append_exactly_once(&mut routed).await?;
+        }
+        self.settle(None);
+        let mut inbound = self.inbound.borrow_mut();
+        inbound.failure.map_or(Ok(()), Err)?;
+        for (ack, entry) in routed {
+            match entry {
+                Ok((message, partition)) => {
+                    inbound.received.extend(exactly_once_id(ack).map(|packet_id| (packet_id, None)));
+                    let receipt = self.clients.publishing.append(partition, &message, self.publisher(), None);
+                    inbound.push(Gate::Append(receipt), ack, message.bytes());
+                }
+                Err(reason) => inbound.push(Gate::Open(reason), ack, 0),
+            }
+        }
+        batch.charge.set(0);
+        Ok(())
+    }
+
+    /// Finds the partitions, and commits the retained messages.
+    async fn retain_all(&self, entries: Vec<(Ack, Result<Message, Reason>)>) -> Result<Vec<Routed>, Unavailable> {
+        let (publishing, mut routed) = (&self.clients.publishing, Vec::with_capacity(entries.len()));
+        for (ack, entry) in entries {
+            let entry = match entry {
+                Ok(message) => {
+                    let partition = publishing.topics.create_partition_of(&message).await?;
+                    let is_taken = !message.retain || publishing.may_retain(&message, self.publisher()).await?;
+                    if is_taken { Ok((message, partition)) } else { Err(Reason::QuotaExceeded) }
+                }
+                Err(reason) => Err(reason),
+            };
+            routed.push((ack, entry));
+        }
+        let retained: Vec<_> =
+            routed.iter().filter_map(|(_, it)| it.as_ref().ok()).filter(|(it, _)| it.retain).collect();
+        if !retained.is_empty() {
+            publishing.topics.create(MQTT_RETAINED_TOPIC).await?;
+            for receipt in
+                Vec::from_iter(retained.iter().map(|(message, _)| publishing.retain(message, self.publisher())))
+            {
+                receipt.await.map_err(|_| Unavailable)?;
+            }
+        }
+        Ok(routed)
+    }
+
+    /// If the batch has a QoS 2 message, commits all its messages and replaces them by their answers.
+    async fn append_exactly_once(self: &Rc<Self>, routed: &mut [Routed]) -> Result<(), End> {
+        for _ in 0..BINDINGS_MAX {
+            let intents = self.store_intents(routed).await?;
+            if intents.is_empty() {
+                return Ok(());
+            }
+            self.settle(None);
+            self.inbound.borrow().failure.map_or(Ok(()), Err)?;
+            let append = |(ack, entry): &Routed| {
+                let ((message, partition), intent) =
+                    (entry.as_ref().ok()?, exactly_once_id(*ack).and_then(|id| intents.get(&id)));
+                Some(self.clients.publishing.append(
+                    *partition,
+                    message,
+                    self.publisher(),
+                    intent.map(|it| (it.producer, it.sequence)),
+                ))
+            };
+            let receipts = Vec::from_iter(routed.iter().map(append));
+            for ((ack, entry), receipt) in
+                routed.iter_mut().zip(receipts).filter_map(|(it, receipt)| Some((it, receipt?)))
+            {
+                let reason = match receipt.await {
+                    Ok(_) => Reason::Success,
+                    Err(AppendError::Refused) => Reason::QuotaExceeded,
+                    Err(AppendError::Fenced) => continue,
+                    // The intents stay for the next connection.
+                    Err(AppendError::Unavailable) => return Err(Unavailable.into()),
+                };
+                *entry = Err(reason);
+                if let Some(packet_id) = exactly_once_id(*ack) {
+                    let received = &mut self.inbound.borrow_mut().received;
+                    received.remove(&packet_id);
+                    received.extend((reason == Reason::Success).then_some((packet_id, None)));
+                }
+            }
+        }
+        Err(Unavailable.into())
+    }
+
+    /// For the QoS 2 messages that are not appended yet, by their packet ids.
+    async fn store_intents(self: &Rc<Self>, routed: &[Routed]) -> Result<BTreeMap<u16, Intent>, End> {
+        // One producer id for each partition, so that a later message cannot succeed where an earlier one is fenced.
+        let (mut bindings, mut intents) = (BTreeMap::<_, (ProducerId, Offset)>::new(), BTreeMap::new());
+        for (packet_id, partition) in
+            routed.iter().filter_map(|(ack, it)| Some((exactly_once_id(*ack)?, it.as_ref().ok()?.1)))
+        {
+            let (producer, offset) = match bindings.get(&partition) {
+                Some(binding) => *binding,
+                None => self.clients.publishing.producer.prepare(partition).await?,
+            };
+            bindings.insert(partition, (producer, offset));
+            intents.insert(
+                packet_id,
+                Intent { from: Position { partition, offset }, producer, sequence: self.context().next_id() },
+            );
+        }
+        if !intents.is_empty() {
+            self.inbound.borrow_mut().received.extend(intents.iter().map(|(id, intent)| (*id, Some(*intent))));
+            self.save().await?;
+        }
+        Ok(intents)
+    }
+}
+
+fn exactly_once_id(ack: Ack) -> Option<u16> {
+    ack.filter(|(kind, _)| *kind == AckKind::PubRec).map(|(_, packet_id)| packet_id)
+}
+
+/// Of a stored session's packet ids, those whose messages are in the log. The others' messages never will be.
+pub(super) async fn resolve_intents(
+    context: &Context,
+    stored: Vec<(u16, Option<Intent>)>,
+) -> Result<Vec<u16>, Unavailable> {
+    let mut searches: BTreeMap<(TopicIdPartition, ProducerId), (Offset, BTreeSet<u64>)> = BTreeMap::new();
+    for intent in stored.iter().filter_map(|(_, intent)| *intent) {
+        let (from, sequences) =
+            searches.entry((intent.from.partition, intent.producer)).or_insert((intent.from.offset, BTreeSet::new()));
+        *from = intent.from.offset.min(*from);
+        sequences.insert(intent.sequence);
+    }
+    for ((partition, producer), (offset, missing)) in &mut searches {
+        search(context, Position { partition: *partition, offset: *offset }, *producer, missing).await?;
+    }
+    let is_missing = |it: &Intent| {
+        searches.get(&(it.from.partition, it.producer)).is_some_and(|(_, missing)| missing.contains(&it.sequence))
+    };
+    Ok(stored
+        .iter()
+        .filter(|(_, intent)| !intent.as_ref().is_some_and(is_missing))
+        .map(|(packet_id, _)| *packet_id)
+        .collect())
+}
+
+/// Removes from `missing` the sequence numbers that the producer has appended.
+async fn search(
+    context: &Context,
+    mut from: Position,
+    producer: ProducerId,
+    missing: &mut BTreeSet<u64>,
+) -> Result<(), Unavailable> {
+    log::fence_producer(context, from.partition, producer).await?;
+    if context.node.with_image(|image| image.topic_by_id(&from.partition.topic_id).is_none()) {
+        return Ok(());
+    }
+    let (end, mut advanced_at) = (log::offset_at(context, from.partition, Bound::HighWatermark).await?, clock::mono());
+    while from.offset < end
+        && !missing.is_empty()
+        && let Some(chunk) = log::read(context, from).await?
+    {
+        let marked =
+            chunk.records().filter(|(_, it, _)| *it == producer).filter_map(|(_, _, record)| header(&record, SEQUENCE));
+        marked
+            .filter_map(|text| std::str::from_utf8(text).ok()?.parse().ok())
+            .for_each(|it: u64| _ = missing.remove(&it));
+        if chunk.next > from.offset {
+            (from.offset, advanced_at) = (chunk.next, clock::mono());
+            runtime::yield_now().await;
+        } else if clock::mono().since(advanced_at) < OPERATION_TIMEOUT {
+            // A Kafka producer's transaction is open.
+            back_off().await;
+        } else {
+            return Err(Unavailable);
+        }
+    }
+    Ok(())
+}

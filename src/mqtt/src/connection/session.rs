@@ -1,0 +1,206 @@
+//! A connection's hold on its session: opening, saving and releasing it.
+//!
+//! What exactly-once delivery depends on is saved before the client hears of it. The rest is saved a little later, so a
+//! broker's death repeats some QoS 1 messages.
+
+use super::{Connection, End, clients, publish};
+use crate::codec::Reason;
+use crate::context::until;
+use crate::delivery;
+use crate::log::Positions;
+use crate::sessions::{Content, SavedSubscription, Sessions, State, Will};
+use crate::topics::{filter_of, is_shared};
+use corelog_base::Instant;
+use corelog_ring::{clock, runtime};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+const SAVE_DELAY: Duration = Duration::from_secs(5);
+/// A subscriber that gets nothing still advances in the log. After a crash it reads again from its last save.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hold {
+    None,
+    /// The previous holder's state is not taken up yet.
+    Claimed,
+    Held,
+}
+
+/// See the module. Saves are numbered from 1, and one runs at a time.
+pub(super) struct Session {
+    pub expiry_seconds: Cell<u32>,
+    pub will: RefCell<Option<Box<Will>>>,
+    hold: Cell<Hold>,
+    requested: Cell<u64>,
+    started: Cell<u64>,
+    pub saved: Cell<u64>,
+    started_at: Cell<Instant>,
+    is_saving: Cell<bool>,
+    is_scheduled: Cell<bool>,
+}
+
+impl Session {
+    pub fn new(expiry_seconds: u32) -> Self {
+        let (will, requested, started, saved, started_at, is_saving, is_scheduled) = Default::default();
+        let (expiry_seconds, hold) = (Cell::new(expiry_seconds), Cell::new(Hold::None));
+        Self { expiry_seconds, will, hold, requested, started, saved, started_at, is_saving, is_scheduled }
+    }
+
+    pub fn is_persistent(&self) -> bool {
+        self.expiry_seconds.get() > 0
+    }
+}
+
+impl Connection {
+    /// Returns whether a session was resumed.
+    pub(super) async fn open_session(self: &Rc<Self>, clean_start: bool, will: Option<Box<Will>>) -> Result<bool, End> {
+        let (context, key, id) = (self.context(), self.subscriber.key.clone(), self.id);
+        let open = move |it: Rc<Sessions>| async move { it.open(&key, id, clean_start, clients::fence).await };
+        let previous = context.ask(context.shared.home_core, open).await??;
+        let is_resumed = previous.is_some();
+        self.session.hold.set(Hold::Claimed);
+        if let Some(state) = previous {
+            Box::pin(self.resume(state)).await?;
+        }
+        self.session.hold.set(Hold::Held);
+        self.session.will.replace(will);
+        let content =
+            Some(self.content()).filter(|it| it.expiry_seconds > 0 || it.will.is_some() || !it.groups.is_empty());
+        let joined = async {
+            self.store(content).await?;
+            let subscriptions = self.shared_subscriptions.borrow().clone();
+            self.join_groups(&subscriptions).await
+        };
+        // A client that was never accepted has no will.
+        joined.await.inspect_err(|_| _ = self.session.will.take()).map(|()| is_resumed)
+    }
+
+    /// Subscriptions that the user may no longer have are dropped.
+    async fn resume(self: &Rc<Self>, state: State) -> Result<(), End> {
+        let State { mut subscriptions, positions, outbound, inbound } = state;
+        let received = publish::resolve_intents(self.context(), inbound).await?;
+        self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
+        self.resume_deliveries(delivery::load(self.context(), outbound).await?);
+        let access = &self.clients.access;
+        subscriptions.retain(|it| {
+            filter_of(&it.text).is_some_and(|filter| access.may_subscribe(&self.user, filter, is_shared(&it.text)))
+        });
+        let (shared, own): (Vec<_>, _) = subscriptions.into_iter().partition(|it| is_shared(&it.text));
+        self.shared_subscriptions.replace(shared.into_iter().map(|it| (it.text.into(), it.options)).collect());
+        let resumed = self.subscriber.resume(own, &positions).await;
+        self.context().counts().subscriptions += self.subscription_count() as u64;
+        Ok(resumed?)
+    }
+
+    /// Requests a save of the present state, and returns its number. A session that is not persistent needs none.
+    pub(super) fn save_soon(self: &Rc<Self>) -> u64 {
+        if self.session.is_persistent() { self.request_save() } else { 0 }
+    }
+
+    /// Returns when the present state is committed, whether the session is persistent or not.
+    pub(super) async fn save(self: &Rc<Self>) -> Result<(), End> {
+        let (session, number) = (&self.session, self.request_save());
+        until(|| (session.saved.get() >= number || !session.is_saving.get()).then_some(())).await;
+        if session.saved.get() >= number {
+            Ok(())
+        } else {
+            Err(self.closing.get().unwrap_or(End::ByServer(Reason::ServerUnavailable)))
+        }
+    }
+
+    pub(super) fn save_later(self: &Rc<Self>) {
+        if self.session.is_persistent() && !self.session.is_scheduled.replace(true) {
+            let this = Rc::downgrade(self);
+            let save = async move {
+                runtime::sleep(SAVE_DELAY).await;
+                if let Some(this) = this.upgrade() {
+                    this.session.is_scheduled.set(false);
+                    this.save_soon();
+                }
+            };
+            runtime::spawn(save).detach();
+        }
+    }
+
+    pub(super) fn refresh_session(self: &Rc<Self>) {
+        if clock::turn_began().since(self.session.started_at.get()) > REFRESH_INTERVAL && self.subscription_count() > 0
+        {
+            self.save_soon();
+        }
+    }
+
+    fn request_save(self: &Rc<Self>) -> u64 {
+        let session = &self.session;
+        session.requested.set(session.started.get() + 1);
+        if !session.is_saving.replace(true) {
+            runtime::spawn(self.clone().run_saves()).detach();
+        }
+        session.requested.get()
+    }
+
+    async fn run_saves(self: Rc<Self>) {
+        let session = &self.session;
+        while session.started.get() < session.requested.get() && session.hold.get() == Hold::Held {
+            session.started.set(session.requested.get());
+            if let Err(end) = self.store(Some(self.content())).await {
+                self.close(end);
+                break;
+            }
+            session.saved.set(session.started.get());
+            self.wake();
+        }
+        session.is_saving.set(false);
+    }
+
+    async fn store(&self, content: Option<Content>) -> Result<(), End> {
+        let (context, key, id) = (self.context(), self.subscriber.key.clone(), self.id);
+        self.session.started_at.set(clock::turn_began());
+        Ok(context.ask(context.shared.home_core, move |it: Rc<Sessions>| it.save(&key, id, content)).await??)
+    }
+
+    fn content(&self) -> Content {
+        let (shared, mut state) = (self.shared_subscriptions.borrow(), State::default());
+        if self.session.is_persistent() {
+            state.inbound.extend(self.inbound.borrow().received.iter().map(|(id, intent)| (*id, *intent)));
+            state.outbound = self.outbound.borrow().saved();
+            self.subscriber.save(&mut state);
+            let saved = |(text, options): &(Arc<str>, _)| SavedSubscription {
+                text: text.to_string(),
+                options: *options,
+                starts: Positions::new(),
+            };
+            state.subscriptions.extend(shared.iter().map(saved));
+        }
+        Content {
+            expiry_seconds: self.session.expiry_seconds.get(),
+            will: self.session.will.borrow().clone(),
+            groups: shared.iter().map(|(text, _)| text.clone()).collect(),
+            state: state.encode(),
+        }
+    }
+
+    pub(super) async fn release_session(&self) {
+        let (context, key, id, hold) =
+            (self.context(), self.subscriber.key.clone(), self.id, self.session.hold.replace(Hold::None));
+        // An ACL may have been removed since CONNECT.
+        self.session.will.borrow_mut().take_if(|will| {
+            let route = context.shared.routing.route(&will.message.topic);
+            !route.is_some_and(|route| self.clients.access.may_publish(&self.user, &will.message.topic, route))
+        });
+        let content = (hold == Hold::Held).then(|| self.content());
+        context.counts().subscriptions -= self.subscription_count() as u64;
+        self.subscriber.close();
+        // When the network heals, the client may be connected elsewhere, and its will must not follow it.
+        let is_isolated = context.shared.is_isolated.load(Ordering::Relaxed);
+        let release = move |sessions: Rc<Sessions>| async move {
+            if is_isolated { sessions.abandon(id) } else { sessions.release(&key, id, content).await }
+        };
+        if hold != Hold::None {
+            let _ = context.ask(context.shared.home_core, release).await;
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! What all parts of the listener share, on one core and between the cores.
+
+use crate::buffers::Budget;
+use crate::stats::{Counts, DropReason};
+use crate::topics::Routing;
+use corelog_base::BrokerId;
+use corelog_config::mqtt::MqttConfig;
+use corelog_ring::process::{self, limits};
+use corelog_ring::{clock, runtime};
+use corelog_server::local::{LocalNode, NodeClient};
+use std::cell::{Cell, RefCell, RefMut};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+/// The listener's name in the audit log, and for its certificates and connection limits.
+pub const LISTENER: &str = "corelog.mqtt";
+/// How long a client waits for partitions. It spans the failover after a broker's death.
+pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// The default limits for sessions and for retained messages are each one such part of the node's memory, and
+/// the messages that wait take another.
+const MEMORY_PARTS: usize = 16;
+
+/// A partition or a core did not answer in time. A write may still take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unavailable;
+
+/// Memory with a limit, charged by all cores.
+pub struct Usage {
+    used: AtomicUsize,
+    limit: usize,
+}
+
+/// What all cores share.
+pub struct Shared {
+    pub config: Arc<MqttConfig>,
+    pub routing: Routing,
+    /// Tells this process from the broker's earlier ones. The incarnation id survives a restart in place.
+    pub process_id: u64,
+    /// The core that holds the sessions and the retained messages. The first one has the metadata and HTTP.
+    pub home_core: usize,
+    pub sessions: Usage,
+    pub retained: Usage,
+    /// All cores have their parts.
+    pub is_started: AtomicBool,
+    /// This broker reaches neither the controller nor the sessions.
+    pub is_isolated: AtomicBool,
+}
+
+/// One core's part.
+pub struct Context {
+    pub node: LocalNode,
+    pub shared: Arc<Shared>,
+    pub client: NodeClient,
+    /// For packets that are incomplete, and messages that are not committed yet.
+    pub inbound: Rc<Budget>,
+    /// For messages that wait for subscribers, or for their acknowledgements.
+    pub outbound: Rc<Budget>,
+    counts: RefCell<Counts>,
+    next_id: Cell<u64>,
+}
+
+impl Usage {
+    fn new(configured: usize) -> Self {
+        Self { used: 0.into(), limit: if configured == 0 { limits::part_of_memory(MEMORY_PARTS) } else { configured } }
+    }
+
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.used.load(Ordering::Relaxed).saturating_add(bytes) <= self.limit
+    }
+
+    /// Something of `old` bytes now has `new` bytes, whatever the limit.
+    pub fn replace(&self, old: usize, new: usize) {
+        // Wraps around to a subtraction where it shrinks.
+        self.used.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
+    }
+
+    pub fn used_and_limit(&self) -> (usize, usize) {
+        (self.used.load(Ordering::Relaxed), self.limit)
+    }
+}
+
+impl Shared {
+    pub fn new(config: Arc<MqttConfig>, core_count: usize) -> Self {
+        let mut random = [0; 8];
+        process::random_bytes(&mut random);
+        Self {
+            routing: Routing::new(&config.default_topic, &config.rules),
+            process_id: u64::from_be_bytes(random),
+            home_core: core_count - 1,
+            sessions: Usage::new(config.session_bytes_max),
+            retained: Usage::new(config.retained_bytes_max),
+            is_started: false.into(),
+            is_isolated: false.into(),
+            config,
+        }
+    }
+}
+
+impl Context {
+    pub fn new(node: LocalNode, shared: Arc<Shared>) -> Rc<Self> {
+        let (client, next_id) = (NodeClient::new(&node, "corelog-mqtt"), Cell::new(node.core() as u64));
+        let bytes =
+            (limits::part_of_memory(2 * MEMORY_PARTS) / node.core_count()).max(2 * shared.config.packet_bytes_max);
+        let (inbound, outbound) = (Budget::new(bytes), Budget::new(bytes));
+        Rc::new(Self { node, shared, client, inbound, outbound, counts: RefCell::default(), next_id })
+    }
+
+    pub fn config(&self) -> &MqttConfig {
+        &self.shared.config
+    }
+
+    pub fn broker_id(&self) -> BrokerId {
+        self.node.shared().identity.node_id
+    }
+
+    pub fn counts(&self) -> RefMut<'_, Counts> {
+        self.counts.borrow_mut()
+    }
+
+    pub fn count_dropped(&self, reason: DropReason, count: u64) {
+        self.counts().dropped[reason as usize] += count;
+    }
+
+    /// A number that no core of this process gives out again. Divided by the count of cores, it leaves this core.
+    pub fn next_id(&self) -> u64 {
+        self.next_id.replace(self.next_id.get() + self.node.core_count() as u64)
+    }
+
+    /// Runs `job` with the part `T` of `core`: at once on this core, so that it keeps its order with [`Self::ask`].
+    pub fn tell<T: 'static>(&self, core: usize, job: impl FnOnce(Rc<T>) + Send + 'static) {
+        if core == self.node.core() {
+            return self.node.find().map_or((), job);
+        }
+        self.node.post(core, |node| node.find().map_or((), job));
+    }
+
+    /// Runs `work` with the part `T` of `core`. What it does before it returns its future happens in the order of calling.
+    pub fn ask<T, R, F, Fut>(
+        &self,
+        core: usize,
+        work: F,
+    ) -> impl Future<Output = Result<R, Unavailable>> + use<T, R, F, Fut>
+    where
+        T: 'static,
+        R: Send + 'static,
+        F: FnOnce(Rc<T>) -> Fut + Send + 'static,
+        Fut: Future<Output = R> + 'static,
+    {
+        let call = self.node.call(core, |node| {
+            let started = node.find().map(work);
+            async { Some(started?.await) }
+        });
+        async { call.await.flatten().ok_or(Unavailable) }
+    }
+}
+
+/// The result of `work`, unless that takes longer than `timeout`.
+pub async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, Unavailable> {
+    corelog_cluster::peer::before(clock::mono().plus(timeout), work).await.ok_or(Unavailable)
+}
+
+/// Wakes the task that waits for a change of some state.
+#[derive(Default)]
+pub struct Wakeup(RefCell<Option<Waker>>);
+
+impl Wakeup {
+    /// From now on the calling task is the one that is woken.
+    pub async fn register(&self) {
+        self.0.replace(Some(poll_fn(|cx| Poll::Ready(cx.waker().clone())).await));
+    }
+
+    pub fn wake(&self) {
+        self.0.borrow().iter().for_each(Waker::wake_by_ref);
+    }
+
+    /// The task's waker would keep its memory.
+    pub fn clear(&self) {
+        self.0.take();
+    }
+}
+
+/// The first value of `check`, in a task that has a [`Wakeup`] for whatever `check` depends on.
+pub fn until<T>(mut check: impl FnMut() -> Option<T>) -> impl Future<Output = T> {
+    poll_fn(move |_| check().map_or(Poll::Pending, Poll::Ready))
+}
+
+/// The pause before a request is repeated.
+pub async fn back_off() {
+    runtime::sleep(RETRY_BACKOFF).await;
+}
+
+/// Waits for a condition that is rarely waited for, and so is not worth a notification.
+pub async fn poll_until(condition: impl Fn() -> bool) {
+    let mut pause = Duration::from_millis(1);
+    while !condition() {
+        runtime::sleep(pause).await;
+        pause = RETRY_BACKOFF.min(pause * 2);
+    }
+}

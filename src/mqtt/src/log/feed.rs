@@ -1,0 +1,206 @@
+//! Follows all partitions of a topic, with one long poll for each leader.
+
+use super::requests::{Bound, REQUEST_TIMEOUT, chunk_of, fetch_request, offsets_at, report};
+use super::{Chunk, Position, Positions};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
+use crate::stats::DropReason;
+use corelog_base::local::{Event, Lock, Sender, oneshot};
+use corelog_base::{BrokerId, Offset, TopicIdPartition};
+use corelog_metadata::TopicImage;
+use corelog_protocol::Str;
+use corelog_ring::runtime;
+use corelog_server::local::BrokerConnection;
+use futures_lite::future::{BoxedLocal, or};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+/// How often waiters that have given up are forgotten.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Takes chunks in the order of each partition. If its future is dropped, it gets the same records again.
+pub type Sink = Rc<dyn Fn(Vec<Chunk>) -> BoxedLocal<()>>;
+
+/// What a feed reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// All of partition 0, and all of it again after a truncation.
+    State,
+    /// What is committed after the first [`Feed::sync`].
+    End,
+}
+
+/// See the module.
+pub struct Feed {
+    context: Rc<Context>,
+    topic: Str,
+    start: Start,
+    /// The sink has taken everything before these. A partition without an entry is read from its beginning.
+    positions: RefCell<Positions>,
+    waiting: RefCell<Vec<(Position, Sender<()>)>>,
+    syncing: Lock,
+    syncs_begun: Cell<u64>,
+    /// The number of the last one that succeeded.
+    last_sync: Cell<u64>,
+    synced: Event,
+}
+
+impl Feed {
+    pub fn new(context: Rc<Context>, topic: &str, start: Start) -> Rc<Self> {
+        let (positions, waiting, syncing, syncs_begun, last_sync, synced) = Default::default();
+        Rc::new(Self {
+            context,
+            topic: topic.into(),
+            start,
+            positions,
+            waiting,
+            syncing,
+            syncs_begun,
+            last_sync,
+            synced,
+        })
+    }
+
+    pub fn positions(&self) -> Positions {
+        self.positions.borrow().clone()
+    }
+
+    pub fn position(&self, partition: &TopicIdPartition) -> Offset {
+        self.positions.borrow().get(partition).copied().unwrap_or_default()
+    }
+
+    /// Returns when the sink has taken everything that was committed before this call. Concurrent calls share a request.
+    pub async fn sync(&self) -> Result<(), Unavailable> {
+        let begun_before = self.syncs_begun.get();
+        let in_turn = async {
+            let _turn = self.syncing.lock().await;
+            if self.last_sync.get() > begun_before {
+                return Ok(());
+            }
+            self.syncs_begun.set(self.syncs_begun.get() + 1);
+            let image = self.topic_image().ok_or(Unavailable)?;
+            let ends =
+                offsets_at(&self.context, self.partitions(&image).map(|(id, ..)| id).collect(), Bound::LastStable)
+                    .await?;
+            if self.start == Start::End && self.last_sync.get() == 0 {
+                self.positions.replace(ends.clone());
+            }
+            for (partition, offset) in ends {
+                self.positions.borrow_mut().entry(partition).or_default();
+                self.reach(Position { partition, offset }).await;
+            }
+            self.last_sync.set(self.syncs_begun.get());
+            self.synced.notify();
+            Ok(())
+        };
+        within(OPERATION_TIMEOUT, Box::pin(in_turn)).await?
+    }
+
+    /// Returns when the sink has taken everything before `position`. The caller sets a deadline.
+    pub async fn reach(&self, position: Position) {
+        if self.position(&position.partition) < position.offset {
+            let (sender, reached) = oneshot();
+            self.waiting.borrow_mut().push((position, sender));
+            let _ = reached.await;
+        }
+    }
+
+    /// Reads until it is dropped.
+    pub async fn run(self: Rc<Self>, sink: Sink) {
+        while self.start == Start::End && self.last_sync.get() == 0 {
+            self.synced.listen().await;
+        }
+        loop {
+            let image = self.topic_image();
+            let mut by_leader: BTreeMap<BrokerId, Vec<(TopicIdPartition, i32)>> = BTreeMap::new();
+            for (partition, leader, epoch) in image.iter().flat_map(|image| self.partitions(image)) {
+                by_leader.entry(leader).or_default().push((partition, epoch));
+            }
+            by_leader.remove(&BrokerId::NONE);
+            self.positions.borrow_mut().retain(|id, _| image.as_ref().is_some_and(|image| image.id == id.topic_id));
+            let follow = |(broker, led)| runtime::spawn(self.clone().follow(broker, led, sink.clone()));
+            let _tasks: Vec<_> = by_leader.into_iter().map(follow).collect();
+            while self.topic_image().as_ref().map(Arc::as_ptr) == image.as_ref().map(Arc::as_ptr) {
+                or(self.context.node.image_changed(), runtime::sleep(CLEANUP_INTERVAL)).await;
+                self.wake_waiters();
+            }
+        }
+    }
+
+    fn topic_image(&self) -> Option<Arc<TopicImage>> {
+        self.context.node.with_image(|image| image.topic_by_name(&self.topic).cloned())
+    }
+
+    /// With their leaders and leader epochs.
+    fn partitions<'a>(
+        &self,
+        image: &'a TopicImage,
+    ) -> impl Iterator<Item = (TopicIdPartition, BrokerId, i32)> + use<'a> {
+        let partitions = image.partitions.iter().take(if self.start == Start::State { 1 } else { usize::MAX });
+        partitions.map(|(index, it)| {
+            (TopicIdPartition { topic_id: image.id, partition: *index }, it.leader, it.leader_epoch.0)
+        })
+    }
+
+    async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<(TopicIdPartition, i32)>, sink: Sink) {
+        let mut connection = BrokerConnection::default();
+        loop {
+            // A full response leaves out the last partitions, so they take turns.
+            led.rotate_left(1);
+            let (chunks, is_whole) = self.fetch(&mut connection, broker, &led).await;
+            let ends: Vec<_> = chunks.iter().map(|chunk| (chunk.partition, chunk.next)).collect();
+            if !chunks.is_empty() {
+                sink(chunks).await;
+                self.positions.borrow_mut().extend(ends);
+                self.wake_waiters();
+            } else if !is_whole {
+                back_off().await;
+            }
+            // A fetch from this core's own partitions may complete without ever waiting.
+            runtime::let_others_run().await;
+        }
+    }
+
+    /// The chunks that advance, and whether no partition failed.
+    async fn fetch(
+        &self,
+        connection: &mut BrokerConnection,
+        broker: BrokerId,
+        led: &[(TopicIdPartition, i32)],
+    ) -> (Vec<Chunk>, bool) {
+        let from = |partition| Position { partition, offset: self.position(&partition) };
+        let positions: Vec<_> = led.iter().map(|(partition, epoch)| (from(*partition), *epoch)).collect();
+        let request = fetch_request(self.topic.clone(), &positions, FETCH_WAIT);
+        let response = self.context.client.send_over(connection, broker, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
+        let answers = response.ok().and_then(|mut response| response.responses.pop()).unwrap_or_default().partitions;
+        let (mut chunks, mut is_whole) = (Vec::new(), !answers.is_empty());
+        for data in answers {
+            let partition = TopicIdPartition { partition: data.partition_index, ..led[0].0 };
+            match chunk_of(&self.context, from(partition), data).await {
+                Ok(chunk) if chunk.next == chunk.from => {}
+                Ok(chunk) if chunk.next < chunk.from && self.start == Start::State => {
+                    chunks.push(Chunk::empty(partition, chunk.from, Offset::ZERO));
+                }
+                Ok(chunk) => {
+                    self.context.count_dropped(DropReason::InvalidRecord, chunk.unreadable);
+                    chunks.push(chunk);
+                }
+                Err(error) => {
+                    report("read", &self.topic, error);
+                    is_whole = false;
+                }
+            }
+        }
+        (chunks, is_whole)
+    }
+
+    fn wake_waiters(&self) {
+        let is_over =
+            |(it, sender): &(Position, Sender<()>)| sender.is_abandoned() || self.position(&it.partition) >= it.offset;
+        // Dropping a sender wakes its task.
+        self.waiting.borrow_mut().retain(|waiter| !is_over(waiter));
+    }
+}

@@ -1,0 +1,276 @@
+//! The batches that wait for one partition, with their producer id and sequence numbers. Pure.
+//!
+//! One batch is in flight at a time, and the next one grows meanwhile.
+
+use crate::message::{SEQUENCE, header};
+use bytes::Bytes;
+use corelog_base::{ErrorCode, Instant, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use corelog_record::header::sequence_plus;
+use corelog_record::{BatchBuilder, BatchView};
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+/// Why a record is not committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendError {
+    /// It is not in the log, and would be refused again.
+    Refused,
+    /// It was bound to a producer id that is no longer used. It is not in the log, and never will be.
+    Fenced,
+    /// It may be in the log, or get there later.
+    Unavailable,
+}
+
+/// What the records of one batch share.
+#[derive(Default)]
+struct Outcome {
+    result: Cell<Option<Result<Offset, AppendError>>>,
+    /// Its bound records were taken out.
+    lost_producer: Cell<bool>,
+    waiting: RefCell<Vec<Waker>>,
+}
+
+/// Completes when a record is committed, with an offset beyond it.
+pub struct Receipt {
+    outcome: Rc<Outcome>,
+    is_bound: bool,
+    is_waiting: bool,
+}
+
+impl Outcome {
+    fn finish(&self, result: Result<Offset, AppendError>) {
+        self.result.set(Some(result));
+        self.waiting.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Receipt {
+    pub fn failed(error: AppendError) -> Self {
+        let outcome = Rc::new(Outcome { result: Some(Err(error)).into(), ..Outcome::default() });
+        Self { outcome, is_bound: false, is_waiting: false }
+    }
+
+    /// `None` while the record waits.
+    pub fn result(&self) -> Option<Result<Offset, AppendError>> {
+        let is_fenced = self.is_bound && self.outcome.lost_producer.get();
+        self.outcome.result.get().map(|result| if is_fenced { Err(AppendError::Fenced) } else { result })
+    }
+}
+
+/// Only one task may poll it: a batch has thousands of receipts, and keeps each one's first waker without a search.
+impl Future for Receipt {
+    type Output = Result<Offset, AppendError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = self.result();
+        if result.is_none() && !std::mem::replace(&mut self.is_waiting, true) {
+            self.outcome.waiting.borrow_mut().push(cx.waker().clone());
+        }
+        result.map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+struct Batch {
+    records: BatchBuilder,
+    outcome: Rc<Outcome>,
+    deadline: Instant,
+}
+
+/// A batch that was sent, and keeps its bytes for a retry.
+struct SentBatch {
+    bytes: Bytes,
+    count: i32,
+    outcome: Rc<Outcome>,
+    deadline: Instant,
+    is_retry: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Queue {
+    sent: Option<SentBatch>,
+    open: VecDeque<Batch>,
+    /// Its epoch is always 0.
+    pub producer: Option<ProducerId>,
+    sequence: i32,
+    /// A request or a pause is in progress.
+    pub is_busy: bool,
+    /// A committed offset, and when it was the latest known.
+    pub end: Option<(Offset, Instant)>,
+}
+
+impl Queue {
+    pub fn is_empty(&self) -> bool {
+        self.sent.is_none() && self.open.is_empty()
+    }
+
+    /// Calls `write` with a batch that has at most `filled_max` bytes, or with a new one.
+    pub fn append(
+        &mut self,
+        filled_max: usize,
+        is_bound: bool,
+        deadline: Instant,
+        write: impl FnOnce(&mut BatchBuilder),
+    ) -> Receipt {
+        // A record that is bound to the new producer id must not share the outcome of those that lost the old one.
+        let has_room = |batch: &Batch| batch.records.size() <= filled_max && !batch.outcome.lost_producer.get();
+        if !self.open.back().is_some_and(has_room) {
+            self.open.push_back(Batch { records: BatchBuilder::new(Offset::ZERO), outcome: Rc::default(), deadline });
+        }
+        let Some(batch) = self.open.back_mut() else { return Receipt::failed(AppendError::Unavailable) };
+        write(&mut batch.records);
+        Receipt { outcome: batch.outcome.clone(), is_bound, is_waiting: false }
+    }
+
+    /// The batch to send now. `None` without batches or a producer id.
+    pub fn next_batch(&mut self) -> Option<Bytes> {
+        if self.sent.is_none() {
+            let producer = self.producer?;
+            let Batch { records, outcome, deadline } = self.open.pop_front()?;
+            let count = records.count() as i32;
+            let bytes = records.producer(producer, ProducerEpoch(0), self.sequence).build();
+            self.sent = Some(SentBatch { bytes, count, outcome, deadline, is_retry: false });
+        }
+        self.sent.as_ref().map(|sent| sent.bytes.clone())
+    }
+
+    /// Takes the leader's answer, a base offset or an error. Returns whether the batch has to be sent again.
+    pub fn complete(&mut self, answer: Result<Offset, ErrorCode>, now: Instant) -> bool {
+        use ErrorCode::*;
+        let Some(sent) = self.sent.take() else { return false };
+        match answer {
+            Ok(base_offset) => {
+                let end = base_offset.plus(sent.count.into());
+                (self.sequence, self.end) = (sequence_plus(self.sequence, sent.count), Some((end, now)));
+                sent.outcome.finish(Ok(end));
+            }
+            Err(InvalidProducerEpoch | ProducerFenced | OutOfOrderSequenceNumber | UnknownProducerId)
+                if !sent.is_retry =>
+            {
+                self.change_producer(sent);
+            }
+            Err(MessageTooLarge | RecordListTooLarge | InvalidRecord | InvalidTimestamp | InvalidTopicException)
+                if !sent.is_retry =>
+            {
+                sent.outcome.finish(Err(AppendError::Refused));
+            }
+            // An earlier attempt may have been appended, and under another producer id it would be there twice.
+            Err(InvalidProducerEpoch | ProducerFenced | OutOfOrderSequenceNumber | UnknownProducerId) => {
+                self.sent = Some(sent);
+                self.fail();
+            }
+            Err(_) => self.sent = Some(SentBatch { is_retry: true, ..sent }),
+        }
+        self.sent.is_some()
+    }
+
+    /// Whether the oldest batch has waited too long.
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        let oldest = self.sent.as_ref().map(|sent| sent.deadline).or(self.open.front().map(|batch| batch.deadline));
+        oldest.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Gives up all batches. A later one must not succeed, or a client's next message would overtake the failed one.
+    pub fn fail(&mut self) {
+        (self.producer, self.sequence) = (None, 0);
+        let outcomes =
+            self.sent.take().map(|sent| sent.outcome).into_iter().chain(self.open.drain(..).map(|it| it.outcome));
+        outcomes.for_each(|outcome| outcome.finish(Err(AppendError::Unavailable)));
+    }
+
+    /// Keeps the records for the next producer id, except those that are bound to this one.
+    fn change_producer(&mut self, sent: SentBatch) {
+        (self.producer, self.sequence) = (None, 0);
+        let open = std::mem::take(&mut self.open).into_iter().map(|it| (it.records.build(), it.outcome, it.deadline));
+        for (bytes, outcome, deadline) in [(sent.bytes, sent.outcome, sent.deadline)].into_iter().chain(open) {
+            outcome.lost_producer.set(true);
+            match without_bound_records(&bytes) {
+                Some(records) => self.open.push_back(Batch { records, outcome, deadline }),
+                None => outcome.finish(Err(AppendError::Fenced)),
+            }
+        }
+    }
+}
+
+/// `None` if no record is left.
+fn without_bound_records(batch: &[u8]) -> Option<BatchBuilder> {
+    let (batch, mut kept) = (BatchView::parse(batch).ok()?, BatchBuilder::new(Offset::ZERO));
+    for record in batch.records().flatten().filter(|record| header(record, SEQUENCE).is_none()) {
+        let headers = record.headers.iter().filter_map(|(name, value)| Some((std::str::from_utf8(name).ok()?, value)));
+        let timestamp = TimestampMs(batch.header().base_timestamp().0 + record.timestamp_delta);
+        kept.append(timestamp, record.key, record.value, &headers.collect::<Vec<_>>());
+    }
+    (!kept.is_empty()).then_some(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Instant = Instant(0);
+
+    fn queue() -> Queue {
+        Queue { producer: Some(ProducerId(1)), ..Queue::default() }
+    }
+
+    fn append(queue: &mut Queue, is_bound: bool) -> Receipt {
+        let headers = Vec::from_iter(is_bound.then_some((SEQUENCE, Some(&b"1"[..]))));
+        queue.append(1000, is_bound, Instant(10), |batch| batch.append(TimestampMs(1), None, None, &headers))
+    }
+
+    /// Its producer id, first sequence number and count.
+    fn next(queue: &mut Queue) -> (i64, i32, i32) {
+        let bytes = queue.next_batch().unwrap();
+        let header = BatchView::parse_checked(&bytes).unwrap().header();
+        (header.producer_id().0, header.base_sequence(), header.count())
+    }
+
+    #[test]
+    fn a_retry_repeats_the_batch_while_the_next_one_grows() {
+        let mut queue = queue();
+        let first = append(&mut queue, false);
+        assert_eq!(next(&mut queue), (1, 0, 1));
+        let later = [append(&mut queue, false), append(&mut queue, true)];
+        assert!(queue.complete(Err(ErrorCode::NotLeaderOrFollower), NOW));
+        assert_eq!((next(&mut queue), first.result()), ((1, 0, 1), None));
+        assert!(!queue.complete(Ok(Offset(7)), NOW));
+        assert_eq!((first.result(), later[0].result()), (Some(Ok(Offset(8))), None));
+        assert_eq!(next(&mut queue), (1, 1, 2));
+    }
+
+    #[test]
+    fn a_fenced_producer_loses_only_the_records_that_are_bound_to_it() {
+        let mut queue = queue();
+        let (free, bound) = (append(&mut queue, false), append(&mut queue, true));
+        next(&mut queue);
+        let queued = append(&mut queue, true);
+        queue.complete(Err(ErrorCode::InvalidProducerEpoch), NOW);
+        queue.producer = Some(ProducerId(2));
+        let rebound = append(&mut queue, true);
+        for sequence in [0, 1] {
+            assert_eq!(next(&mut queue), (2, sequence, 1));
+            queue.complete(Ok(Offset(sequence.into())), NOW);
+        }
+        let fenced = Err(AppendError::Fenced);
+        assert_eq!(
+            [free, bound, queued, rebound].map(|it| it.result().unwrap()),
+            [Ok(Offset(1)), fenced, fenced, Ok(Offset(2))]
+        );
+    }
+
+    #[test]
+    fn a_batch_that_may_be_in_the_log_is_never_sent_under_another_producer_id() {
+        let mut queue = queue();
+        let first = append(&mut queue, true);
+        next(&mut queue);
+        let second = append(&mut queue, false);
+        queue.complete(Err(ErrorCode::RequestTimedOut), NOW);
+        assert!(queue.is_overdue(Instant(10)) && !queue.is_overdue(Instant(9)));
+        queue.complete(Err(ErrorCode::InvalidProducerEpoch), NOW);
+        assert_eq!([first.result(), second.result()], [Some(Err(AppendError::Unavailable)); 2]);
+        assert!(queue.is_empty());
+    }
+}

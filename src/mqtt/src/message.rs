@@ -1,0 +1,232 @@
+//! A message, and the record that holds it (docs/clients/MQTT.md). Pure.
+
+use crate::codec::properties::{self as property, Value};
+use crate::codec::{Publish, Qos, Reader, is_text};
+use crate::topics::{TopicIndex, is_name};
+use bytes::Bytes;
+use corelog_base::TimestampMs;
+use corelog_record::Record;
+use smallvec::SmallVec;
+use std::borrow::Cow;
+
+const PREFIX: &str = "mqtt.";
+const QOS: &str = "mqtt.qos";
+const RETAIN: &str = "mqtt.retain";
+const CLIENT_ID: &str = "mqtt.client.id";
+const USER: &str = "mqtt.user";
+const EXPIRES_AT: &str = "mqtt.expires.at";
+const PAYLOAD_FORMAT: &str = "mqtt.payload.format";
+const CONTENT_TYPE: &str = "mqtt.content.type";
+const RESPONSE_TOPIC: &str = "mqtt.response.topic";
+const CORRELATION_DATA: &str = "mqtt.correlation.data";
+/// Marks a QoS 2 message of a persistent session, so that it can be found after a failover.
+pub const SEQUENCE: &str = "mqtt.sequence";
+/// Precedes a user property whose name begins with [`PREFIX`], so that no client can set the broker's headers.
+const ESCAPE: &str = "mqtt.property.";
+const DIGITS: [&[u8]; 3] = [b"0", b"1", b"2"];
+
+/// An application message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    pub topic: String,
+    /// The Kafka topic that `topic` maps to.
+    pub route: TopicIndex,
+    pub payload: Bytes,
+    /// Encoded as in a PUBLISH, without expiry, alias and subscription identifiers.
+    pub properties: Bytes,
+    pub qos: Qos,
+    pub retain: bool,
+    pub expires_at: Option<TimestampMs>,
+}
+
+/// Who published a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Publisher<'a> {
+    /// `None` for an anonymous client.
+    pub user: Option<&'a [u8]>,
+    pub client_id: &'a [u8],
+}
+
+impl<'a> Publisher<'a> {
+    /// `None` for the record of a Kafka producer.
+    pub fn of(record: &Record<'a>) -> Option<Self> {
+        Some(Self { user: header(record, USER), client_id: header(record, CLIENT_ID)? })
+    }
+}
+
+/// The value of a record's first header of this name.
+pub fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
+    record.headers.iter().find(|(it, _)| *it == name.as_bytes())?.1
+}
+
+impl Message {
+    /// What a client publishes. Few messages expire, and only those need the time.
+    pub fn new(publish: Publish, route: TopicIndex, now: impl FnOnce() -> TimestampMs) -> Self {
+        let Publish { topic, payload, qos, retain, properties, expiry_seconds, .. } = publish;
+        let expires_at = expiry_seconds.map(|seconds| TimestampMs(now().0 + i64::from(seconds) * 1000));
+        Self { topic, route, payload, properties, qos, retain, expires_at }
+    }
+
+    /// Copies a record, so that a waiting message does not keep its batch. Headers that MQTT cannot carry are left out.
+    pub fn from_record(topic: &str, route: TopicIndex, record: &Record<'_>) -> Self {
+        let (payload, properties) = (Bytes::copy_from_slice(record.value.unwrap_or_default()), Bytes::new());
+        let mut message = Self {
+            topic: topic.into(),
+            route,
+            payload,
+            properties,
+            qos: Qos::AtLeastOnce,
+            retain: false,
+            expires_at: None,
+        };
+        let (mut properties, mut seen) = (Vec::new(), 0_u64);
+        for (name, value) in record.headers.iter() {
+            let (Ok(name), Some(value)) = (std::str::from_utf8(name), value) else { continue };
+            match (name, value) {
+                (QOS, [digit]) => message.qos = Qos::from_number(digit.wrapping_sub(b'0')).unwrap_or(message.qos),
+                (RETAIN, _) => message.retain = value == b"true",
+                (EXPIRES_AT, _) => message.expires_at = text(value).and_then(|it| it.parse().ok()).map(TimestampMs),
+                _ => {
+                    let is_new = |(id, _): &(u8, Value<'_>)| *id == property::USER_PROPERTY || seen & 1 << id == 0;
+                    if let Some((id, value)) = property_of(name, value).filter(is_new) {
+                        seen |= 1 << id;
+                        property::write(&mut properties, id, value);
+                    }
+                }
+            }
+        }
+        Self { properties: properties.into(), ..message }
+    }
+
+    /// Calls `write` with the headers of its record.
+    pub fn with_headers<T>(
+        &self,
+        publisher: Publisher<'_>,
+        sequence: Option<u64>,
+        write: impl FnOnce(&[(&str, Option<&[u8]>)]) -> T,
+    ) -> T {
+        let (expires_at, sequence) = (self.expires_at.map(|it| it.to_string()), sequence.map(|it| it.to_string()));
+        let own = [
+            (QOS, Some(DIGITS[self.qos as usize])),
+            (CLIENT_ID, Some(publisher.client_id)),
+            (USER, publisher.user),
+            (RETAIN, self.retain.then_some(b"true")),
+            (EXPIRES_AT, expires_at.as_deref().map(str::as_bytes)),
+            (SEQUENCE, sequence.as_deref().map(str::as_bytes)),
+        ];
+        let mut reader = Reader(&self.properties);
+        let properties: Vec<_> =
+            std::iter::from_fn(|| property::read(&mut reader).ok()).filter_map(header_of).collect();
+        let mut headers: SmallVec<[_; 6]> = own.into_iter().filter(|(_, value)| value.is_some()).collect();
+        headers.extend(properties.iter().map(|(name, value)| (&**name, Some(*value))));
+        write(&headers)
+    }
+
+    /// An estimate of its memory.
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.topic.len() + self.payload.len() + self.properties.len()
+    }
+
+    pub fn is_expired(&self, now: TimestampMs) -> bool {
+        self.expires_at.is_some_and(|at| at < now)
+    }
+
+    /// The rest of its lifetime, rounded up.
+    pub fn expiry_seconds(&self, now: TimestampMs) -> Option<u32> {
+        let left_ms = self.expires_at?.0.saturating_sub(now.0).max(0).unsigned_abs();
+        Some(u32::try_from(left_ms.div_ceil(1000)).unwrap_or(u32::MAX))
+    }
+}
+
+fn text(bytes: &[u8]) -> Option<&str> {
+    std::str::from_utf8(bytes).ok().filter(|_| is_text(bytes))
+}
+
+fn header_of((id, value): (u8, Value<'_>)) -> Option<(Cow<'_, str>, &[u8])> {
+    Some(match (id, value) {
+        (property::PAYLOAD_FORMAT, Value::Number(format)) => (PAYLOAD_FORMAT.into(), DIGITS.get(format as usize)?),
+        (property::CONTENT_TYPE, Value::Bytes(bytes)) => (CONTENT_TYPE.into(), bytes),
+        (property::RESPONSE_TOPIC, Value::Bytes(bytes)) => (RESPONSE_TOPIC.into(), bytes),
+        (property::CORRELATION_DATA, Value::Bytes(bytes)) => (CORRELATION_DATA.into(), bytes),
+        (_, Value::Pair(name, value)) if name.starts_with(PREFIX) => ([ESCAPE, name].concat().into(), value.as_bytes()),
+        (_, Value::Pair(name, value)) => (name.into(), value.as_bytes()),
+        _ => return None,
+    })
+}
+
+fn property_of<'a>(name: &'a str, value: &'a [u8]) -> Option<(u8, Value<'a>)> {
+    Some(match (name, value) {
+        (PAYLOAD_FORMAT, b"0" | b"1") => (property::PAYLOAD_FORMAT, Value::Number(u32::from(value == b"1"))),
+        (CONTENT_TYPE, _) if is_text(value) => (property::CONTENT_TYPE, Value::Bytes(value)),
+        (RESPONSE_TOPIC, _) if is_name(value) => (property::RESPONSE_TOPIC, Value::Bytes(value)),
+        (CORRELATION_DATA, _) if value.len() <= u16::MAX.into() => (property::CORRELATION_DATA, Value::Bytes(value)),
+        _ if name.starts_with(PREFIX) && !name.starts_with(ESCAPE) => return None,
+        _ => {
+            let name = text(name.strip_prefix(ESCAPE).unwrap_or(name).as_bytes())?;
+            (property::USER_PROPERTY, Value::Pair(name, text(value)?))
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_base::Offset;
+    use corelog_record::{BatchBuilder, BatchView};
+
+    fn batch(headers: &[(&str, Option<&[u8]>)]) -> Bytes {
+        let mut batch = BatchBuilder::new(Offset::ZERO);
+        batch.append(TimestampMs(1), Some(b"a"), Some(b"x"), headers);
+        batch.build()
+    }
+
+    fn record(batch: &Bytes) -> Record<'_> {
+        BatchView::parse(batch).unwrap().records().next().unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_message_survives_its_record_and_cannot_name_another_publisher() {
+        let mut properties = Vec::new();
+        for (id, value) in [
+            (property::USER_PROPERTY, Value::Pair("mqtt.user", "admin")),
+            (property::PAYLOAD_FORMAT, Value::Number(1)),
+            (property::USER_PROPERTY, Value::Pair("k", "1")),
+            (property::CORRELATION_DATA, Value::Bytes(&[0, 255])),
+            (property::USER_PROPERTY, Value::Pair("k", "")),
+            (property::RESPONSE_TOPIC, Value::Bytes(b"r")),
+            (property::CONTENT_TYPE, Value::Bytes(b"text")),
+        ] {
+            property::write(&mut properties, id, value);
+        }
+        let message = Message {
+            topic: "a".into(),
+            route: TopicIndex(0),
+            payload: "x".into(),
+            properties: properties.into(),
+            qos: Qos::ExactlyOnce,
+            retain: true,
+            expires_at: Some(TimestampMs(7)),
+        };
+        let publisher = Publisher { user: None, client_id: b"c" };
+        let batch = message.with_headers(publisher, Some(3), batch);
+        assert_eq!(Message::from_record("a", TopicIndex(0), &record(&batch)), message);
+        assert_eq!(Publisher::of(&record(&batch)), Some(publisher));
+    }
+
+    #[test]
+    fn headers_that_would_make_an_invalid_packet_are_left_out() {
+        let long = vec![b'a'; 1 << 16];
+        let batch = batch(&[
+            (CONTENT_TYPE, Some(b"a")),
+            (CONTENT_TYPE, Some(b"b")),
+            (RESPONSE_TOPIC, Some(b"#")),
+            (CORRELATION_DATA, Some(&long)),
+            (QOS, Some(b"7")),
+            ("binary", Some(&[0xff])),
+            ("long", Some(&long)),
+            ("null", None),
+        ]);
+        let message = Message::from_record("a", TopicIndex(0), &record(&batch));
+        assert_eq!((message.qos, &message.properties[..]), (Qos::AtLeastOnce, &b"\x03\x00\x01a"[..]));
+    }
+}

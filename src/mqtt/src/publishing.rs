@@ -1,0 +1,104 @@
+//! Writes messages: to their Kafka topic, and before that to the retained messages.
+//!
+//! In this order a new subscriber cannot miss both: it starts at the end of the topic, and then reads the retained ones.
+
+use crate::codec::Publish;
+use crate::context::{Context, Unavailable};
+use crate::log::{AppendError, NewRecord, Producer, Receipt, Topics, state_partition};
+use crate::message::{Message, Publisher};
+use crate::retained::{Retained, charge_of};
+use crate::stats::DropReason;
+use corelog_base::topic::MQTT_RETAINED_TOPIC;
+use corelog_base::{ProducerId, TopicIdPartition};
+use corelog_ring::clock;
+use std::rc::Rc;
+
+/// One core's means to write.
+pub struct Publishing {
+    pub context: Rc<Context>,
+    pub producer: Rc<Producer>,
+    pub topics: Topics,
+}
+
+impl Publishing {
+    pub fn start(context: &Rc<Context>) -> Rc<Self> {
+        let (producer, topics) = (Producer::start(context.clone()), Topics::new(context.clone()));
+        Rc::new(Self { context: context.clone(), producer, topics })
+    }
+
+    /// Appends the message to `partition`. With `binding`, only under that producer id, and marked with that number.
+    pub fn append(
+        &self,
+        partition: TopicIdPartition,
+        message: &Message,
+        publisher: Publisher<'_>,
+        binding: Option<(ProducerId, u64)>,
+    ) -> Receipt {
+        let bytes_max = self.topics.batch_bytes_max(message.route);
+        with_record(message, publisher, binding, |record| match record.fits(bytes_max) {
+            true => self.producer.append(partition, &record, bytes_max),
+            false => Receipt::failed(AppendError::Refused),
+        })
+    }
+
+    /// Whether the message fits its Kafka topic and the memory for retained messages. One that replaces a larger one does.
+    pub async fn may_retain(&self, message: &Message, publisher: Publisher<'_>) -> Result<bool, Unavailable> {
+        let bytes_max = self.topics.batch_bytes_max(message.route);
+        if !with_record(message, publisher, None, |record| record.fits(bytes_max)) {
+            return Ok(false);
+        }
+        let (shared, bytes) = (&self.context.shared, charge_of(message));
+        if message.payload.is_empty() || shared.retained.has_room(bytes) {
+            return Ok(true);
+        }
+        let topic = message.topic.clone();
+        let replaced = self.context.ask(shared.home_core, move |it: Rc<Retained>| async move { it.charge_for(&topic) });
+        let growth = bytes.saturating_sub(replaced.await?);
+        let fits = growth == 0 || shared.retained.has_room(growth);
+        if !fits {
+            tracing::warn!("refusing a retained MQTT message: corelog.mqtt.retained.max.bytes is reached");
+        }
+        Ok(fits)
+    }
+
+    /// Makes it the retained message of its topic. One without a payload removes that.
+    pub fn retain(&self, message: &Message, publisher: Publisher<'_>) -> Receipt {
+        let Ok(partition) = state_partition(&self.context, MQTT_RETAINED_TOPIC) else {
+            return Receipt::failed(AppendError::Unavailable);
+        };
+        with_record(message, publisher, None, |record| {
+            let value = record.value.filter(|value| !value.is_empty());
+            self.producer.append(partition, &NewRecord { value, ..record }, usize::MAX)
+        })
+    }
+
+    /// Both steps for a will. It is not retained if there is no room, and dropped if its topic refuses it.
+    pub async fn publish_will(&self, will: &Publish, publisher: Publisher<'_>) -> Result<(), Unavailable> {
+        let Some(route) = self.context.shared.routing.route(&will.topic) else { return Ok(()) };
+        let message = &Message::new(will.clone(), route, || clock::now().wall);
+        let partition = self.topics.create_partition_of(message).await?;
+        if message.retain && self.may_retain(message, publisher).await? {
+            self.topics.create(MQTT_RETAINED_TOPIC).await?;
+            self.retain(message, publisher).await.map_err(|_| Unavailable)?;
+        }
+        match self.append(partition, message, publisher, None).await {
+            Ok(_) => self.context.counts().wills += 1,
+            Err(AppendError::Refused) => self.context.count_dropped(DropReason::PublishRefused, 1),
+            Err(AppendError::Fenced | AppendError::Unavailable) => return Err(Unavailable),
+        }
+        Ok(())
+    }
+}
+
+fn with_record<T>(
+    message: &Message,
+    publisher: Publisher<'_>,
+    binding: Option<(ProducerId, u64)>,
+    write: impl FnOnce(NewRecord<'_>) -> T,
+) -> T {
+    let (bound_to, sequence) = binding.unzip();
+    message.with_headers(publisher, sequence, |headers| {
+        let (key, value) = (message.topic.as_bytes(), Some(&message.payload[..]));
+        write(NewRecord { timestamp: clock::now().wall, key, value, headers, bound_to })
+    })
+}

@@ -1,0 +1,200 @@
+//! Starts and stops the listener on all cores, and answers for it on the first.
+
+use crate::access::allows_anonymous;
+use crate::codec::Reason;
+use crate::connection::{ClientPage, Clients};
+use crate::context::{Context, LISTENER, Shared, poll_until};
+use crate::delivery::{Fanout, Readers};
+use crate::publishing::Publishing;
+use crate::retained::Retained;
+use crate::sessions::Sessions;
+use crate::shared::Groups;
+use crate::stats::Metrics;
+use corelog_base::local::join_all;
+use corelog_ring::net::{self, Listener, ListenerOptions};
+use corelog_ring::runtime;
+use corelog_server::local::{LocalNode, ServiceListener};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Devices come back all at once after an outage. The kernel lowers this to `net.core.somaxconn`.
+const BACKLOG_MIN: i32 = 65_535;
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const ISOLATION_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The MQTT listener of this broker, on its first core.
+pub struct Mqtt {
+    context: Rc<Context>,
+}
+
+impl Mqtt {
+    /// Does nothing without `corelog.mqtt.listener`. An address that cannot be bound stops the node.
+    pub fn start(node: &LocalNode) {
+        let Some(config) = node.shared().config.mqtt.clone().filter(|_| !node.is_controller()) else { return };
+        let tls = config.tls(&node.shared().config.settings);
+        // Loaded, checked and renewed with the certificates of the other listeners.
+        node.shared().tls.configure(tls.into_iter().map(|tls| (LISTENER.to_owned(), tls)).collect());
+        let this =
+            Rc::new(Self { context: Context::new(node.clone(), Arc::new(Shared::new(config, node.core_count()))) });
+        node.register(&this);
+        node.before_stop(this.clone().stop());
+        let listen = async move {
+            if let Err(error) = this.listen().await {
+                this.context.node.fail(format!("corelog.mqtt.listener: {error}"));
+            }
+        };
+        runtime::spawn(listen).detach();
+    }
+
+    /// On the first core; `None` while the listener is off.
+    pub fn of(node: &LocalNode) -> Option<Rc<Self>> {
+        node.find()
+    }
+
+    /// The sums of all cores.
+    pub async fn metrics(&self) -> Metrics {
+        let (context, shared) = (&self.context, &self.context.shared);
+        let (session_bytes, retained_bytes) = (shared.sessions.used_and_limit(), shared.retained.used_and_limit());
+        let mut metrics = Metrics { session_bytes, retained_bytes, ..Metrics::default() };
+        on_all_cores(context, |it| async move { it.counts() })
+            .await
+            .iter()
+            .for_each(|counts| metrics.counts.add(counts));
+        metrics.sessions =
+            context.ask(shared.home_core, |it: Rc<Sessions>| async move { it.count() }).await.unwrap_or(0);
+        metrics.retained =
+            context.ask(shared.home_core, |it: Rc<Retained>| async move { it.count() }).await.unwrap_or(0);
+        metrics
+    }
+
+    /// The first `limit` of this broker's clients whose id, principal or filters contain `search`.
+    pub async fn clients(&self, search: &str, limit: usize) -> ClientPage {
+        let (search, mut all) = (search.to_owned(), ClientPage::default());
+        for page in on_all_cores(&self.context, move |it| async move { it.describe(&search, limit).await }).await {
+            all.total += page.total;
+            all.clients.extend(page.clients);
+        }
+        all.keep_first(limit);
+        all
+    }
+
+    /// Binds before the node is ready, so that a client that connects then is not refused.
+    async fn listen(&self) -> io::Result<()> {
+        let (node, shared) = (&self.context.node, &self.context.shared);
+        let listeners = shared.config.listeners.clone();
+        let reserve =
+            move || listeners.iter().map(|it| net::reserve(net::resolve(&it.address.host, it.address.port)?)).collect();
+        let reservations: Vec<_> = runtime::blocking::<io::Result<_>>(reserve).await?;
+        let addresses: Vec<_> = reservations.iter().map(net::Reservation::address).collect();
+        for core in 0..node.core_count() {
+            let (shared, addresses) = (shared.clone(), addresses.clone());
+            let started =
+                node.call(core, move |node| std::future::ready(start_core(Context::new(node, shared), &addresses)));
+            started.await.unwrap_or(Ok(()))?;
+        }
+        shared.is_started.store(true, Ordering::Release);
+        for (listener, address) in shared.config.listeners.iter().zip(addresses) {
+            tracing::info!("listening for MQTT on {}://{address}", listener.scheme());
+        }
+        self.warn_of_access();
+        Ok(())
+    }
+
+    fn warn_of_access(&self) {
+        let (node, config) = (&self.context.node, self.context.config());
+        let takes_passwords = node.login_listener(config.sasl_listener.as_deref()).is_some();
+        let takes_certificates = config.asks_for_certificates(&node.shared().config.settings);
+        if !takes_passwords && !takes_certificates && !allows_anonymous(&self.context) {
+            tracing::warn!(
+                "no MQTT client can log in: set corelog.mqtt.sasl.listener, corelog.mqtt.ssl.client.auth or corelog.mqtt.allow.anonymous"
+            );
+        }
+        if takes_passwords && config.listeners.iter().any(|listener| !listener.uses_tls) {
+            tracing::warn!(
+                "the passwords of MQTT clients travel unencrypted: use mqtts:// or wss:// in corelog.mqtt.listener"
+            );
+        }
+    }
+
+    /// Closes the connections, and waits until their sessions and wills are stored.
+    async fn stop(self: Rc<Self>) {
+        on_all_cores(&self.context, |it| async move { it.close_all(Reason::ServerShuttingDown) }).await;
+        let released = |sessions: Rc<Sessions>| poll_until(move || !sessions.has_active());
+        let _ = self.context.ask(self.context.shared.home_core, released).await;
+    }
+}
+
+/// The answers of the cores on which the listener runs.
+async fn on_all_cores<R, Fut>(
+    context: &Context,
+    work: impl FnOnce(Rc<Clients>) -> Fut + Clone + Send + 'static,
+) -> Vec<R>
+where
+    R: Send + 'static,
+    Fut: Future<Output = R> + 'static,
+{
+    let calls = (0..context.node.core_count()).map(|core| Box::pin(context.ask(core, work.clone())));
+    join_all(calls.collect()).await.into_iter().flatten().collect()
+}
+
+fn start_core(context: Rc<Context>, addresses: &[SocketAddr]) -> io::Result<()> {
+    let node = context.node.clone();
+    // The kernel sizes the buffers: those of Kafka's connections are meant for few and busy ones.
+    let backlog = node.shared().config.network.socket_listen_backlog_size.max(BACKLOG_MIN);
+    let options = ListenerOptions { backlog, send_buffer_bytes: None, receive_buffer_bytes: None };
+    let bind = |address: &SocketAddr| Ok(ServiceListener::new(&node, Listener::bind(*address, options)?, LISTENER));
+    let listeners = addresses.iter().map(bind).collect::<io::Result<Vec<_>>>()?;
+    let (publishing, fanout) = (Publishing::start(&context), Fanout::new(context.clone()));
+    let (readers, clients) = (Readers::new(publishing.clone()), Clients::new(publishing.clone(), fanout.clone()));
+    node.register(&clients);
+    node.register(&fanout);
+    node.register(&readers);
+    if node.core() == context.shared.home_core {
+        start_home_core(publishing, fanout);
+    }
+    let serve = async move {
+        let _readers = readers;
+        until_ready(&context).await;
+        let accept = |(listener, config)| runtime::spawn(clients.clone().accept(listener, config));
+        let _tasks: Vec<_> = listeners.into_iter().zip(context.config().listeners.clone()).map(accept).collect();
+        clients.watch_deadlines().await;
+    };
+    runtime::spawn(serve).detach();
+    Ok(())
+}
+
+fn start_home_core(publishing: Rc<Publishing>, fanout: Rc<Fanout>) {
+    let (context, sessions) = (publishing.context.clone(), Sessions::new(publishing));
+    let (retained, groups) = (Retained::new(context.clone()), Groups::new(context.clone(), sessions.clone(), fanout));
+    context.node.register(&sessions);
+    context.node.register(&retained);
+    context.node.register(&groups);
+    let run = async move {
+        until_ready(&context).await;
+        let _tasks =
+            [runtime::spawn(sessions.clone().run()), runtime::spawn(retained.run()), runtime::spawn(groups.run())];
+        watch_isolation(&context, &sessions).await;
+    };
+    runtime::spawn(run).detach();
+}
+
+async fn until_ready(context: &Context) {
+    poll_until(|| context.node.is_ready() && context.shared.is_started.load(Ordering::Acquire)).await;
+}
+
+/// A broker that is cut off closes its connections, so that the clients go to another. While only the controllers are
+/// down, it goes on.
+async fn watch_isolation(context: &Context, sessions: &Sessions) {
+    loop {
+        runtime::sleep(ISOLATION_CHECK_INTERVAL).await;
+        let is_isolated = !context.node.has_broker_session() && !sessions.is_writable(ISOLATION_PROBE_TIMEOUT).await;
+        if !context.shared.is_isolated.swap(is_isolated, Ordering::Relaxed) && is_isolated {
+            tracing::warn!("closing all MQTT connections: this broker reaches neither the controller nor the sessions");
+            on_all_cores(context, |it| async move { it.close_all(Reason::ServerUnavailable) }).await;
+        }
+    }
+}

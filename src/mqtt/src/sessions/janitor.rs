@@ -1,0 +1,167 @@
+//! What no connection is left to do: delayed wills, expiry, and the sessions of dead brokers.
+//!
+//! A job falls to the session's last broker. The other live brokers follow at intervals, in the order of their ids, and
+//! find it done unless those before them have failed or do not serve MQTT.
+
+use super::Sessions;
+use super::record::{Key, Phase, Value};
+use super::table::{Entry, Table};
+use crate::context::Unavailable;
+use corelog_base::local::join_all;
+use corelog_base::{BrokerId, TimestampMs};
+use corelog_ring::{clock, runtime};
+use std::rc::Rc;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_millis(100);
+/// The time that each broker has for a job before the next one does it.
+const TURN_MS: i64 = 3000;
+const SCANNED_AT_ONCE: usize = 1000;
+const JOBS_AT_ONCE: usize = 10_000;
+/// A scan is followed by a pause of so many times its duration.
+const PAUSE_FACTOR: u32 = 20;
+const NEVER: TimestampMs = TimestampMs(i64::MAX);
+
+#[derive(Clone, Copy)]
+enum Job {
+    Remove,
+    /// Takes the session offline if its holder is dead, publishes the will if that is due, and ends an expired session.
+    Advance,
+}
+
+/// The live brokers with their epochs, and since when they are these.
+#[derive(Default)]
+struct Brokers {
+    live: Vec<(BrokerId, i64)>,
+    since: TimestampMs,
+}
+
+pub(super) async fn run(sessions: &Rc<Sessions>) {
+    let mut brokers = Brokers { since: clock::now().wall, ..Brokers::default() };
+    loop {
+        runtime::sleep(TICK).await;
+        let live: Vec<_> =
+            sessions.context.node.with_image(|it| it.live_brokers().map(|it| (it.id, it.epoch)).collect());
+        if live != brokers.live {
+            brokers = Brokers { live, since: clock::now().wall };
+            sessions.next_due.set(TimestampMs(0));
+            sessions.members_changed.notify();
+        }
+        // A broker that is cut off has old metadata, and a table that is being loaded has obsolete entries.
+        let is_due = sessions.next_due.get() <= clock::now().wall && sessions.context.node.has_broker_session();
+        if !is_due || sessions.count() == 0 || sessions.feed.sync().await.is_err() {
+            continue;
+        }
+        let began = clock::mono();
+        let jobs = find_jobs(sessions, &brokers).await;
+        let pause = clock::mono().since(began) * PAUSE_FACTOR;
+        let results = join_all(
+            jobs.into_iter()
+                .map(|(key, entry, job)| runtime::spawn(perform(sessions.clone(), key, entry, job)))
+                .collect(),
+        )
+        .await;
+        if !results.is_empty() {
+            sessions.next_due.set(TimestampMs(0));
+        }
+        runtime::sleep(pause.min(Duration::from_secs(1))).await;
+    }
+}
+
+/// The time before which no broker has a job for this session.
+pub(super) fn earliest_due(sessions: &Sessions, key: &Key) -> TimestampMs {
+    let table = sessions.table.borrow();
+    jobs_of(sessions, &table, key, table.entries(key), TimestampMs(0)).map(|(_, _, due)| due).min().unwrap_or(NEVER)
+}
+
+/// Each job with the time from which it is due. Holders may be dead since `dead_since`.
+fn jobs_of<'a>(
+    sessions: &'a Sessions,
+    table: &'a Table,
+    key: &'a Key,
+    entries: &'a [Entry],
+    dead_since: TimestampMs,
+) -> impl Iterator<Item = (&'a Entry, Job, TimestampMs)> {
+    entries.iter().enumerate().filter_map(move |(index, entry)| {
+        let (value, later) = (&entry.value, &entries[index + 1..]);
+        if let Some(successor) = later.iter().find(|it| it.value.phase != Phase::Claimed) {
+            return Some((entry, Job::Remove, successor.value.after(5)));
+        }
+        // A later holder that lives takes care of it.
+        if value.phase != Phase::Offline && sessions.is_alive(entry) || later.iter().any(|it| sessions.is_alive(it)) {
+            return None;
+        }
+        let is_unused = matches!(key, Key::Slice { group, .. } if entry.is_void || table.members(group).is_none());
+        Some(match value.phase {
+            Phase::Claimed => (entry, Job::Remove, dead_since),
+            Phase::Connected => (entry, Job::Advance, dead_since),
+            Phase::Offline if is_unused => (entry, Job::Remove, value.time),
+            Phase::Offline => {
+                let seconds = value.content.will_delay_seconds().unwrap_or(value.content.expiry_seconds);
+                (entry, Job::Advance, value.after(seconds))
+            }
+        })
+    })
+}
+
+/// The jobs that are this broker's now. Sets the time of the next one.
+async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, Job)> {
+    let (mut jobs, mut from, now) = (Vec::new(), None, clock::now().wall);
+    sessions.next_due.set(NEVER);
+    loop {
+        from = {
+            let table = sessions.table.borrow();
+            let mut rest = table.after(from.as_ref());
+            for (key, entries) in rest.by_ref().take(SCANNED_AT_ONCE) {
+                for (entry, job, due) in jobs_of(sessions, &table, key, entries, brokers.since) {
+                    let turn = brokers.turn(sessions.context.broker_id(), entry.value.broker.0);
+                    match TimestampMs(due.0.saturating_add(turn * TURN_MS)) {
+                        due if due <= now => jobs.push((key.clone(), entry.clone(), job)),
+                        due => sessions.next_due.set(due.min(sessions.next_due.get())),
+                    }
+                }
+            }
+            rest.next().map(|(key, _)| key.clone())
+        };
+        if from.is_none() || jobs.len() >= JOBS_AT_ONCE {
+            return jobs;
+        }
+        runtime::yield_now().await;
+    }
+}
+
+impl Brokers {
+    /// How many brokers come before `this` one for a session of `last`.
+    fn turn(&self, this: BrokerId, last: BrokerId) -> i64 {
+        self.live.iter().filter(|(id, _)| this != last && (*id == last || *id < this)).count() as i64
+    }
+}
+
+async fn perform(sessions: Rc<Sessions>, key: Key, entry: Entry, job: Job) -> Result<(), Unavailable> {
+    // A client may have come back during the scan.
+    let is_current = |it: &Entry| it.offset == entry.offset;
+    let is_superseded = {
+        let table = sessions.table.borrow();
+        let mut rest = table.entries(&key).iter().skip_while(|it| !is_current(it));
+        rest.next().is_none() || matches!(job, Job::Advance) && rest.any(|it| sessions.is_alive(it))
+    };
+    let value = match job {
+        _ if is_superseded => return Ok(()),
+        Job::Remove => None,
+        Job::Advance => advance(&sessions, &key, Value { replaces: entry.offset, ..entry.value }).await?,
+    };
+    sessions.read_back(sessions.write(&key, entry.holder, value.as_ref())).await
+}
+
+/// `None` if the session has ended.
+async fn advance(sessions: &Sessions, key: &Key, mut value: Value) -> Result<Option<Value>, Unavailable> {
+    let now = clock::now().wall;
+    if value.phase == Phase::Connected {
+        (value.phase, value.time) = (Phase::Offline, now);
+    }
+    if value.content.will_delay_seconds().is_some_and(|delay| value.after(delay) <= now) {
+        sessions.publish_will(key, &value.content).await?;
+        value.content.will = None;
+    }
+    Ok((value.after(value.content.expiry_seconds) > now).then_some(value))
+}

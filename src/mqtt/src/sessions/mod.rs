@@ -1,0 +1,316 @@
+//! Sessions: who holds each one, and what it stores. They are on the home core of every broker.
+//!
+//! A connection appends a claim, whose offset is its epoch. Every broker sees the claim, so the previous connection is
+//! closed wherever it is, and hands over its state. A write counts only if no later claim precedes it.
+
+mod janitor;
+mod record;
+mod state;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use record::{Content, Key, SLICES, Will};
+pub use state::{Intent, SavedDelivery, SavedSubscription, State};
+
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
+use crate::log::{AppendError, Chunk, Feed, NewRecord, Position, Receipt, Sink, Start, state_partition};
+use crate::publishing::Publishing;
+use crate::stats::DropReason;
+use corelog_base::local::Event;
+use corelog_base::topic::{MQTT_RETAINED_TOPIC, MQTT_SESSIONS_TOPIC};
+use corelog_base::{BrokerId, IdMap, Offset, TimestampMs, Uuid};
+use corelog_ring::clock;
+use futures_lite::future::{or, ready};
+use record::{Holder, Phase, Value};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+use table::{ENTRY_BYTES, Entry, Table};
+
+/// How long a new holder waits for the last state of the previous one, whose broker may be dead and not fenced yet.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+const NONE: Offset = Offset(-1);
+
+/// Why a session was not opened or saved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionError {
+    Unavailable,
+    /// The memory for sessions is used up.
+    NoRoom,
+    /// The holder no longer owns the session.
+    Fenced,
+}
+
+/// Tells a holder that it no longer owns its session, by the holder's id.
+pub type Fence = fn(&Context, u64);
+
+/// A holder in this process.
+struct Active {
+    /// [`NONE`] until its claim is read.
+    epoch: Offset,
+    /// `None` once it is fenced.
+    fence: Option<Fence>,
+}
+
+/// See the module.
+pub struct Sessions {
+    context: Rc<Context>,
+    publishing: Rc<Publishing>,
+    feed: Rc<Feed>,
+    topic_id: Cell<Uuid>,
+    table: RefCell<Table>,
+    active: RefCell<IdMap<u64, Active>>,
+    /// The janitor has nothing to do before this time.
+    next_due: Cell<TimestampMs>,
+    /// The members of a shared subscription, or the live brokers, have changed.
+    pub members_changed: Event,
+}
+
+impl From<Unavailable> for SessionError {
+    fn from(Unavailable: Unavailable) -> Self {
+        Self::Unavailable
+    }
+}
+
+impl Sessions {
+    pub fn new(publishing: Rc<Publishing>) -> Rc<Self> {
+        let context = publishing.context.clone();
+        let feed = Feed::new(context.clone(), MQTT_SESSIONS_TOPIC, Start::State);
+        let (topic_id, table, active, next_due, members_changed) = Default::default();
+        Rc::new(Self { context, publishing, feed, topic_id, table, active, next_due, members_changed })
+    }
+
+    /// Follows the topic and cleans up, until it is dropped.
+    pub async fn run(self: Rc<Self>) {
+        let this = self.clone();
+        let sink: Sink = Rc::new(move |chunks| {
+            chunks.iter().for_each(|chunk| this.apply(chunk));
+            Box::pin(ready(()))
+        });
+        or(self.feed.clone().run(sink), janitor::run(&self)).await;
+    }
+
+    pub fn count(&self) -> usize {
+        self.table.borrow().count()
+    }
+
+    /// Whether any holder of this process has not released its session.
+    pub fn has_active(&self) -> bool {
+        !self.active.borrow().is_empty()
+    }
+
+    /// Makes `id` the owner of the session, and returns the state to resume. After success, [`Self::release`] must follow.
+    /// The previous holder's will is committed by then, so that it cannot overtake the client's next message.
+    pub async fn open(
+        &self,
+        key: &Key,
+        id: u64,
+        clean_start: bool,
+        fence: Fence,
+    ) -> Result<Option<State>, SessionError> {
+        if !self.context.shared.sessions.has_room(ENTRY_BYTES) && self.table.borrow().entries(key).is_empty() {
+            return Err(SessionError::NoRoom);
+        }
+        for topic in [MQTT_SESSIONS_TOPIC, MQTT_RETAINED_TOPIC] {
+            self.publishing.topics.create(topic).await?;
+        }
+        self.active.borrow_mut().insert(id, Active { epoch: NONE, fence: Some(fence) });
+        let opened = self.take_over(key, id, clean_start).await;
+        if opened.is_err() {
+            self.write(key, self.holder(id), None);
+            self.abandon(id);
+        }
+        opened
+    }
+
+    async fn take_over(&self, key: &Key, id: u64, clean_start: bool) -> Result<Option<State>, SessionError> {
+        let holder = self.holder(id);
+        let claim = self.write(key, holder, Some(&self.value(id, Phase::Claimed, Content::default())));
+        self.confirm(id, claim).await?;
+        let is_busy = |entry: &Entry| entry.value.phase != Phase::Offline && self.is_alive(entry);
+        let is_handed_over = || !self.table.borrow().earlier(key, holder).iter().any(is_busy);
+        if !is_handed_over() {
+            let _ = within(HANDOVER_TIMEOUT, poll_until(is_handed_over)).await;
+        }
+        let previous =
+            self.table.borrow().earlier(key, holder).iter().rfind(|it| it.value.phase != Phase::Claimed).cloned();
+        let Some(Entry { mut value, .. }) = previous.filter(Entry::has_state) else { return Ok(None) };
+        let now = clock::now().wall;
+        value.time = if value.phase == Phase::Offline { value.time.min(now) } else { now };
+        let is_over = clean_start || value.after(value.content.expiry_seconds) <= now;
+        if value.content.will_delay_seconds().is_some_and(|delay| is_over || value.after(delay) <= now) {
+            self.publish_will(key, &value.content).await?;
+        }
+        Ok(State::decode(&value.content.state).ok().filter(|_| !is_over))
+    }
+
+    /// Stores the content, if any, and removes what earlier holders stored. Saves are stored in the order of the calls.
+    pub fn save(
+        self: Rc<Self>,
+        key: &Key,
+        id: u64,
+        content: Option<Content>,
+    ) -> impl Future<Output = Result<(), SessionError>> + use<> {
+        let holder = self.holder(id);
+        let saved = content.map(|content| self.write(key, holder, Some(&self.value(id, Phase::Connected, content))));
+        let last = self.remove_earlier(key, holder).or(saved);
+        async move {
+            match last {
+                Some(last) => self.confirm(id, last).await,
+                None => Ok(()),
+            }
+        }
+    }
+
+    /// Ends a hold, and publishes a will that has no delay. The session goes offline with `content`, or ends if that has no
+    /// expiry. `None` leaves the session to the previous holder's state.
+    pub async fn release(&self, key: &Key, id: u64, mut content: Option<Content>) {
+        let holder = self.holder(id);
+        let is_held = |entry: &Entry| entry.holder == holder && entry.value.phase != Phase::Offline;
+        // Otherwise a successor or a janitor has done all this, and a write would bring an old state back.
+        let is_held = || self.table.borrow().entries(key).iter().any(is_held);
+        if let Some(content) = content.as_mut().filter(|it| it.will_delay_seconds() == Some(0) && is_held())
+            && self.publish_will(key, content).await.is_ok()
+        {
+            content.will = None;
+        }
+        if !is_held() {
+            return self.abandon(id);
+        }
+        if content.take_if(|it| it.expiry_seconds == 0 && it.will.is_none()).is_some() {
+            self.remove_earlier(key, holder);
+        }
+        let value = content.map(|content| self.value(id, Phase::Offline, content));
+        match self.read_back(self.write(key, holder, value.as_ref())).await {
+            Ok(()) => _ = self.active.borrow_mut().remove(&id),
+            Err(Unavailable) => self.abandon(id),
+        }
+    }
+
+    /// Whether a record can be committed now.
+    pub async fn is_writable(&self, timeout: Duration) -> bool {
+        let probe = self.write(&Key::Slice { group: "".into(), index: 0 }, Holder { process: 0, id: 0 }, None);
+        within(timeout, probe).await.is_ok_and(|result| result.is_ok())
+    }
+
+    /// The live brokers to which members of a shared subscription are connected, in order.
+    pub fn brokers_of(&self, group: &str) -> Vec<BrokerId> {
+        let table = self.table.borrow();
+        let brokers = table.members(group).into_iter().flat_map(|members| members.keys().flatten());
+        brokers.copied().filter(|id| *id == self.context.broker_id() || self.registration(*id).is_some()).collect()
+    }
+
+    pub fn has_state(&self, key: &Key) -> bool {
+        self.table.borrow().entries(key).iter().any(Entry::has_state)
+    }
+
+    fn holder(&self, id: u64) -> Holder {
+        Holder { process: self.context.shared.process_id, id }
+    }
+
+    fn value(&self, id: u64, phase: Phase, content: Content) -> Value {
+        let (epoch, broker) = (self.active.borrow().get(&id).map_or(NONE, |it| it.epoch), self.context.broker_id());
+        let broker_epoch = self.context.node.with_image(|image| image.broker(broker).map_or(-1, |it| it.epoch));
+        Value { epoch, replaces: NONE, broker: (broker, broker_epoch), phase, time: clock::now().wall, content }
+    }
+
+    /// The epoch of a broker that is not fenced.
+    fn registration(&self, broker: BrokerId) -> Option<i64> {
+        self.context.node.with_image(|image| image.broker(broker).filter(|it| !it.fenced).map(|it| it.epoch))
+    }
+
+    /// Whether the entry's holder will release it. A later epoch than the known one is that of a broker that is starting.
+    fn is_alive(&self, entry: &Entry) -> bool {
+        let (broker, epoch) = entry.value.broker;
+        if broker == self.context.broker_id() {
+            return entry.holder == self.holder(entry.holder.id) && self.active.borrow().contains_key(&entry.holder.id);
+        }
+        self.context.node.with_image(|image| {
+            epoch > image.offset().0 || image.broker(broker).is_some_and(|it| it.epoch <= epoch && !it.fenced)
+        })
+    }
+
+    async fn publish_will(&self, key: &Key, content: &Content) -> Result<(), Unavailable> {
+        let Some((will, publisher)) = content.will.as_ref().zip(key.publisher()) else { return Ok(()) };
+        self.publishing.publish_will(&will.message, publisher).await
+    }
+
+    fn write(&self, key: &Key, holder: Holder, value: Option<&Value>) -> Receipt {
+        let Ok(partition) = state_partition(&self.context, MQTT_SESSIONS_TOPIC) else {
+            return Receipt::failed(AppendError::Unavailable);
+        };
+        let (key, value, timestamp) = (&key.encode(holder), value.map(Value::encode), clock::now().wall);
+        let record = NewRecord { timestamp, key, value: value.as_deref(), headers: &[], bound_to: None };
+        self.publishing.producer.append(partition, &record, usize::MAX)
+    }
+
+    /// The receipt of the last tombstone.
+    fn remove_earlier(&self, key: &Key, holder: Holder) -> Option<Receipt> {
+        self.table.borrow().earlier(key, holder).iter().fold(None, |_, entry| Some(self.write(key, entry.holder, None)))
+    }
+
+    /// Returns when the table has the record.
+    async fn read_back(&self, receipt: Receipt) -> Result<(), Unavailable> {
+        let offset = receipt.await.map_err(|_| Unavailable)?;
+        let partition = state_partition(&self.context, MQTT_SESSIONS_TOPIC)?;
+        within(OPERATION_TIMEOUT, self.feed.reach(Position { partition, offset })).await
+    }
+
+    async fn confirm(&self, id: u64, receipt: Receipt) -> Result<(), SessionError> {
+        self.read_back(receipt).await?;
+        let is_owner = self.active.borrow().get(&id).is_some_and(|it| it.fence.is_some() && it.epoch != NONE);
+        if is_owner { Ok(()) } else { Err(SessionError::Fenced) }
+    }
+
+    /// Ends a hold without a write. A janitor treats the holder as dead.
+    pub fn abandon(&self, id: u64) {
+        self.active.borrow_mut().remove(&id);
+        self.next_due.set(TimestampMs(0));
+    }
+
+    fn fence(&self, id: u64) {
+        let fence = self.active.borrow_mut().get_mut(&id).and_then(|active| active.fence.take());
+        fence.into_iter().for_each(|fence| fence(&self.context, id));
+    }
+
+    fn apply(&self, chunk: &Chunk) {
+        let (bytes_before, process) = (self.table.borrow().bytes, self.context.shared.process_id);
+        if self.topic_id.replace(chunk.partition.topic_id) != chunk.partition.topic_id || chunk.next < chunk.from {
+            let owners =
+                Vec::from_iter(self.active.borrow().iter().filter(|(_, it)| it.epoch != NONE).map(|(id, _)| *id));
+            owners.into_iter().for_each(|id| self.fence(id));
+            self.table.take();
+        }
+        let mut changes_members = false;
+        for (offset, _, record) in chunk.records() {
+            let (key, value) =
+                (Key::decode(record.key.unwrap_or_default()), record.value.map(Value::decode).transpose());
+            let (Ok((key, holder)), Ok(value)) = (key, value) else {
+                self.context.count_dropped(DropReason::InvalidRecord, 1);
+                continue;
+            };
+            let is_claim = holder.process == process && value.as_ref().is_some_and(|value| value.epoch == NONE);
+            if is_claim && let Some(active) = self.active.borrow_mut().get_mut(&holder.id) {
+                active.epoch = offset;
+            }
+            let members = |table: &Table| {
+                let entry = table.entries(&key).iter().find(|entry| entry.holder == holder);
+                entry
+                    .map(|it| &it.value)
+                    .filter(|it| !it.content.groups.is_empty())
+                    .map(|it| (it.phase, it.content.groups.clone()))
+            };
+            let before = members(&self.table.borrow());
+            let deposed = self.table.borrow_mut().apply(&key, holder, offset, value);
+            deposed.into_iter().filter(|holder| holder.process == process).for_each(|holder| self.fence(holder.id));
+            changes_members |= before != members(&self.table.borrow());
+            self.next_due.set(janitor::earliest_due(self, &key).min(self.next_due.get()));
+        }
+        self.context.shared.sessions.replace(bytes_before, self.table.borrow().bytes);
+        if changes_members {
+            self.next_due.set(TimestampMs(0));
+            self.members_changed.notify();
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Shared subscriptions, on the home core.
+//!
+//! A subscription is cut into slices by MQTT topic. Each slice is a session, which one of the brokers with members holds,
+//! and that broker deals the slice's messages to its own members. Every broker knows all members from their sessions, and
+//! so computes the same assignment.
+
+mod slice;
+
+use crate::codec::SubscriptionOptions;
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
+use crate::delivery::{Fanout, Ticket};
+use crate::sessions::{Key, SLICES, Sessions};
+use corelog_base::java_hash::partition_of_key;
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use slice::Slice;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How soon a slice that could not be opened is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A connection that has a shared subscription.
+#[derive(Clone, Copy)]
+pub struct Member {
+    pub id: u64,
+    pub core: usize,
+    pub options: SubscriptionOptions,
+    /// Its Receive Maximum.
+    pub window: usize,
+}
+
+/// See the module.
+pub struct Groups {
+    context: Rc<Context>,
+    sessions: Rc<Sessions>,
+    fanout: Rc<Fanout>,
+    /// Those that have members on this broker, by the text of the subscription.
+    groups: RefCell<BTreeMap<Arc<str>, Rc<Group>>>,
+    /// By the ids of their holders.
+    slices: RefCell<BTreeMap<u64, Rc<Slice>>>,
+}
+
+#[derive(Default)]
+struct Group {
+    /// Once it is empty, it stays so.
+    members: RefCell<Vec<Member>>,
+    /// The member whose turn it is.
+    next: Cell<usize>,
+    slices: RefCell<[Weak<Slice>; SLICES as usize]>,
+}
+
+impl Group {
+    fn wake_slices(&self) {
+        self.slices.borrow().iter().filter_map(Weak::upgrade).for_each(|slice| slice.wake());
+    }
+}
+
+impl Groups {
+    pub fn new(context: Rc<Context>, sessions: Rc<Sessions>, fanout: Rc<Fanout>) -> Rc<Self> {
+        Rc::new(Self { context, sessions, fanout, groups: RefCell::default(), slices: RefCell::default() })
+    }
+
+    /// Takes the slices that fall to this broker, until it is dropped.
+    pub async fn run(self: Rc<Self>) {
+        loop {
+            let changed = self.sessions.members_changed.listen();
+            self.groups.borrow().iter().for_each(|(text, group)| self.take_slices(text, group));
+            or(changed, runtime::sleep(RETRY_INTERVAL)).await;
+        }
+    }
+
+    /// Adds a member whose stored session has the subscription, or changes its options. Completes when every slice has a
+    /// position, so that no later message is missed.
+    pub fn join(self: Rc<Self>, text: Arc<str>, member: Member) -> impl Future<Output = Result<(), Unavailable>> {
+        let group = self.groups.borrow_mut().entry(text.clone()).or_default().clone();
+        group.members.borrow_mut().retain(|it| it.id != member.id);
+        group.members.borrow_mut().push(member);
+        group.wake_slices();
+        self.take_slices(&text, &group);
+        let has_state = move |index| self.sessions.has_state(&Key::Slice { group: text.clone(), index });
+        within(OPERATION_TIMEOUT, poll_until(move || (0..SLICES).all(&has_state)))
+    }
+
+    /// The member still owes the acknowledgements of what it has got.
+    pub fn leave(&self, text: &str, member: u64) {
+        let Some(group) = self.groups.borrow().get(text).cloned() else { return };
+        group.members.borrow_mut().retain(|it| it.id != member);
+        if group.members.borrow().is_empty() {
+            self.groups.borrow_mut().remove(text);
+            group.wake_slices();
+        }
+    }
+
+    /// Deals again what a closed connection has not acknowledged.
+    pub fn take_back(&self, member: u64) {
+        self.slices.borrow().values().for_each(|slice| slice.take_back(member));
+    }
+
+    pub fn acknowledge(&self, tickets: &[Ticket]) {
+        let slices = self.slices.borrow();
+        tickets.iter().for_each(|it| slices.get(&it.slice).into_iter().for_each(|slice| slice.acknowledge(it.number)));
+    }
+
+    /// A slice that falls to another broker is served until that one claims it.
+    fn take_slices(self: &Rc<Self>, text: &Arc<str>, group: &Rc<Group>) {
+        let (brokers, first) = (self.sessions.brokers_of(text), partition_of_key(text.as_bytes(), SLICES.into()));
+        for (index, held) in group.slices.borrow_mut().iter_mut().enumerate() {
+            let assigned = brokers.get((first + index) % brokers.len().max(1));
+            if assigned == Some(&self.context.broker_id()) && held.strong_count() == 0 {
+                *held = Rc::downgrade(&Slice::start(self, group, text, index as u8));
+            }
+        }
+    }
+}
