@@ -3,7 +3,7 @@
 use crate::access::allows_anonymous;
 use crate::codec::Reason;
 use crate::connection::{ClientPage, Clients};
-use crate::context::{Context, LISTENER, Shared, poll_until};
+use crate::context::{Context, LISTENER, Shared, poll_until, within};
 use crate::delivery::{Fanout, Readers};
 use crate::publishing::Publishing;
 use crate::retained::Retained;
@@ -23,6 +23,7 @@ use std::time::Duration;
 
 /// Devices come back all at once after an outage. The kernel lowers this to `net.core.somaxconn`.
 const BACKLOG_MIN: i32 = 65_535;
+const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ISOLATION_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -53,6 +54,11 @@ impl Mqtt {
     /// On the first core; `None` while the listener is off.
     pub fn of(node: &LocalNode) -> Option<Rc<Self>> {
         node.find()
+    }
+
+    /// On the first core; `None` while the listener is off, or when a core is too busy to answer.
+    pub async fn metrics_of(node: &LocalNode) -> Option<Metrics> {
+        within(METRICS_TIMEOUT, Self::of(node)?.metrics()).await.ok()
     }
 
     /// The sums of all cores.

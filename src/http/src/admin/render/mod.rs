@@ -11,6 +11,7 @@ mod groups;
 mod machine;
 mod mbean;
 mod membership;
+mod mqtt;
 mod quorum;
 mod quotas;
 mod recent;
@@ -92,6 +93,7 @@ pub(super) struct Snapshot {
     state_budget: StateBudget,
     audit: AuditCounts,
     registry: Option<corelog_registry::Facts>,
+    mqtt: Option<corelog_mqtt::Metrics>,
 }
 
 /// Asks everybody, once; writes the text, and packs it where that is wanted, away from the cores.
@@ -99,6 +101,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let (node, monitor) = (&admin.node, admin.node.monitor());
     let cores = monitor.survey().await;
     let controller = monitor.controller().await;
+    let mqtt = corelog_mqtt::Mqtt::metrics_of(node).await;
     let shared = node.shared().clone();
     let (started, phase, core_count) = (admin.started.wall, admin.phase(), monitor.core_count());
     let uptime_ms = node.now().ms_since(admin.started);
@@ -139,6 +142,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             state_budget: shared.state_budget.clone(),
             audit,
             registry,
+            mqtt,
         };
         let text = text(&snapshot);
         if gzip { packed(&text) } else { text.into() }
@@ -200,6 +204,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
         coordinators::write(&snapshot.cores, &mut out);
         share::write(snapshot, &mut out);
         remote::write(snapshot, &mut out);
+        mqtt::write(snapshot.mqtt.as_ref(), &mut out);
         cores::write_fetch_sessions(&snapshot.cores, &mut out);
         quotas::write_recent(&snapshot.quotas, recent, &mut out);
     }

@@ -119,6 +119,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
     let dir =
         DirFacts { path: "/data".into(), failed: true, full: false, stalled: false, free_bytes: 1, total_bytes: 2 };
     Snapshot {
+        mqtt: None,
         node: BrokerId(1),
         remote: None,
         replica_faults: Default::default(),
