@@ -39,6 +39,7 @@ has() { command -v "$1" >/dev/null; }
 packages() { # Debian packages of the commands that are missing
   local want=()
   has kcat || want+=(kcat)
+  has mosquitto_pub || want+=(mosquitto-clients)
   has javac || want+=(openjdk-17-jdk-headless) # its launcher runs a source file
   has mvn || want+=(maven)
   has make || want+=(make)
@@ -94,6 +95,11 @@ librdkafka() { # its C code is not optimized, which takes a third of the time; C
 franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
   (cd tests/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
 }
+mqtt_js() {
+  cmp -s tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed" && return
+  mkdir -p "$tools/mqtt-js" && cp tests/mqtt-js/package*.json "$tools/mqtt-js" || return
+  npm ci --silent --no-audit --no-fund --ignore-scripts --prefix "$tools/mqtt-js" && cp tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed"
+}
 
 # rust_tests SUITE ARGS...: runs cargo test and counts; ignored tests count as failed
 rust_tests() {
@@ -145,6 +151,7 @@ start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "
 scenario_tools() {
   step "librdkafka" librdkafka
   step "franz-go" franz_go
+  step "MQTT.js" mqtt_js
   step "python packages" wait "$python"
   step "Apache Kafka tools" wait "$maven"
   step "object stores" wait "$stores"

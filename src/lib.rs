@@ -17,7 +17,7 @@ pub use {
     corelog_cli::client,
     corelog_cluster::{controller, peer},
     corelog_config as config, corelog_coordinator as coordinator, corelog_log as log, corelog_log_dirs as storage,
-    corelog_metadata as metadata, corelog_remote_storage as remote_storage, corelog_ring as ring,
+    corelog_metadata as metadata, corelog_mqtt as mqtt, corelog_remote_storage as remote_storage, corelog_ring as ring,
     corelog_security as security,
     corelog_server::{node, telemetry},
 };

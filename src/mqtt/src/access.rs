@@ -169,7 +169,7 @@ impl Access {
     /// Always false.
     fn deny(&self, user: &User, operation: Operation, resource: (&'static str, &str)) -> bool {
         let api_key = if operation == Operation::Write { ApiKey::Produce } else { ApiKey::Fetch };
-        tracing::info!(principal = ?user.principal.as_str(), peer = %user.peer, ?resource, operation = operation.name(), "MQTT access denied");
+        tracing::info!(principal = %user.principal, peer = %user.peer, resource_type = resource.0, resource = resource.1, operation = operation.name(), "MQTT access denied");
         self.service.report_denial((user.peer, user.principal.clone()), api_key, operation, resource);
         false
     }

@@ -1,6 +1,7 @@
 //! The fuzz targets: one for each parser of bytes or text that comes from outside.
 
 mod batches;
+mod mqtt;
 mod patterns;
 mod records;
 mod sasl;
@@ -24,6 +25,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "batches", run: batches::current, seeds: batches::current_seeds },
     Target { name: "legacy_batches", run: batches::legacy, seeds: batches::legacy_seeds },
     Target { name: "otlp", run: telemetry::run, seeds: telemetry::seeds },
+    Target { name: "mqtt", run: mqtt::packets, seeds: mqtt::packet_seeds },
+    Target { name: "websocket", run: mqtt::websocket, seeds: mqtt::websocket_seeds },
     Target { name: "properties", run: text::properties, seeds: text::properties_seeds },
     Target { name: "jaas", run: text::jaas, seeds: text::jaas_seeds },
     Target { name: "jwt", run: sasl::jwt, seeds: sasl::jwt_seeds },

@@ -124,7 +124,7 @@ impl Connection {
             has_settled = true;
             if reason == Some(Reason::QuotaExceeded) {
                 self.context().count_dropped(DropReason::PublishRefused, 1);
-                tracing::warn!(client_id = ?self.user.client_id, "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages");
+                tracing::warn!(client_id = %self.user.client_id, "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages");
             }
             let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));
             if let Some((AckKind::PubRec, packet_id)) = ack.filter(|_| is_refused || reason.is_none()) {

@@ -136,6 +136,11 @@ impl Connection {
             runtime::sleep(LINGER).await;
         };
         or(read, self.write()).await;
+        if self.version == Version::V5 && matches!(self.ended.get(), Some(End::Violation(_))) {
+            // A client that is still sending would get a reset, and never read the reason code.
+            let discard = async { while self.socket.recv().await.is_ok() {} };
+            let _ = Box::pin(within(LINGER, discard)).await;
+        }
     }
 
     /// Closes the socket, and gives up the session after the client's last messages, which its will must not overtake.
@@ -146,9 +151,9 @@ impl Connection {
         match self.ended.get() {
             Some(End::Violation(error)) => {
                 self.context().counts().protocol_errors += 1;
-                tracing::warn!(?client_id, %peer, %error, "MQTT connection closed for a protocol error");
+                tracing::warn!(%client_id, %peer, %error, "MQTT connection closed for a protocol error");
             }
-            Some(End::ByServer(reason)) => tracing::debug!(?client_id, %peer, ?reason, "MQTT connection closed"),
+            Some(End::ByServer(reason)) => tracing::debug!(%client_id, %peer, ?reason, "MQTT connection closed"),
             Some(End::ByClient) | None => {}
         }
         self.leave_groups();

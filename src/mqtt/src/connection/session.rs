@@ -143,6 +143,8 @@ impl Connection {
     }
 
     async fn run_saves(self: Rc<Self>) {
+        // A new task may start at once, while its creator has the state borrowed and more to add to it.
+        runtime::let_others_run().await;
         let session = &self.session;
         while session.started.get() < session.requested.get() && session.hold.get() == Hold::Held {
             session.started.set(session.requested.get());

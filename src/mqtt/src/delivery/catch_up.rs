@@ -22,6 +22,8 @@ pub(super) fn start(subscriber: &Rc<Subscriber>) {
 }
 
 async fn run(subscriber: Rc<Subscriber>) {
+    // A new task may start at once, in the middle of its creator's send.
+    runtime::let_others_run().await;
     let (context, turns) = (&subscriber.fanout.context, &subscriber.fanout.catch_up_turns);
     // Also the first partition varies, so that none starves while the queue keeps filling.
     let mut round = context.next_id() as usize / context.node.core_count();

@@ -1,1 +1,115 @@
+use super::*;
+use crate::codec::{Qos, SubscriptionOptions, empty_publish};
+use corelog_base::{ProducerId, TopicIdPartition};
 
+fn key() -> Key {
+    Key::Client { client_id: "c".into(), user: Some("u".into()) }
+}
+
+fn holder(id: u64) -> Holder {
+    Holder { process: 1, id }
+}
+
+fn value(epoch: i64, phase: Phase, groups: &[&str]) -> Option<Value> {
+    let content = Content { groups: groups.iter().map(|it| (*it).into()).collect(), ..Content::default() };
+    Some(Value { epoch: Offset(epoch), replaces: NONE, broker: (BrokerId(1), 5), phase, time: TimestampMs(9), content })
+}
+
+fn holders(table: &Table) -> Vec<u64> {
+    table.entries(&key()).iter().map(|entry| entry.holder.id).collect()
+}
+
+fn state() -> State {
+    let partition = TopicIdPartition { topic_id: Uuid::ONE, partition: 3 };
+    let position = Position { partition, offset: Offset(7) };
+    let options = SubscriptionOptions::from_byte(0x1e, 300).unwrap();
+    State {
+        subscriptions: vec![SavedSubscription { text: "a/#".into(), options, starts: [(partition, Offset(9))].into() }],
+        positions: [(partition, Offset(8)), (TopicIdPartition { topic_id: Uuid::LOST, partition: 0 }, Offset(1))]
+            .into(),
+        outbound: vec![
+            (1, None),
+            (2, Some(SavedDelivery { position, qos: Qos::ExactlyOnce, retain: true, subscription_ids: vec![300] })),
+        ],
+        inbound: vec![(4, Some(Intent { from: position, producer: ProducerId(5), sequence: 6 })), (5, None)],
+    }
+}
+
+#[test]
+fn records_are_read_back_and_damaged_ones_cause_no_panic() {
+    let message = crate::codec::Publish {
+        topic: "w".into(),
+        payload: "x".into(),
+        expiry_seconds: Some(3),
+        ..empty_publish(Qos::AtLeastOnce, true)
+    };
+    let mut value = value(4, Phase::Offline, &["$share/g/a"]).unwrap();
+    (value.content.will, value.content.state) = (Some(Box::new(Will { message, delay_seconds: 2 })), state().encode());
+    assert_eq!((Value::decode(&value.encode()), State::decode(&value.content.state)), (Ok(value.clone()), Ok(state())));
+    for key in [key(), Key::Client { client_id: "c".into(), user: None }, Key::Slice { group: "g".into(), index: 2 }] {
+        assert_eq!(Key::decode(&key.encode(holder(7))), Ok((key, holder(7))));
+    }
+    for bytes in [value.encode(), state().encode().to_vec(), key().encode(holder(7))] {
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 0x81;
+            for damaged in [&flipped[..], &bytes[..at]] {
+                let _ = (Value::decode(damaged), State::decode(damaged), Key::decode(damaged));
+            }
+        }
+    }
+}
+
+#[test]
+fn stored_bytes_keep_their_meaning() {
+    assert_eq!(key().encode(holder(2)), b"\0\0\0\x01c\0\x01u\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02");
+    let parts: [&[u8]; 7] =
+        [&[0, 1], &4_i64.to_be_bytes(), &[0xff; 8], &[0, 0, 0, 1], &5_i64.to_be_bytes(), &9_i64.to_be_bytes(), &[0; 9]];
+    assert_eq!(value(4, Phase::Connected, &[]).unwrap().encode(), parts.concat());
+    assert!(Value::decode(&[&[1], &parts.concat()[1..]].concat()).is_err(), "a later version");
+}
+
+#[test]
+fn a_late_write_of_an_earlier_holder_does_not_take_the_session_back_even_after_compaction() {
+    let records = [
+        (1, value(-1, Phase::Claimed, &[])),
+        (2, value(-1, Phase::Claimed, &[])),
+        (2, value(1, Phase::Connected, &[])),
+        (1, value(0, Phase::Connected, &[])),
+    ];
+    for compacted in [0, 2] {
+        let (mut table, mut deposed) = (Table::default(), Vec::new());
+        for (offset, (id, value)) in records.iter().enumerate().skip(compacted) {
+            deposed.extend(table.apply(&key(), holder(*id), Offset(offset as i64), value.clone()));
+        }
+        assert_eq!(holders(&table), [1, 2]);
+        assert!(deposed.contains(&holder(1)) && !deposed.contains(&holder(2)));
+        table.apply(&key(), holder(1), Offset(4), None);
+        assert_eq!(holders(&table), [2]);
+        table.apply(&key(), holder(2), Offset(5), None);
+        assert_eq!((table.count(), table.bytes), (0, 0));
+    }
+}
+
+#[test]
+fn a_janitor_deposes_a_holder_unless_that_has_written_meanwhile() {
+    let mut table = Table::default();
+    let ended = |replaces| value(0, Phase::Offline, &[]).map(|it| Value { replaces: Offset(replaces), ..it });
+    table.apply(&key(), holder(1), Offset(2), value(0, Phase::Connected, &[]));
+    assert_eq!(table.apply(&key(), holder(1), Offset(3), ended(1)), []);
+    assert_eq!(table.entries(&key())[0].value.phase, Phase::Connected);
+    assert_eq!(table.apply(&key(), holder(1), Offset(4), ended(2)), [holder(1)]);
+}
+
+#[test]
+fn a_shared_subscription_keeps_its_slices_until_its_last_member_is_gone() {
+    let (mut table, slice) = (Table::default(), Key::Slice { group: "g".into(), index: 0 });
+    table.apply(&key(), holder(1), Offset(0), value(0, Phase::Connected, &["g"]));
+    table.apply(&slice, holder(9), Offset(1), value(1, Phase::Connected, &[]));
+    table.apply(&key(), holder(1), Offset(2), value(0, Phase::Offline, &["g"]));
+    assert_eq!(table.members("g"), Some(&[(None, 1)].into()));
+    assert!(table.entries(&slice)[0].has_state());
+    assert!(table.apply(&key(), holder(1), Offset(3), None).contains(&holder(9)));
+    table.apply(&slice, holder(9), Offset(4), value(1, Phase::Offline, &[]));
+    assert!(table.members("g").is_none() && !table.entries(&slice)[0].has_state());
+}

@@ -1,0 +1,106 @@
+"""Who may use the MQTT listener: passwords, tokens, certificates, ACLs, filter templates, quotas and the audit log."""
+
+import time
+from contextlib import suppress
+
+import pytest
+
+from harness import jwt, mqtt
+from harness.certificates import authority
+from harness.console import ask
+from harness.mqtt import Client, refusal
+from harness.observe import ADMIN, audit_file, audit_lines, eventually, metric
+from harness.process import run
+from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow, set_scram_password
+
+pytestmark = pytest.mark.corelog
+TOPIC, READ, WRITE = 2, 3, 4
+DENIED = 0x87
+
+
+@pytest.fixture(scope="module")
+def ca(tmp_path_factory):
+    return authority(tmp_path_factory.mktemp("certificates"))
+
+
+@pytest.fixture(scope="module")
+def node(_module_brokers, ca):
+    node = _module_brokers(super_users="User:ANONYMOUS", corelog_shards=3, corelog_mqtt_topic_rules="devices/+/secret -> secrets",
+                           corelog_mqtt_publish_filters="devices/{user}/#", corelog_mqtt_subscribe_filters="devices/{user}/#, all/+",
+                           corelog_mqtt_filters_exempt_users="User:carol", corelog_mqtt_ssl_client_auth="required",
+                           ssl_principal_mapping_rules="RULE:^CN=(.*)$/$1/", **ca.issue("broker").key_store(), **ca.trust_store(), **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS, "SCRAM-SHA-512": {}, "OAUTHBEARER": {"unsecuredLoginStringClaim_sub": "x"}})
+    mqtt.listen(node, "mqtt", "mqtts").start(until="ready")
+    for user in ("alice", "carol", "dave", "meter"):
+        for operation in (READ, WRITE):
+            allow(node, user, operation, TOPIC, "mqtt")
+    allow(node, "carol", WRITE, TOPIC, "secrets")
+    return node
+
+
+def test_a_password_is_needed_and_checked(node):
+    set_scram_password(node, "SCRAM-SHA-512", "dave", "dave-secret")
+    assert [refusal(node, user=user) for user in ("alice", "dave", "nobody", None)] == [0, 0, 0x86, DENIED]
+    assert [refusal(node, version=4, user=user, password=user and "wrong-guess") for user in ("alice", "dave", None)] == [4, 4, 5]
+    eventually(lambda: audit_lines(audit_file(node), listener="corelog.mqtt"), "the failed logins")
+    assert "wrong-guess" not in node.log.read_text() + audit_file(node).read_text()
+
+
+def test_a_certificate_names_the_user(node, ca):
+    meter = ca.issue("meter")
+    publish = ["mosquitto_pub", "-h", "127.0.0.1", "-p", node.mqtt["mqtts"], "--cafile", ca.certificate, "-q", 1, "-m", "x", "-t"]
+    identity = ["--cert", meter.certificate, "--key", meter.key]
+    with Client(node, user="carol") as backend:
+        backend.subscribe("devices/#")
+        for arguments in (["devices/ANONYMOUS/a"], ["devices/alice/a", *identity], ["devices/meter/a", *identity]):
+            run([*publish, *arguments], check=False)
+        assert backend.receive().topic == "devices/meter/a"
+
+
+def test_templates_keep_devices_apart(node):
+    with Client(node, user="alice") as alice:
+        assert alice.subscribe("devices/alice/+", "all/a", "devices/+/a", "#", "all/#", "$share/g/devices/bob/a") == [1, 1] + [DENIED] * 4
+        assert [alice.publish(topic) for topic in ("devices/alice/a", "devices/bob/a", "all/a", "$SYS/a")] == [0] + [DENIED] * 3
+    assert refusal(node, user="alice", will=("devices/bob/status", "offline", 0)) == DENIED
+    eventually(lambda: audit_lines(audit_file(node), principal="User:alice", resource="devices/bob/a"), "the denial")
+
+
+def test_acls_apply_to_the_mapped_topic_and_to_each_delivery(node):
+    with Client(node, user="alice") as alice, Client(node, user="bob") as bob, Client(node, user="carol") as carol:
+        assert (bob.publish("devices/bob/a"), bob.subscribe("all/a"), alice.publish("devices/alice/secret")) == (DENIED, [DENIED], DENIED)
+        assert alice.subscribe("devices/alice/#", "devices/alice/secret", "$share/g/devices/alice/#") == [1, DENIED, DENIED]
+        carol.publish("devices/alice/secret", b"hidden")
+        eventually(lambda: metric(node, "corelog_mqtt_dropped_messages_total", reason="read_denied") == 1, "the denied delivery")
+        carol.publish("devices/alice/a", b"open")
+        assert alice.receive().payload == b"open"
+
+
+def test_a_session_belongs_to_its_user(node):
+    with Client(node, "same", user="alice", expiry=600) as alice, Client(node, "same", user="bob", expiry=600) as bob:
+        assert not bob.session_present
+        alice.ping()
+
+
+def test_a_connection_ends_with_its_token(node):
+    def log_in():
+        """On a slow machine the token may expire on its way."""
+        with suppress(mqtt.Closed):
+            return Client(node, password=jwt.unsecured(sub="alice", exp=int(time.time()) + 2))
+
+    assert eventually(log_in, "a login").closed() == 0xA0
+
+
+def test_quotas_throttle_publishers_and_subscribers(node):
+    rates = [{"Key": key, "Value": 2000.0} for key in ("producer_byte_rate", "consumer_byte_rate")]
+    ask(node, 49, 1, Entries=[{"Entity": [{"EntityType": "user", "EntityName": "dave"}], "Ops": rates}])
+    set_scram_password(node, "SCRAM-SHA-512", "dave", "dave-secret")
+    with Client(node, user="dave") as dave:
+        dave.subscribe("devices/dave/a")
+        assert dave.publish("devices/dave/a", bytes(100_000)) == 0 and dave.receive().qos == 1
+        assert metric(node, "corelog_quota_throttled_total", user="dave") >= 2
+
+
+def test_an_authorizer_alone_closes_the_listener_and_says_so(make_broker):
+    node = mqtt.listen(make_broker(allow_everyone_if_no_acl_found="true", **AUTHORIZER)).start(until="no MQTT client can log in")
+    assert [refusal(node), refusal(node, user="alice")] == [DENIED, DENIED]
+    assert refusal(node.restart(until="ready", corelog_mqtt_allow_anonymous="true")) == 0
