@@ -5,6 +5,7 @@ use crate::log::{Chunk, Feed, Position, Sink, Start};
 use crate::message::Message;
 use crate::topics::{covers, is_name, literal_prefix};
 use corelog_base::Uuid;
+use corelog_base::local::Lock;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::{or, ready};
@@ -29,6 +30,8 @@ pub struct Retained {
     context: Rc<Context>,
     pub feed: Rc<Feed>,
     topic_id: Cell<Uuid>,
+    /// One search with wildcards at a time, since its result may be as long as the index.
+    searching: Lock,
     messages: RefCell<BTreeMap<Box<str>, Entry>>,
 }
 
@@ -40,7 +43,13 @@ pub fn charge_of(message: &Message) -> usize {
 impl Retained {
     pub fn new(context: Rc<Context>) -> Rc<Self> {
         let feed = Feed::new(context.clone(), MQTT_RETAINED_TOPIC, Start::State);
-        Rc::new(Self { context, feed, topic_id: Cell::default(), messages: RefCell::default() })
+        Rc::new(Self {
+            context,
+            feed,
+            topic_id: Cell::default(),
+            searching: Lock::default(),
+            messages: RefCell::default(),
+        })
     }
 
     /// Follows the topic until it is dropped.
@@ -74,6 +83,7 @@ impl Retained {
         for filter in filters {
             let mut found = Vec::new();
             if filter.contains(['+', '#']) {
+                let _turn = self.searching.lock().await;
                 let take = |entry: &Entry| found.extend(covers(&filter, &entry.0.topic).then(|| entry.clone()));
                 self.scan(literal_prefix(&filter), take).await;
             } else {
@@ -96,7 +106,9 @@ impl Retained {
                 entries.by_ref().take(SCANNED_AT_ONCE).for_each(|(_, entry)| visit(entry));
                 entries.next().map(|(name, _)| name.clone())
             };
-            runtime::let_others_run().await;
+            if from.is_some() {
+                runtime::yield_now().await;
+            }
         }
     }
 

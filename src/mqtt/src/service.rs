@@ -77,9 +77,9 @@ impl Mqtt {
         metrics
     }
 
-    /// The first `limit` of this broker's clients whose id, principal or filters contain `search`.
+    /// The first `limit` of this broker's clients whose id, principal or filters contain `search`, in any case.
     pub async fn clients(&self, search: &str, limit: usize) -> ClientPage {
-        let (search, mut all) = (search.to_owned(), ClientPage::default());
+        let (search, mut all) = (search.to_lowercase(), ClientPage::default());
         for page in on_all_cores(&self.context, move |it| async move { it.describe(&search, limit).await }).await {
             all.total += page.total;
             all.clients.extend(page.clients);
@@ -167,6 +167,8 @@ fn start_core(context: Rc<Context>, addresses: &[SocketAddr]) -> io::Result<()> 
         until_ready(&context).await;
         let accept = |(listener, config)| runtime::spawn(clients.clone().accept(listener, config));
         let _tasks: Vec<_> = listeners.into_iter().zip(context.config().listeners.clone()).map(accept).collect();
+        let _releasing =
+            (context.node.core() == 0).then(|| runtime::spawn_background(clients.clone().release_memory()));
         clients.watch_deadlines().await;
     };
     runtime::spawn(serve).detach();

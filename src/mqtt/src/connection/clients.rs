@@ -9,7 +9,7 @@ use crate::publishing::Publishing;
 use crate::stats::Counts;
 use corelog_base::Instant;
 use corelog_config::mqtt::MqttListener;
-use corelog_ring::{clock, runtime};
+use corelog_ring::{allocator, clock, runtime};
 use corelog_server::local::ServiceListener;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,10 @@ use std::time::Duration;
 
 /// One timer serves all connections, so that a packet costs none.
 const DEADLINE_INTERVAL: Duration = Duration::from_millis(100);
+
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+/// A wave has ended when fewer clients than this connect in an interval. It had at least ten times as many.
+const RELEASE_CONNECTS: u64 = 200;
 
 /// See the module.
 pub struct Clients {
@@ -57,11 +61,9 @@ impl Clients {
             let connecting =
                 Box::pin(connect::run(self.clone(), (stream, peer), config.uses_tls, config.uses_websocket));
             let task = async move {
-                if let Some((connection, mut assembler)) = connecting.await {
-                    connection.serve(&mut assembler).await;
-                    drop(assembler);
-                    Box::pin(connection.finish()).await;
-                }
+                let Some((connection, assembler)) = connecting.await else { return };
+                connection.serve(assembler).await;
+                Box::pin(connection.finish()).await;
                 drop(permit);
             };
             runtime::spawn(task).detach();
@@ -78,6 +80,21 @@ impl Clients {
                     Some((at, reason)) if at <= now => connection.close(End::ByServer(reason)),
                     _ => self.watch(&connection, now),
                 }
+            }
+        }
+    }
+
+    /// Returns the memory that many simultaneous handshakes have left free to the system, until it is dropped.
+    pub async fn release_memory(self: Rc<Self>) {
+        let (mut released_at, mut seen) = (0, 0);
+        loop {
+            runtime::sleep(RELEASE_INTERVAL).await;
+            let connects = self.counts().connects * self.context.node.core_count() as u64;
+            if std::mem::replace(&mut seen, connects) + RELEASE_CONNECTS > connects
+                && connects >= released_at + 10 * RELEASE_CONNECTS
+            {
+                released_at = connects;
+                allocator::release_free_memory().await;
             }
         }
     }

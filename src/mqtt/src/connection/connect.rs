@@ -42,7 +42,7 @@ pub(super) async fn run(
     (stream, peer): (Stream, SocketAddr),
     uses_tls: bool,
     uses_websocket: bool,
-) -> Option<(Rc<Connection>, Assembler)> {
+) -> Option<(Rc<Connection>, Box<Assembler>)> {
     let (context, began) = (clients.context.clone(), clock::mono());
     let (socket, certificate) = Box::pin(Socket::accept(&context, (stream, peer), uses_tls)).await.ok()?;
     let mut handshake = Handshake { clients, socket, peer, assembler: Assembler::default(), version: Version::V3 };
@@ -60,7 +60,7 @@ pub(super) async fn run(
     connection.clients.add(&connection);
     connection.subscriber.wakeup.register().await;
     match Box::pin(connection.open(connect)).await {
-        Ok(()) => Some((connection, assembler)),
+        Ok(()) => Some((connection, Box::new(assembler))),
         Err(end) => {
             refuse(&connection.clients, &connection.socket, peer, version, end).await;
             Box::pin(connection.finish()).await;

@@ -68,7 +68,7 @@ impl ClientPage {
 }
 
 impl Clients {
-    /// Those whose id, principal or filters contain `search`.
+    /// Those whose id, principal or filters contain `search`, which is in lower case.
     pub async fn describe(&self, search: &str, limit: usize) -> ClientPage {
         let (mut page, mut from) = (ClientPage::default(), Some(0));
         while let Some(first) = from {
@@ -95,8 +95,9 @@ impl Clients {
 
 impl Connection {
     fn mentions(&self, search: &str) -> bool {
-        let mut found = self.user.client_id.contains(search) || self.user.principal.as_str().contains(search);
-        self.for_each_subscription(|text, _| found = found || text.contains(search));
+        let matches = |text: &str| search.is_empty() || text.to_lowercase().contains(search);
+        let mut found = matches(&self.user.client_id) || matches(self.user.principal.as_str());
+        self.for_each_subscription(|text, _| found = found || matches(text));
         found
     }
 

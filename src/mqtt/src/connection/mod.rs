@@ -124,15 +124,16 @@ impl Connection {
         self.wake();
     }
 
-    /// Serves the client after CONNACK. `assembler` has what followed CONNECT.
-    async fn serve(self: &Rc<Self>, assembler: &mut Assembler) {
+    /// Serves the client after CONNACK. `assembler` has what followed CONNECT. Here and below, what an idle connection does
+    /// not wait for is boxed.
+    async fn serve(self: &Rc<Self>, mut assembler: Box<Assembler>) {
         let read = async {
             let interrupted = async {
                 let end = until(|| self.closing.get()).await;
-                runtime::sleep(LINGER).await;
+                Box::pin(runtime::sleep(LINGER)).await;
                 end
             };
-            self.ended.set(Some(or(self.read(assembler), interrupted).await));
+            self.ended.set(Some(or(self.read(&mut assembler), interrupted).await));
             runtime::sleep(LINGER).await;
         };
         or(read, self.write()).await;

@@ -29,7 +29,7 @@ impl Connection {
                 && !batch.is_empty()
                 && batch.has_room()
                 && !assembler.has_input()
-                && let Some(Ok(chunk)) = poll_once(self.socket.recv()).await
+                && let Some(Ok(chunk)) = poll_once(Box::pin(self.socket.recv())).await
             {
                 self.take_chunk(assembler, chunk);
                 continue;

@@ -137,7 +137,7 @@ impl Socket {
     pub async fn send(&self, output: Output) -> io::Result<()> {
         match (&self.transport, &self.websocket) {
             (Transport::Plain(stream), None) if output.parts.is_empty() => stream.send_small(output.tail).await,
-            // Boxed, or every idle connection would have the room for it.
+            // Boxed, because it is several times as large.
             _ => Box::pin(self.transport.send(self.frame(output))).await,
         }
     }

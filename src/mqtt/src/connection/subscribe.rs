@@ -16,6 +16,8 @@ use std::sync::Arc;
 const FILTER_BYTES_MAX: usize = 256 << 10;
 /// The most retained messages that wait for one subscriber. They share their memory with the broker's copy.
 const RETAINED_MAX: usize = 1_000_000;
+/// The same while the memory for waiting messages is used up.
+const RETAINED_GUARANTEED: usize = 1000;
 
 impl Connection {
     pub(super) async fn subscribe(
@@ -29,7 +31,7 @@ impl Connection {
         let granted = filters.iter().zip(&results).enumerate().filter(|(_, (_, result))| result.is_ok());
         let (shared, own): (Vec<_>, Vec<_>) =
             granted.map(|(index, ((text, options), _))| (index, &**text, *options)).partition(|it| is_shared(it.1));
-        let followed = self.clients.fanout.follow(own.iter().map(|(_, filter, _)| *filter)).await?;
+        let (followed, early) = self.subscriber.prepare(&Vec::from_iter(own.iter().map(|it| (it.1, it.2)))).await?;
 
         self.is_subscribing.set(true);
         let (count_before, unread, queued) =
@@ -51,6 +53,7 @@ impl Connection {
         }
         self.context().counts().subscriptions += (self.subscription_count() - count_before) as u64;
         drop(followed);
+        self.subscriber.insert_at(queued, early);
 
         for index in self.queue_retained(&wanting, queued).await? {
             self.remove_subscription(&filters[index].0);
@@ -112,13 +115,17 @@ impl Connection {
             return Ok(Vec::new());
         }
         let (context, filters) = (self.context(), wanting.iter().map(|(_, filter, _)| (*filter).to_owned()).collect());
-        let count_max =
-            if context.outbound.is_exhausted() { RETAINED_MAX / 1000 } else { RETAINED_MAX }.saturating_sub(queued);
+        let count_max = RETAINED_MAX.saturating_sub(queued);
         let found = context
             .ask(context.shared.home_core, move |it: Rc<Retained>| async move { it.find(filters, count_max).await })
             .await??;
         let (mut deliveries, mut refused) = (Vec::new(), Vec::new());
         for ((index, _, options), entries) in wanting.iter().zip(found) {
+            let entries = entries.filter(|it| {
+                it.is_empty()
+                    || !context.outbound.is_exhausted()
+                    || queued + deliveries.len() + it.len() <= RETAINED_GUARANTEED
+            });
             refused.extend(entries.is_none().then_some(*index));
             deliveries.extend(entries.into_iter().flatten().map(|(message, position)| {
                 let mut delivery = Delivery::new(message, position, Origin::Listed);

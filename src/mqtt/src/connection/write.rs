@@ -28,7 +28,7 @@ impl Connection {
                 return Box::pin(self.socket.send_last(out)).await;
             }
             let is_large = out.len() >= YIELD_BYTES_MIN;
-            is_broken = is_broken || self.socket.send(out).await.is_err();
+            is_broken = is_broken || Box::pin(self.socket.send(out)).await.is_err();
             if is_large {
                 runtime::let_others_run().await;
             }

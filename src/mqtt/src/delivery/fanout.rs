@@ -9,7 +9,7 @@ use corelog_base::local::Lock;
 use corelog_base::{IdMap, Offset};
 use corelog_ring::runtime;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
 /// After so many records and deliveries the subscribers get to send them.
@@ -48,26 +48,28 @@ impl Fanout {
         Rc::new(Self { context, trie, followed, catch_up_turns, members })
     }
 
-    /// Follows the topics of `filters` past everything that is committed now. A subscription that is then added gets
-    /// nothing from before this call, and misses nothing after its return.
-    pub async fn follow(&self, filters: impl Iterator<Item = &str>) -> Result<Vec<Rc<Followed>>, Unavailable> {
-        let mut all: Vec<Rc<Followed>> = Vec::new();
-        for topic in filters.flat_map(|filter| self.context.shared.routing.topics_of(filter)) {
-            if all.iter().all(|followed| followed.topic != topic) {
-                all.push(self.followed(topic).unwrap_or_else(|| self.start_following(topic)));
-            }
-        }
-        for followed in &all {
+    /// Makes this core get the records that may match `filters`.
+    pub fn follow<'a>(&self, filters: impl Iterator<Item = &'a str>) -> Vec<Rc<Followed>> {
+        let topics: BTreeSet<_> = filters.flat_map(|filter| self.context.shared.routing.topics_of(filter)).collect();
+        topics.into_iter().map(|topic| self.followed(topic).unwrap_or_else(|| self.start_following(topic))).collect()
+    }
+
+    /// Waits until this core is past everything that is committed now, and returns where that ends. A subscription that is
+    /// then added gets nothing from before this call, and misses nothing after its return.
+    pub async fn sync(&self, topics: &[Rc<Followed>]) -> Result<Positions, Unavailable> {
+        let mut all_ends = Positions::new();
+        for followed in topics {
             let (topic, core) = (followed.topic, Readers::core_of(&self.context, followed.topic));
-            let mut latest =
+            let (ends, mut latest) =
                 self.context.ask(core, move |it: Rc<Readers>| async move { it.sync(topic).await }).await??;
             let mut positions = followed.positions.borrow_mut();
             // What is left out belongs to a deleted topic.
             positions.retain(|id, _| latest.keys().next().is_none_or(|it| it.topic_id == id.topic_id));
             latest.retain(|id, offset| positions.get(id).is_none_or(|known| known < offset));
             positions.append(&mut latest);
+            all_ends.extend(ends);
         }
-        Ok(all)
+        Ok(all_ends)
     }
 
     pub(super) fn followed(&self, topic: TopicIndex) -> Option<Rc<Followed>> {

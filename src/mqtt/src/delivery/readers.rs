@@ -57,12 +57,13 @@ impl Readers {
         }
     }
 
-    /// Waits until the cores have all that was committed before this call, and returns how far they are.
-    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<Positions, Unavailable> {
+    /// Waits until the cores have all that was committed before this call, and returns where that
+    /// ended and how far they are.
+    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<(Positions, Positions), Unavailable> {
         self.publishing.topics.create(self.publishing.context.shared.routing.name(topic)).await?;
         let feed = self.running.borrow().get(&topic).ok_or(Unavailable)?.feed.clone();
         feed.sync().await?;
-        Ok(feed.positions())
+        Ok((feed.ends(), feed.positions()))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::context::{Context, Unavailable, Wakeup};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
 use crate::sessions::{Key, SLICES, SavedSubscription, State};
-use crate::topics::{TopicIndex, Trie};
+use crate::topics::{TopicIndex, Trie, overlap};
 use corelog_base::java_hash::partition_of_key;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
@@ -23,6 +23,8 @@ const SUBSCRIPTION_BYTES: usize = 200;
 const LEVEL_BYTES: usize = 220;
 /// So many of the retained messages that wait are stored with a session.
 const LISTED_SAVED_MAX: usize = 1000;
+/// The further filters of a SUBSCRIBE begin only just before its SUBACK.
+const EARLY_FILTERS_MAX: usize = 16;
 
 /// See the module.
 pub struct Subscriber {
@@ -36,6 +38,15 @@ pub struct Subscriber {
     /// The partitions whose live records it does not take.
     pub(super) behind: RefCell<BTreeMap<TopicIdPartition, Lag>>,
     pub(super) is_catching_up: Cell<bool>,
+}
+
+/// Closes its subscriber on drop.
+struct Temporary(Rc<Subscriber>);
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
 /// Where a subscriber is in a partition.
@@ -128,7 +139,7 @@ impl Subscriber {
         self.subscriptions.borrow().iter().for_each(|it| visit(&it.filter, it.options.get()));
     }
 
-    /// Adds a subscription or changes its options, while the result of [`Fanout::follow`] for it is held. Returns whether
+    /// Adds a subscription or changes its options, after [`Fanout::follow`] and [`Fanout::sync`] for it. Returns whether
     /// it is new. `unread` is [`Self::unread`].
     pub fn subscribe(self: &Rc<Self>, filter: &str, options: SubscriptionOptions, unread: &Positions) -> bool {
         if let Some(known) = self.subscriptions.borrow().iter().find(|it| *it.filter == *filter) {
@@ -147,7 +158,11 @@ impl Subscriber {
         let (subscriber, options, slot) = (Rc::downgrade(self), Cell::new(options), Cell::new(0));
         let subscription = Rc::new(Subscription { subscriber, filter: filter.into(), options, slot, starts, topics });
         subscription.slot.set(self.fanout.trie.borrow_mut().insert(filter, subscription.clone()));
-        self.subscriptions.borrow_mut().push(subscription);
+        let mut subscriptions = self.subscriptions.borrow_mut();
+        // Most devices have one.
+        let room = usize::from(subscriptions.is_empty());
+        subscriptions.reserve_exact(room);
+        subscriptions.push(subscription);
         context.shared.sessions.replace(0, Self::bytes_of(filter));
     }
 
@@ -164,6 +179,27 @@ impl Subscriber {
         self.fanout.context.shared.sessions.replace(Self::bytes_of(&subscription.filter), 0);
     }
 
+    /// Follows the topics of `filters` until subscriptions to them can be added. Also returns the messages for the new ones
+    /// that were committed meanwhile: clients publish from another connection without waiting for SUBACK.
+    pub async fn prepare(
+        &self,
+        filters: &[(&str, SubscriptionOptions)],
+    ) -> Result<(Vec<Rc<Followed>>, Vec<Delivery>), Unavailable> {
+        let followed = self.fanout.follow(filters.iter().map(|(filter, _)| *filter));
+        let early = Temporary(Self::new(&self.fanout, self.key.clone()));
+        // A message for a present subscription must not come a second time.
+        let is_new = |filter: &str| self.subscriptions.borrow().iter().all(|it| !overlap(&it.filter, filter));
+        for (filter, options) in filters.iter().take(EARLY_FILTERS_MAX).filter(|(filter, _)| is_new(filter)) {
+            early.0.subscribe(filter, *options, &Positions::new());
+        }
+        let ends = self.fanout.sync(&followed).await?;
+        let is_wanted = |it: &Delivery| {
+            !early.0.is_behind() && ends.get(&it.position.partition).is_none_or(|end| *end <= it.position.offset)
+        };
+        let deliveries = early.0.queue.take().into_iter().filter(is_wanted);
+        Ok((followed, deliveries.map(|delivery| Delivery { origin: Origin::Listed, ..delivery }).collect()))
+    }
+
     /// Ends all subscriptions. Without this the core's trie keeps them.
     pub fn close(&self) {
         self.subscriptions.take().iter().for_each(|subscription| self.remove(subscription));
@@ -177,7 +213,8 @@ impl Subscriber {
         subscriptions: Vec<SavedSubscription>,
         positions: &Positions,
     ) -> Result<(), Unavailable> {
-        let followed = self.fanout.follow(subscriptions.iter().map(|it| &*it.text)).await?;
+        let followed = self.fanout.follow(subscriptions.iter().map(|it| &*it.text));
+        self.fanout.sync(&followed).await?;
         let is_slice = matches!(self.key, Key::Slice { .. });
         let has_queue = subscriptions.iter().any(|it| it.options.qos > Qos::AtMostOnce);
         subscriptions.into_iter().for_each(|it| self.insert(&it.text, it.options, it.starts));

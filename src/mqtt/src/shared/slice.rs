@@ -104,7 +104,8 @@ impl Slice {
 
     async fn restore(&self, groups: &Groups, filter: &str, previous: Option<State>) -> Result<(), SessionError> {
         let Some(State { subscriptions, positions, outbound, .. }) = previous else {
-            let _followed = groups.fanout.follow([filter].into_iter()).await?;
+            let followed = groups.fanout.follow([filter].into_iter());
+            groups.fanout.sync(&followed).await?;
             self.subscriber.subscribe(filter, OPTIONS, &Positions::new());
             return Ok(());
         };

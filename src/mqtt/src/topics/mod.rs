@@ -65,7 +65,7 @@ fn covers_levels<'a>(levels: impl Iterator<Item = &'a str>, other: &str) -> bool
 }
 
 /// Whether some name may match both filters.
-fn overlap(a: &str, b: &str) -> bool {
+pub fn overlap(a: &str, b: &str) -> bool {
     let (mut a, mut b) = (a.split('/'), b.split('/'));
     loop {
         match (a.next(), b.next()) {
