@@ -1,0 +1,226 @@
+#!/usr/bin/env python3
+"""Measures corelog's MQTT listener beside Mosquitto with persistence, one after the other, on the loopback.
+
+It needs Debian's mosquitto, mosquitto-clients and kcat, and the Kafka jars that scripts/test.sh fetches. CPU is that of the
+server's processes. Latency is by the kernel's receive timestamps, so the speed of this script is not part of it.
+"""
+
+import argparse
+import os
+import resource
+import select
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness.broker import Broker
+from harness.jvm import QUICK
+from harness.mqtt import packet, text
+from harness.process import die_with_us, free_port, run, until_listens
+
+PAYLOAD = b"x" * 100
+KEEP_ALIVE_SECONDS = 60
+CONNECTING_MAX = 2000
+IP_BIND_ADDRESS_NO_PORT, SO_TIMESTAMPNS = 24, 35
+ACK_BYTES, CONNACK, SUBACK = 4, b"\x20\2\0\0", b"\x90\3\0\1\1"
+
+
+@dataclass
+class Server:
+    port: int
+    pids: list[int]
+
+    def cpu_seconds(self) -> float:
+        """By the processes' CPU clocks, which have a finer grain than /proc."""
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
+
+    def resident_bytes(self) -> int:
+        return sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids) * os.sysconf("SC_PAGESIZE")
+
+
+def start(stack: ExitStack, argv: list[object], **options: object) -> subprocess.Popen:
+    options = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **options}
+    process = subprocess.Popen(die_with_us([str(word) for word in argv]), **options)
+    stack.callback(process.wait)
+    stack.callback(process.kill)
+    return process
+
+
+def listening(stack: ExitStack, argv: list[object], port: int) -> Server:
+    process = start(stack, argv)
+    until_listens(port, process, lambda: f"run {argv} to see why", within=120, pause=0.05)
+    return Server(port, [process.pid])
+
+
+@contextmanager
+def server(kind: str, options: argparse.Namespace) -> Iterator[Server]:
+    with ExitStack() as stack:
+        directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir))), free_port()
+        if kind == "corelog":
+            keys = {"listeners": f"PLAINTEXT://127.0.0.1:{free_port()}", "log.dirs": directory, "corelog.admin.listener": "",
+                    "corelog.mqtt.listener": f"127.0.0.1:{port}", **dict(text.split("=", 1) for text in options.property)}
+            yield listening(stack, [options.binary, *(word for key, value in keys.items() for word in ("--override", f"{key}={value}"))], port)
+            return
+        (directory / "conf").write_text(f"listener {port} 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_location {directory}/\n"
+                                        "max_queued_messages 0\nmax_inflight_messages 0\nset_tcp_nodelay true\nlog_dest none\nuser root\n")
+        mosquitto = listening(stack, [shutil.which("mosquitto", path=f"{os.environ['PATH']}:/usr/sbin"), "-c", directory / "conf"], port)
+        if kind == "bridge":
+            kafka = Broker(directory / "kafka")
+            command = kafka._kafka_command({"listeners": f"PLAINTEXT://{kafka.address}", "log.dirs": kafka.data})
+            # The tests' JVMs start quickly and never reach full speed.
+            command = [word for word in map(str, command) if word not in QUICK and not word.startswith("-XX:SharedArchiveFile")]
+            mosquitto.pids += listening(stack, command, kafka.port).pids
+            run(["kcat", "-b", kafka.address, "-P", "-t", "mqtt"], input="creates the topic\n")
+            source = start(stack, ["mosquitto_sub", "-h", "127.0.0.1", "-p", port, "-q", 1, "-t", "#", "-v"], stdout=subprocess.PIPE)
+            sink = start(stack, ["kcat", "-b", kafka.address, "-P", "-t", "mqtt", "-K", " "], stdin=source.stdout)
+            mosquitto.pids += [source.pid, sink.pid]
+        yield mosquitto
+
+
+class Devices:
+    """Connected clients of MQTT 3.1.1, with a subscription each if `topic_filter` gives one."""
+
+    def __init__(self, port: int, count: int, topic_filter: Callable[[int], str] | None = None, name: str = "device") -> None:
+        self.sockets: dict[int, socket.socket] = {}
+        self.epoll = select.epoll()
+        expected, waiting = CONNACK + (SUBACK if topic_filter else b""), {}
+        while len(self.sockets) < count or waiting:
+            while len(self.sockets) < count and len(waiting) < CONNECTING_MAX:
+                number = len(self.sockets)
+                connect = packet(0x10, text("MQTT"), struct.pack(">BBH", 4, 2, KEEP_ALIVE_SECONDS), text(f"{name}-{number}"))
+                waiting[self.open(port, number, connect + (packet(0x82, b"\0\1", text(topic_filter(number)), b"\1") if topic_filter else b""))] = b""
+                # Mosquitto's backlog is 100, and a connection beyond it waits for a second.
+                if number % 50 == 49:
+                    break
+            for descriptor, _ in self.epoll.poll(0.001 if len(self.sockets) < count else 60):
+                waiting[descriptor] += self.receive(descriptor)
+                assert expected.startswith(waiting[descriptor]), f"refused with {waiting[descriptor]}"
+                if waiting[descriptor] == expected:
+                    del waiting[descriptor]
+
+    def open(self, port: int, number: int, greeting: bytes) -> int:
+        device = socket.socket()
+        for level, option, value in [(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1), (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
+                                     (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))]:
+            device.setsockopt(level, option, value)
+        # One address has too few ports.
+        device.bind((f"127.0.0.{2 + number % 32}", 0))
+        device.connect(("127.0.0.1", port))
+        device.send(greeting)
+        self.sockets[device.fileno()] = device
+        self.epoll.register(device, select.EPOLLIN)
+        return device.fileno()
+
+    def receive(self, descriptor: int) -> bytes:
+        received = self.sockets[descriptor].recv(4096)
+        assert received, "the server closed a connection"
+        return received
+
+    def __enter__(self) -> "Devices":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.epoll.close()
+        for device in self.sockets.values():
+            device.close()
+
+
+def publish(target: Server, options: argparse.Namespace, warm_up: float = 1) -> str:
+    """Each publisher has one message in flight."""
+    with Devices(target.port, options.publishers) as devices:
+        messages = {it: packet(0x32, text(f"sensors/{number}"), b"\0\1", PAYLOAD) for number, it in enumerate(devices.sockets)}
+        for descriptor, message in messages.items():
+            os.write(descriptor, message)
+        for seconds in (warm_up, options.seconds):
+            count, cpu, end = 0, target.cpu_seconds(), time.monotonic() + seconds
+            while time.monotonic() < end:
+                for descriptor, _ in devices.epoll.poll(1):
+                    count += len(devices.receive(descriptor)) // ACK_BYTES
+                    os.write(descriptor, messages[descriptor])
+        return f"{(target.cpu_seconds() - cpu) / count * 1e6:.1f} us of CPU per message, at {count / seconds:,.0f} a second"
+
+
+def fan_out(target: Server, options: argparse.Namespace) -> str:
+    """QoS 1 on both sides."""
+    with Devices(target.port, options.subscribers, lambda _: "news") as devices, Devices(target.port, 1, name="publisher") as publishers:
+        (publisher,) = publishers.sockets
+        for device in devices.sockets.values():
+            device.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        for rounds in (1, options.rounds):
+            latencies, cpu = [], target.cpu_seconds()
+            for _ in range(rounds):
+                sent = time.time_ns()
+                os.write(publisher, packet(0x32, text("news"), b"\0\1", PAYLOAD))
+                # Reading meanwhile would compete with the server for a CPU.
+                time.sleep(0.2)
+                for device in devices.sockets.values():
+                    message, [(_, _, stamp)], _, _ = device.recvmsg(4096, 64)
+                    seconds, nanoseconds = struct.unpack("qq", stamp)
+                    latencies.append(seconds * 10**9 + nanoseconds - sent)
+                    device.send(b"\x40\2" + message[8:10])
+                publishers.receive(publisher)
+                time.sleep(0.05)
+        p99 = sorted(latencies)[len(latencies) * 99 // 100] / 1e6
+        return f"{(target.cpu_seconds() - cpu) / len(latencies) * 1e6:.1f} us of CPU per delivery, p99 {p99:.1f} ms"
+
+
+def idle(target: Server, options: argparse.Namespace) -> str:
+    """Each device has a subscription of its own, and pings once per keep-alive period."""
+    connect = lambda: Devices(target.port, options.devices, lambda number: f"commands/{number}")
+    with Devices(target.port, 1, lambda _: "warm-up"):
+        memory = target.resident_bytes()
+    with connect() as devices:
+        time.sleep(2)
+        pinging, cpu, began = list(devices.sockets), target.cpu_seconds(), time.monotonic()
+        while (elapsed := time.monotonic() - began) < options.seconds:
+            while len(pinging) > options.devices * max(0, 1 - elapsed / KEEP_ALIVE_SECONDS):
+                os.write(pinging.pop(), packet(0xC0))
+            time.sleep(0.001)
+        load, each = (target.cpu_seconds() - cpu) / elapsed, (target.resident_bytes() - memory) / options.devices
+    began = time.monotonic()
+    with connect():
+        return f"{each:,.0f} bytes each, {load:.1%} of a core; all reconnect in {time.monotonic() - began:.1f} s"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, help="the corelog to measure")
+    parser.add_argument("--only", nargs="+", choices=["publish", "bridge", "fan-out", "idle"], help="some of the workloads")
+    parser.add_argument("--dir", help="where the data goes")
+    parser.add_argument("--property", action="append", default=[], metavar="KEY=VALUE", help="for corelog")
+    for name, default in {"publishers": 1000, "subscribers": 10_000, "devices": 100_000, "rounds": 10, "seconds": 4, "warm-up": 15}.items():
+        parser.add_argument(f"--{name}", type=int, default=default, help=f"({default})")
+    options = parser.parse_args()
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    if options.devices > files * 0.7:
+        options.devices = int(files * 0.7)
+        print(f"The limit on open files is {files:,}: raise it with ulimit -n for more devices.")
+    both = ["corelog", "mosquitto"]
+    workloads = {
+        "publish": (f"QoS 1, 100 bytes, {options.publishers:,} publishers", both, publish),
+        "bridge": ("the same through mosquitto_sub and kcat into Apache Kafka", ["bridge"], lambda *given: publish(*given, options.warm_up)),
+        "fan-out": (f"one message to {options.subscribers:,} subscribers", both, fan_out),
+        "idle": (f"{options.devices:,} idle devices", both, idle),
+    }
+    for name in options.only or workloads:
+        title, kinds, measure = workloads[name]
+        print(title, flush=True)
+        for kind in kinds:
+            with server(kind, options) as target:
+                print(f"  {kind:10}{measure(target, options)}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
