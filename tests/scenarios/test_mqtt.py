@@ -13,7 +13,7 @@ from paho.mqtt.properties import Properties
 
 from harness import clients, mqtt
 from harness.certificates import authority
-from harness.console import create_topics, produce
+from harness.console import Console, create_topics, produce
 from harness.mqtt import PUBACK, PUBCOMP, PUBREC, PUBREL, Client, packet, refusal, text
 from harness.observe import ADMIN, eventually, get, metric
 from harness.paths import ROOT, TOOLS
@@ -251,6 +251,15 @@ def test_what_exceeds_a_limit_is_refused_or_skipped(node):
         old.send(old.publish_packet("small/a", bytes(1000)))
         with pytest.raises(mqtt.Closed):
             old.expect(PUBACK)
+
+
+def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
+    with Client(node, "<b>Lamp</b>") as client:
+        client.subscribe("lights/<i>", "$share/g/lights/#")
+        page.open(Console(node).url()).activate("MQTT").sees("<b>Lamp</b>", "lights/<i> QoS 1", "$share/g/lights/#", "Retained messages")
+        assert [row["id"] for row in Console(node)("mqtt", q="LIGHTS/<")["clients"]] == ["<b>Lamp</b>"]
+        assert metric(node, "corelog_mqtt_subscriptions") >= 2
+    eventually(lambda: metric(node, "corelog_mqtt_subscriptions") == 0, "no subscription")
 
 
 def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_bounded(make_broker):

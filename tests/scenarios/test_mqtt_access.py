@@ -7,7 +7,7 @@ import pytest
 
 from harness import jwt, mqtt
 from harness.certificates import authority
-from harness.console import ask
+from harness.console import Console, ask
 from harness.mqtt import Client, refusal
 from harness.observe import ADMIN, audit_file, audit_lines, eventually, metric
 from harness.process import run
@@ -73,6 +73,10 @@ def test_acls_apply_to_the_mapped_topic_and_to_each_delivery(node):
         eventually(lambda: metric(node, "corelog_mqtt_dropped_messages_total", reason="read_denied") == 1, "the denied delivery")
         carol.publish("devices/alice/a", b"open")
         assert alice.receive().payload == b"open"
+
+
+def test_the_console_lists_clients_only_to_those_who_may_describe_the_cluster(node):
+    assert Console(node).log_in(user="alice", secret="alice-secret").status("mqtt") == 403
 
 
 def test_a_session_belongs_to_its_user(node):

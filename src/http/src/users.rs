@@ -1,7 +1,6 @@
 //! The broker's users on an HTTP listener. A login runs a SASL listener's own mechanism, with this node as the client.
 
 use corelog_base::Instant;
-use corelog_config::{ListenerConfig, SecuritySettings};
 use corelog_security::sasl::SaslListener;
 use corelog_security::{Principal, scram};
 use corelog_server::local::{Authenticated, LocalNode, Service};
@@ -30,34 +29,12 @@ pub struct Users<'a> {
 impl<'a> Users<'a> {
     /// Whether the node authenticates or authorizes Kafka's clients. `ssl.client.auth` can change while it runs.
     pub fn are_controlled(&self) -> bool {
-        let authenticates = |it: &ListenerConfig| it.protocol.uses_sasl() || self.requires_certificate(it);
-        self.node.shared().config.authorizer.is_some() || self.listeners().iter().any(authenticates)
-    }
-
-    fn listeners(&self) -> &[ListenerConfig] {
-        let listeners = &self.node.shared().config.listeners;
-        if self.node.is_controller() { &listeners.controller } else { &listeners.broker }
-    }
-
-    fn requires_certificate(&self, listener: &ListenerConfig) -> bool {
-        const KEY: &str = "ssl.client.auth";
-        listener.protocol.uses_tls() && {
-            let settings = SecuritySettings::of_live_listener(&self.node.live(), &listener.name);
-            // SASL_SSL honours only the listener's own key (KIP-684).
-            let applies = !listener.protocol.uses_sasl() || settings.is_prefixed(KEY);
-            applies && settings.text(KEY).is_some_and(|value| value.eq_ignore_ascii_case("required"))
-        }
+        self.node.has_access_control()
     }
 
     /// The chosen listener, or the first one for clients, unless a password alone does not open that.
     pub fn sasl_listener(&self) -> Option<&'a Arc<SaslListener>> {
-        let shared = self.node.shared();
-        if let Some(name) = self.listener {
-            return shared.sasl.listener(name);
-        }
-        let with_sasl = self.listeners().iter().filter(|listener| listener.protocol.uses_sasl());
-        let first = with_sasl.min_by_key(|listener| listener.name == shared.config.listeners.inter_broker)?;
-        shared.sasl.listener(&first.name).filter(|_| !self.requires_certificate(first))
+        self.node.login_listener(self.listener)
     }
 
     /// Whether the SCRAM credential of a login, if it used one, is still the user's.

@@ -170,7 +170,9 @@ impl Access {
     fn deny(&self, user: &User, operation: Operation, resource: (&'static str, &str)) -> bool {
         let api_key = if operation == Operation::Write { ApiKey::Produce } else { ApiKey::Fetch };
         tracing::info!(principal = %user.principal, peer = %user.peer, resource_type = resource.0, resource = resource.1, operation = operation.name(), "MQTT access denied");
-        self.service.report_denial((user.peer, user.principal.clone()), api_key, operation, resource);
+        self.service
+            .client(user.peer, user.principal.clone())
+            .report_denial(api_key, operation, resource.0, resource.1);
         false
     }
 }

@@ -26,8 +26,7 @@ pub struct ClientInfo {
     pub version: &'static str,
     /// By the wall clock.
     pub connected_at: TimestampMs,
-    /// 0 for none.
-    pub keep_alive_seconds: u16,
+
     /// 0 if the session ends with the connection.
     pub session_expiry_seconds: u32,
     /// Messages that wait in memory.
@@ -118,7 +117,7 @@ impl Connection {
             scheme: self.socket.scheme(),
             version: if self.version == Version::V5 { "5" } else { "3.1.1" },
             connected_at: self.connected_at,
-            keep_alive_seconds: self.keep_alive_seconds,
+
             session_expiry_seconds: self.session.expiry_seconds.get(),
             queued: self.subscriber.queue_len(),
             in_flight: self.outbound.borrow().count(),

@@ -1,14 +1,10 @@
 //! What a service with logins of its own takes from the node's listeners, so that it is never more open than they are.
 
-use super::{LocalNode, Service};
-use crate::api::RequestContext;
+use super::{Client, LocalNode};
 use corelog_config::{ListenerConfig, SecuritySettings};
 use corelog_protocol::ApiKey;
-use corelog_security::Principal;
 use corelog_security::acl::Operation;
 use corelog_security::sasl::SaslListener;
-use std::net::SocketAddr;
-use std::rc::Rc;
 use std::sync::Arc;
 
 impl LocalNode {
@@ -45,26 +41,9 @@ impl LocalNode {
     }
 }
 
-impl Service {
-    /// Writes to the audit log that the service has refused a user access to a resource, given by its type and name.
-    pub fn report_denial(
-        &self,
-        (peer, principal): (SocketAddr, Principal),
-        api_key: ApiKey,
-        operation: Operation,
-        (resource_type, name): (&'static str, &str),
-    ) {
-        let context = RequestContext {
-            shard: self.node.shard.clone(),
-            connection: Rc::new(self.connection(peer, principal)),
-            api_key,
-            api_version: 0,
-            client_id: Some(self.client_id.into()),
-            now: self.node.now(),
-            denials: Default::default(),
-            charged_bytes: Default::default(),
-            marks: Default::default(),
-        };
-        context.audit_denial(operation.name(), resource_type, name);
+impl Client<'_> {
+    /// Writes to the audit log that the service itself has refused the user access to a resource.
+    pub fn report_denial(&self, api_key: ApiKey, operation: Operation, resource_type: &'static str, name: &str) {
+        self.context(api_key, 0).audit_denial(operation.name(), resource_type, name);
     }
 }

@@ -84,7 +84,7 @@ impl Service {
         if self.is_background { runtime::blocking_in_background(job).await } else { runtime::blocking(job).await }
     }
 
-    pub(super) fn connection(&self, peer: SocketAddr, principal: Principal) -> ConnectionInfo {
+    fn connection(&self, peer: SocketAddr, principal: Principal) -> ConnectionInfo {
         ConnectionInfo::new(self.listener.into(), peer, SecurityProtocol::Plaintext, principal)
     }
 }

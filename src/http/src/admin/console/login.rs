@@ -64,6 +64,7 @@ impl Console {
                 "node": self.admin.node.shared().identity.node_id.0,
                 "member": self.admin.node.is_member(),
                 "controller": self.admin.node.is_controller(),
+            "mqtt": self.admin.node.shared().config.mqtt.is_some(),
                 "changes": self.config.allows_changes,
             })
         });

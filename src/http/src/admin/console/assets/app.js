@@ -8,6 +8,7 @@ import { acls, quotas, users } from './access.js';
 import { disks, quorum, reassignments } from './cluster.js';
 import { brokerConfig } from './configs.js';
 import { group, groupConfig, groups, topicGroups } from './groups.js';
+import { mqttClients } from './mqtt.js';
 import { overview } from './overview.js';
 import { records } from './records.js';
 import { schemas, subject } from './schemas.js';
@@ -32,9 +33,10 @@ const PAGES = new Map([
   ['groups', [groups, 'groups']],
   ['group', [group, 'groups']],
   ['group-config', [groupConfig, 'groups']],
+  ['mqtt', [mqttClients, 'mqtt']],
   ['broker-config', [brokerConfig, 'broker-config']],
 ]);
-const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', schemas: 'Schemas', disks: 'Cluster', acls: 'Access', 'broker-config': 'Configuration' };
+const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', schemas: 'Schemas', mqtt: 'MQTT', disks: 'Cluster', acls: 'Access', 'broker-config': 'Configuration' };
 const REFRESH_MS = 5000;
 /** Rates need a second response. */
 const FIRST_REFRESH_MS = 1000;
@@ -93,7 +95,8 @@ async function update(page) {
 function route() {
   if (!session?.user) return;
   const [create, section] = PAGES.get(currentPage()) ?? [];
-  fill(nav, !session.user.controller && tabs(SECTIONS, section));
+  const offered = Object.entries(SECTIONS).filter(([name]) => name !== 'mqtt' || session.user.mqtt);
+  fill(nav, !session.user.controller && tabs(Object.fromEntries(offered), section));
   report(null);
   const frame = { warnings: h('div'), content: h('div', h('p.empty', 'Loading…')), focusId: document.activeElement.id, updates: 0 };
   current = create && { ...create(session.user, parameters()), ...frame };

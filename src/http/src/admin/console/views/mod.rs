@@ -7,6 +7,7 @@ mod disks;
 mod form;
 mod groups;
 mod members;
+mod mqtt;
 mod offset_reset;
 mod overview;
 mod produce;
@@ -48,6 +49,7 @@ pub(super) async fn route(caller: &Caller<'_>, endpoint: &str, head: &Head, body
         "disks" => disks::list(caller).await?,
         "quorum" => quorum::describe(caller).await?,
         "reassignments" => reassignments::list(caller).await?,
+        "mqtt" => mqtt::list(caller, filter()?).await?,
         "acls" => acls::list(caller, filter()?).await?,
         "users" => users::list(caller, filter()?).await?,
         "quotas" => quotas::list(caller, filter()?).await?,
