@@ -45,6 +45,8 @@ pub struct Shared {
     pub home_core: usize,
     pub sessions: Usage,
     pub retained: Usage,
+    /// How many SUBSCRIBE packets are looking up where their subscriptions begin.
+    pub subscribing: AtomicUsize,
     /// All cores have their parts.
     pub is_started: AtomicBool,
     /// This broker reaches neither the controller nor the sessions.
@@ -94,6 +96,7 @@ impl Shared {
             home_core: core_count - 1,
             sessions: Usage::new(config.session_bytes_max),
             retained: Usage::new(config.retained_bytes_max),
+            subscribing: 0.into(),
             is_started: false.into(),
             is_isolated: false.into(),
             config,

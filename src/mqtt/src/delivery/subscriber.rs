@@ -17,6 +17,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// What a subscription takes, and each level of its filter in the trie.
 const SUBSCRIPTION_BYTES: usize = 200;
@@ -40,11 +41,19 @@ pub struct Subscriber {
     pub(super) is_catching_up: Cell<bool>,
 }
 
-/// Closes its subscriber on drop.
+/// Stands in for a subscriber during its SUBSCRIBE.
 struct Temporary(Rc<Subscriber>);
+
+impl Temporary {
+    fn new(subscriber: &Subscriber) -> Self {
+        subscriber.fanout.context.shared.subscribing.fetch_add(1, Ordering::Relaxed);
+        Self(Subscriber::new(&subscriber.fanout, subscriber.key.clone()))
+    }
+}
 
 impl Drop for Temporary {
     fn drop(&mut self) {
+        self.0.fanout.context.shared.subscribing.fetch_sub(1, Ordering::Relaxed);
         self.0.close();
     }
 }
@@ -185,8 +194,9 @@ impl Subscriber {
         &self,
         filters: &[(&str, SubscriptionOptions)],
     ) -> Result<(Vec<Rc<Followed>>, Vec<Delivery>), Unavailable> {
+        let early = Temporary::new(self);
         let followed = self.fanout.follow(filters.iter().map(|(filter, _)| *filter));
-        let early = Temporary(Self::new(&self.fanout, self.key.clone()));
+
         // A message for a present subscription must not come a second time.
         let is_new = |filter: &str| self.subscriptions.borrow().iter().all(|it| !overlap(&it.filter, filter));
         for (filter, options) in filters.iter().take(EARLY_FILTERS_MAX).filter(|(filter, _)| is_new(filter)) {

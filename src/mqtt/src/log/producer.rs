@@ -2,7 +2,7 @@
 
 use super::queue::{AppendError, Queue, Receipt};
 use super::requests::{Bound, REQUEST_TIMEOUT, leader, offset_at, report};
-use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, poll_until, within};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
@@ -15,6 +15,7 @@ use futures_lite::future::or;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const BATCH_BYTES_MAX: usize = 512 << 10;
@@ -28,6 +29,7 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An older end offset would make the search after a failover long.
 const END_OFFSET_AGE_MAX: Duration = Duration::from_secs(5);
+const SUBSCRIBE_PRECEDENCE_MAX: Duration = Duration::from_millis(5);
 
 /// A record to append.
 pub struct NewRecord<'a> {
@@ -135,6 +137,16 @@ impl Producer {
             has_work.await;
             // The other connections that received something in this turn join the batches.
             runtime::let_others_run().await;
+            self.let_subscriptions_begin().await;
+        }
+    }
+
+    /// A message that arrives just after a SUBSCRIBE would otherwise often be committed first, and count as history.
+    async fn let_subscriptions_begin(&self) {
+        let is_clear =
+            || self.ready.borrow().is_empty() || self.context.shared.subscribing.load(Ordering::Relaxed) == 0;
+        if !is_clear() {
+            let _ = within(SUBSCRIBE_PRECEDENCE_MAX, poll_until(is_clear)).await;
         }
     }
 
