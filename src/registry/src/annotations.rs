@@ -5,6 +5,8 @@ use serde_json::Value;
 
 /// The memory of one config, metadata or rule set.
 const BYTES_MAX: usize = 1 << 20;
+/// The memory of a parsed request beside its strings: enough for metadata, a rule set and all references.
+const REQUEST_BYTES_MAX: usize = 4 * BYTES_MAX;
 const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 /// In the order in which they enter the guid.
 const RULE_MEMBERS: [(&str, Shape); 11] = [
@@ -62,6 +64,33 @@ pub(crate) fn value_bytes(value: &Value) -> usize {
             }
             _ => 0,
         }
+}
+
+/// An estimate of the memory that `json` would take as a [`Value`], beside its strings. It allocates nothing.
+pub(crate) fn tree_bytes(json: &[u8]) -> usize {
+    let (mut total, mut in_string, mut bytes) = (0, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, in_string) {
+            (b'"', _) => in_string = !in_string,
+            (b'\\', true) => _ = bytes.next(),
+            (b'{', false) => total += 640 + size_of::<Value>(),
+            (b'[', false) => total += 4 * size_of::<Value>(),
+            (b':', false) => total += 64,
+            (b',', false) => total += size_of::<Value>(),
+            _ => {}
+        }
+    }
+    total
+}
+
+/// Refuses the body of a request before it is parsed, which can take a hundred times its size.
+pub fn check_body(json: &[u8]) -> Result<()> {
+    if tree_bytes(json) > REQUEST_BYTES_MAX {
+        let message =
+            format!("The request has too many JSON values: they may take {REQUEST_BYTES_MAX} bytes of memory.");
+        return Err(Error::new(code::TOO_LARGE, message));
+    }
+    Ok(())
 }
 
 /// Refuses a part of a request that would take too much memory.

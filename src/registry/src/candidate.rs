@@ -17,6 +17,8 @@ use std::sync::atomic::Ordering;
 
 /// A missed look-up is compared with so many of the newest versions.
 const VERSIONS_DIFFED_MAX: usize = 10;
+/// A schema whose JSON takes more memory is not looked up with sorted members.
+const SORTED_BYTES_MAX: usize = 16 << 20;
 
 /// The body of a request to register, look up or check a schema.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -148,7 +150,7 @@ impl<'a> Candidate<'a> {
         };
         with_text(self.text()).or_else(|| {
             let given = self.request.schema.as_deref().filter(|_| !self.normalizes)?;
-            with_text(given).or_else(|| with_text(&serde_json::from_str::<Value>(given).ok()?.to_string()))
+            with_text(given).or_else(|| with_text(&with_sorted_members(given)?))
         })
     }
 
@@ -245,6 +247,13 @@ pub(crate) enum Spelling {
     /// Without `normalize`, another order of members or fields makes another schema, as in Confluent's registry.
     Own,
     Any,
+}
+
+fn with_sorted_members(json: &str) -> Option<String> {
+    if annotations::tree_bytes(json.as_bytes()) > SORTED_BYTES_MAX {
+        return None;
+    }
+    Some(serde_json::from_str::<Value>(json).ok()?.to_string())
 }
 
 fn fingerprint(schema: &Schema) -> u32 {

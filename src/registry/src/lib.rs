@@ -19,6 +19,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+pub use annotations::check_body;
 pub use caller::{CLIENT_ID, Caller, LISTENER};
 pub use candidate::SchemaRequest;
 pub use changes::Change;

@@ -3,7 +3,7 @@
 use crate::http_server::query_parameter;
 use corelog_registry::{
     Change, Config, DEFAULT_CONTEXT, Error, Guid, Mode, Options, Part, Query, SchemaRequest, Shown, VersionNumber,
-    code, names,
+    check_body, code, names,
 };
 use http::Method;
 use percent_encoding::percent_decode_str;
@@ -225,6 +225,7 @@ impl Request<'_> {
             let status = if body.trim_ascii().is_empty() { 422 } else { 400 };
             return Err(Error::new(status, "The request's body must be a JSON object in UTF-8."));
         }
+        check_body(body)?;
         serde_json::from_slice(body)
             .map_err(|error| Error::new(400, format!("The request's body is not valid: {error}.")))
     }
@@ -255,6 +256,19 @@ mod tests {
                 "{route:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_body_with_too_many_values_is_refused_before_it_is_parsed() {
+        let values = r#"{"":0},"#.repeat(10_000);
+        // It is cut short, which the parser would answer with 400.
+        let body = format!(r#"{{"schema":"\\","metadata":[{values}"#);
+        for (method, path) in [(Method::POST, "/subjects/s"), (Method::PUT, "/config"), (Method::PUT, "/mode")] {
+            assert_eq!(parse(&method, path, "", body.as_bytes()).unwrap_err().code, code::TOO_LARGE);
+        }
+        let references = vec![serde_json::json!({ "name": "a", "subject": "b", "version": 1 }); 1000];
+        let body = serde_json::json!({ "schema": format!("\"{values}"), "references": references });
+        assert!(parse(&Method::POST, "/subjects/s", "", body.to_string().as_bytes()).is_ok());
     }
 
     #[test]
