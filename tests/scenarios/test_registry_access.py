@@ -58,6 +58,16 @@ def test_a_subject_follows_the_acls_of_its_topic(secured):
         eventually(lambda: audit_lines(audit_file(secured), event=event, resource=resource, principal="User:alice", api="RegisterSchema"), event)
 
 
+def test_only_an_administrator_of_the_cluster_chooses_a_new_id(secured):
+    admin, alice = Registry(secured, basic("carol")), Registry(secured, basic("alice"))
+    allow(secured, "alice", WRITE, TOPIC, "imported")
+    for subject in ":.own:imported-key", ":.own:imported-value":
+        admin(f"PUT /mode/{subject}", mode="IMPORT")
+    error = alice.error("POST /subjects/:.own:imported-key/versions", schema='"int"', id=2**31 - 1)
+    assert error["error_code"] == 40301 and "on cluster" in error["message"]
+    assert admin.register(":.own:imported-key", '"int"', id=7) == alice.register(":.own:imported-value", '"int"', id=7) == 7
+
+
 def test_a_user_far_beyond_a_quota_is_refused(secured):
     entry = {"Entity": [{"EntityType": "user", "EntityName": "bob"}], "Ops": [{"Key": "producer_byte_rate", "Value": 10}]}
     ask(secured, 49, 1, Entries=[entry])

@@ -1,6 +1,7 @@
 //! Registers and imports schemas.
 
 use super::{Decider, Decision, not_permitted};
+use crate::access::Action;
 use crate::candidate::{Candidate, SchemaRequest, Spelling};
 use crate::error::{Error, Result, code};
 use crate::image::{Subject, Version};
@@ -134,7 +135,11 @@ impl<'a> Decider<'a> {
             return Err(not_permitted(format!("Version {number} of subject '{subject}' exists, with the id {other}.")));
         }
         match self.image.schema(self.context(), id) {
-            None => Ok((number, new_schema(id, candidate, &candidate.given))),
+            None => {
+                // Ids belong to the whole context: this one may be its last, or that of another user's deleted schema.
+                self.rights.require(Action::ChangeSettings, &names::qualify(self.context(), ""))?;
+                Ok((number, new_schema(id, candidate, &candidate.given)))
+            }
             Some(old) if candidate.is(old) && old.extras().has_annotations_of(&candidate.given) => {
                 Ok((number, old.clone()))
             }
