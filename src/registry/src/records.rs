@@ -191,4 +191,7 @@ pub struct HighestIds {
     /// Of this format: 1. Later ones may add members.
     pub version: u32,
     pub highest_ids: BTreeMap<String, i32>,
+    /// A deleted context whose place a new one takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forgotten_context: Option<String>,
 }

@@ -157,6 +157,31 @@ fn contexts_ids_and_chains_of_references_are_bounded() {
 }
 
 #[test]
+fn a_deleted_context_keeps_its_ids_until_a_new_one_needs_its_place() {
+    let id = |topic: &mut Topic, subject: &str, schema: &str| {
+        let response = topic.change(&register(subject, json!({ "schema": format!("\"{schema}\"") })));
+        response.map(|it| it["id"].as_i64().unwrap()).map_err(|error| error.code)
+    };
+    let delete = |topic: &mut Topic| {
+        for permanent in [false, true] {
+            topic.change(&Change::DeleteSubject { subject: ":.0:s".into(), permanent }).unwrap();
+        }
+        topic.change(&Change::DeleteContext { scope: ":.0:".into() }).unwrap();
+    };
+    let mut topic = Topic::default();
+    assert!((0..1000).all(|context| id(&mut topic, &format!(":.{context}:s"), "int") == Ok(1)));
+    delete(&mut topic);
+    assert_eq!(id(&mut topic, ":.0:s", "long"), Ok(2));
+    delete(&mut topic);
+    assert_eq!(id(&mut topic, ":.new:s", "float"), Ok(1));
+    for mut topic in [topic.compacted(), topic] {
+        assert_eq!(topic.image.context_count(), 1000);
+        assert_eq!([".new", ".999"].map(|it| topic.image.schema(it, 1).unwrap().text()), ["\"float\"", "\"int\""]);
+        assert_eq!([id(&mut topic, ":.0:s", "int"), id(&mut topic, "s", "int")], [Err(code::TOO_LARGE), Ok(1)]);
+    }
+}
+
+#[test]
 fn a_cut_batch_waits_and_a_damaged_one_is_never_skipped() {
     let batch = |offset, scope: &str| {
         let (mut builder, record) =

@@ -6,7 +6,7 @@ use crate::candidate::{Candidate, SchemaRequest, Spelling};
 use crate::error::{Error, Result, code};
 use crate::image::{Subject, Version};
 use crate::names::{self, DEFAULT_CONTEXT};
-use crate::records::{Key, SchemaView, version_record};
+use crate::records::{Key, Record, SchemaView, version_record};
 use crate::settings::Mode;
 use crate::stored::{Extras, SchemaKey, StoredSchema};
 use serde_json::{Value, json};
@@ -59,16 +59,25 @@ impl<'a> Decider<'a> {
         };
         self.require_room(schema.bytes())?;
 
-        let (context, mut records) = (self.context(), Vec::from_iter(self.image.highest_ids_record(false)));
-        if self.image.context(context).is_none() && self.image.context_count() >= CONTEXTS_MAX {
-            return Err(Error::new(code::TOO_LARGE, format!("The registry may have at most {CONTEXTS_MAX} contexts.")));
-        }
+        let (context, mut records) = (self.context(), Vec::from_iter(self.highest_ids_record()?));
         if context != DEFAULT_CONTEXT && self.image.context(context).is_none_or(|it| !it.is_declared) {
             records.push(Key::Context(context.to_owned()).with(&json!({ "tenant": "default", "context": context })));
         }
         records.push(version_record(self.scope, number, &schema, false));
         let details = json!({ "version": number, "id": schema.id() });
         Ok(Decision { records, response: response(number, &schema), details })
+    }
+
+    /// At the limit, a new context takes the place of a deleted one.
+    fn highest_ids_record(&self) -> Result<Option<Record>> {
+        let is_new = self.context() != DEFAULT_CONTEXT && self.image.context(self.context()).is_none();
+        if !is_new || self.image.context_count() < CONTEXTS_MAX {
+            return Ok(self.image.highest_ids_record(false));
+        }
+        self.image.forget_context_record().map(Some).ok_or_else(|| {
+            let remedy = "Delete the subjects of one permanently, and then the context with DELETE /contexts/NAME.";
+            Error::new(code::TOO_LARGE, format!("The registry may have at most {CONTEXTS_MAX} contexts. {remedy}"))
+        })
     }
 
     fn subject(&self) -> Option<&'a Subject> {

@@ -55,6 +55,8 @@ impl Image {
             (Key::Schema(subject, number), None) => _ = self.take_version(subject, *number),
             (Key::Config(scope), value) => self.set_config(scope, value.map(read).transpose()?.map(Config::of_record)),
             (Key::Mode(scope), value) => self.set_mode(scope, value.map(read).transpose()?),
+            // A tombstone can outlive the record that forgets its context.
+            (Key::Context(name), None) if self.context(name).is_none() => {}
             (Key::Context(name), value) => self.update_context(name, |it| it.is_declared = value.is_some()),
             (Key::DeleteSubject(subject), Some(value)) => {
                 self.soft_delete(subject, read::<Value>(value)?["version"].as_i64().unwrap_or(i64::MAX));
@@ -95,7 +97,8 @@ impl Image {
             return update(context);
         }
         let (name, mut context) =
-            (Arc::<str>::from(name), Context { index: self.contexts.len() as u32, ..Context::default() });
+            (Arc::<str>::from(name), Context { index: self.next_context_index, ..Context::default() });
+        self.next_context_index = self.next_context_index.wrapping_add(1);
         let result = update(&mut context);
         self.context_names.insert(context.index, name.clone());
         self.contexts.insert(name, context);
@@ -110,7 +113,12 @@ impl Image {
     }
 
     /// Compaction keeps only the last NOOP record, so a context that it leaves out is no longer recorded.
-    fn take_highest_ids(&mut self, HighestIds { highest_ids, .. }: HighestIds) {
+    fn take_highest_ids(&mut self, HighestIds { highest_ids, forgotten_context, .. }: HighestIds) {
+        if let Some(name) = forgotten_context.filter(|name| self.is_deleted_context(name))
+            && let Some(context) = self.contexts.remove(name.as_str())
+        {
+            self.context_names.remove(&context.index);
+        }
         let recorded = self.contexts.iter().filter(|(_, it)| it.recorded_id != 0).map(|(name, _)| name.clone());
         recorded.collect::<Vec<_>>().iter().for_each(|name| self.update_context(name, |it| it.recorded_id = 0));
         for (name, id) in highest_ids {

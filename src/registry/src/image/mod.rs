@@ -117,6 +117,7 @@ pub struct Image {
     referrers: SortedMap<(Arc<str>, i32, SchemaKey), ()>,
     contexts: SortedMap<Arc<str>, Context>,
     context_names: SortedMap<u32, Arc<str>>,
+    next_context_index: u32,
     configs: SortedMap<Arc<str>, Arc<Config>>,
     modes: SortedMap<Arc<str>, Mode>,
     /// By our spelling of a key, its other spellings in the log, beyond those in [`Version::spellings`].
@@ -173,7 +174,7 @@ impl Image {
         Box::new(self.subjects().filter(move |subject| names::is_in_scope(&subject.name, scope)))
     }
 
-    /// The contexts that ever had a schema or a record, the default one first.
+    /// The contexts, with the deleted ones whose highest id is kept. The default one is first.
     pub(crate) fn contexts(&self) -> impl Iterator<Item = (&str, &Context)> {
         self.contexts.iter().map(|(name, context)| (&**name, context))
     }

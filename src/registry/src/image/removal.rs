@@ -1,7 +1,9 @@
 //! The records that remove something for good, also after compaction.
 
 use super::Image;
+use crate::names::DEFAULT_CONTEXT;
 use crate::records::{COMMON_SPELLINGS, HighestIds, Key, Record, schema_key};
+use crate::stored::SchemaKey;
 
 impl Image {
     /// A tombstone for each spelling of `key`. The value of one that is left out would return after compaction.
@@ -23,7 +25,26 @@ impl Image {
     pub(crate) fn highest_ids_record(&self, removes_schemas: bool) -> Option<Record> {
         let mut unrecorded = self.contexts().filter(|(_, context)| context.highest_id > context.recorded_id);
         let is_needed = unrecorded.any(|(name, it)| removes_schemas || self.schema(name, it.highest_id).is_none());
-        let highest_ids = self.contexts().map(|(name, context)| (name.to_owned(), context.highest_id));
-        is_needed.then(|| Key::Noop.with(&HighestIds { version: 1, highest_ids: highest_ids.collect() }))
+        is_needed.then(|| self.highest_ids_without(None))
+    }
+
+    /// The record that makes room for a context by forgetting the oldest deleted one, if there is any.
+    pub(crate) fn forget_context_record(&self) -> Option<Record> {
+        let (_, oldest) = self.context_names.iter().find(|(_, name)| self.is_deleted_context(name))?;
+        Some(self.highest_ids_without(Some(&**oldest)))
+    }
+
+    /// Whether only its highest id is left of a context.
+    pub(super) fn is_deleted_context(&self, name: &str) -> bool {
+        self.context(name).filter(|it| name != DEFAULT_CONTEXT && !it.is_declared).is_some_and(|context| {
+            let first = SchemaKey { context: context.index, id: i32::MIN };
+            self.schemas.iter_from(&first).next().is_none_or(|(key, _)| key.context != context.index)
+        })
+    }
+
+    fn highest_ids_without(&self, forgotten: Option<&str>) -> Record {
+        let kept = self.contexts().filter(|(name, _)| Some(*name) != forgotten);
+        let highest_ids = kept.map(|(name, context)| (name.to_owned(), context.highest_id)).collect();
+        Key::Noop.with(&HighestIds { version: 1, highest_ids, forgotten_context: forgotten.map(str::to_owned) })
     }
 }
