@@ -1,6 +1,7 @@
 //! The user of one request, with the broker's ACLs, quotas and audit log.
 
 use crate::access::{self, Action, Rights};
+use crate::budget::Budget;
 use crate::error::{Error, code};
 use corelog_cluster::peer::envelope::Origin;
 use corelog_ring::clock;
@@ -59,10 +60,10 @@ impl Caller {
         self.charge(QuotaType::Fetch, response_bytes as u64);
     }
 
-    /// Runs `work`, and charges its time to `request_percentage`.
-    pub(crate) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
+    /// Runs `work` within a budget, and charges its time to `request_percentage`.
+    pub(crate) fn timed<T>(&self, work: impl FnOnce(&Budget) -> Result<T, Error>) -> Result<T, Error> {
         let began = self.buckets.as_ref().map(|_| clock::mono());
-        let result = work();
+        let result = Budget::run(clock::mono, work);
         if let Some(began) = began {
             self.charge(QuotaType::Request, clock::mono().since(began).as_nanos() as u64);
         }

@@ -2,6 +2,7 @@
 
 use crate::access::{Action, Rights};
 use crate::annotations::{self, are_equal, checked_metadata, checked_rule_set};
+use crate::budget::Budget;
 use crate::error::{Error, Result, code};
 use crate::image::{Image, Subject, Version, missing_reference};
 use crate::names;
@@ -60,6 +61,7 @@ impl SchemaRequest {
 /// See the module.
 pub(crate) struct Candidate<'a> {
     image: &'a Image,
+    budget: &'a Budget,
     request: &'a SchemaRequest,
     context: &'a str,
     pub config: Config,
@@ -78,6 +80,7 @@ impl<'a> Candidate<'a> {
     pub fn new(
         image: &'a Image,
         rights: &dyn Rights,
+        budget: &'a Budget,
         subject: &'a str,
         request: &'a SchemaRequest,
         normalize: bool,
@@ -109,7 +112,7 @@ impl<'a> Candidate<'a> {
         let rule_set = request.rule_set.as_ref().map(checked_rule_set).transpose()?;
         let given = Extras { references, metadata, rule_set };
         let merged = inherit(&given, latest.map(StoredSchema::extras), &config);
-        Ok(Self { image, request, context, config, parsed, flaw, normalizes, given, merged })
+        Ok(Self { image, budget, request, context, config, parsed, flaw, normalizes, given, merged })
     }
 
     /// What would be stored.
@@ -124,11 +127,14 @@ impl<'a> Candidate<'a> {
         spelling: Spelling,
         accepts: impl Fn(&Extras) -> bool,
     ) -> Option<&'v Version> {
-        let possible: Vec<_> = versions.rev().filter(|version| accepts(version.schema.extras())).collect();
-        let exact = possible.iter().find(|version| self.has_text_of(&version.schema));
+        let possible: Vec<_> =
+            self.budget.limit(versions.rev()).filter(|version| accepts(version.schema.extras())).collect();
+        let exact = self.budget.limit(possible.iter()).find(|version| self.has_text_of(&version.schema));
         let similar = || {
             let fingerprint = fingerprint(&self.parsed);
-            possible.iter().find(|version| self.has_structure_of(&version.schema, fingerprint, spelling))
+            self.budget
+                .limit(possible.iter())
+                .find(|version| self.has_structure_of(&version.schema, fingerprint, spelling))
         };
         exact.or_else(similar).copied()
     }
@@ -202,7 +208,8 @@ impl<'a> Candidate<'a> {
             );
             Some((distance, format!("The nearest is version {}: {description}", version.number)))
         };
-        let differences = subject.live().rev().take(VERSIONS_DIFFED_MAX).filter_map(compare);
+        let differences =
+            subject.live().rev().take(VERSIONS_DIFFED_MAX).take_while(|_| self.budget.has_time()).filter_map(compare);
         differences.min_by_key(|(distance, _)| *distance).map(|(_, sentence)| sentence)
     }
 
@@ -215,7 +222,11 @@ impl<'a> Candidate<'a> {
         let versions = subject.into_iter().flat_map(|subject| subject.live().rev());
         let versions = versions.filter(|version| group.is_none() || property(version.schema.extras()) == group);
         let checked = versions.take(if self.config.level().is_transitive() { usize::MAX } else { 1 });
-        checked.map(|version| self.conflicts_with(version)).find(|found| !found.is_empty()).unwrap_or_default()
+        self.budget
+            .limit(checked)
+            .map(|version| self.conflicts_with(version))
+            .find(|found| !found.is_empty())
+            .unwrap_or_default()
     }
 
     /// The same for one version. The last entries name that version and the level.

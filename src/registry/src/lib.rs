@@ -5,6 +5,7 @@
 
 pub mod access;
 mod annotations;
+mod budget;
 mod caller;
 mod candidate;
 mod changes;

@@ -1,6 +1,7 @@
 //! The requests that only read, answered as Confluent's registry does (pure).
 
 use crate::access::{Action, Rights};
+use crate::budget::Budget;
 use crate::candidate::{Candidate, SchemaRequest, Spelling};
 use crate::error::{Error, Result, code};
 use crate::image::{Image, Subject, Version, VersionNumber};
@@ -121,6 +122,7 @@ pub struct Options {
 pub(crate) struct Reader<'a> {
     pub image: &'a Image,
     pub rights: &'a dyn Rights,
+    pub budget: &'a Budget,
     pub options: &'a Options,
 }
 
@@ -259,7 +261,8 @@ impl<'a> Reader<'a> {
         match find(name) {
             Err(error) if error.is_miss() && !name.starts_with(":.") => {
                 let others = self.image.contexts().filter(|(context, _)| *context != DEFAULT_CONTEXT);
-                others
+                self.budget
+                    .limit(others)
                     .map(|(context, _)| find(&names::qualify(context, name)))
                     .find(Result::is_ok)
                     .unwrap_or(Err(error))
@@ -295,10 +298,11 @@ impl<'a> Reader<'a> {
     fn lookup(&self, name: &str, request: &SchemaRequest) -> Result<(&'a Subject, &'a Version)> {
         let subject = self.image.require_subject(name, self.with_deleted())?;
         let versions: Vec<_> = self.shown(subject).collect();
-        if let Some(version) = versions.iter().rfind(|version| request.repeats(&version.schema)) {
+        if let Some(version) = self.budget.limit(versions.iter().rev()).find(|version| request.repeats(&version.schema))
+        {
             return Ok((subject, version));
         }
-        let candidate = Candidate::new(self.image, self.rights, name, request, self.options.normalize)?;
+        let candidate = Candidate::new(self.image, self.rights, self.budget, name, request, self.options.normalize)?;
         // A serializer does not know the metadata and rules that were added to its schema.
         let is_bare = candidate.given.metadata.is_none() && candidate.given.rule_set.is_none();
         let found = (candidate.find_annotated(&versions, Spelling::Own))
@@ -320,7 +324,7 @@ impl<'a> Reader<'a> {
             Some(VersionNumber::Latest) => subject.and_then(Subject::latest),
             None => None,
         };
-        let candidate = Candidate::new(self.image, self.rights, name, request, self.options.normalize)?;
+        let candidate = Candidate::new(self.image, self.rights, self.budget, name, request, self.options.normalize)?;
         match (&candidate.flaw, version) {
             (Some(flaw), _) => Err(flaw.clone()),
             (None, Some(version)) => Ok(candidate.conflicts_with(version)),

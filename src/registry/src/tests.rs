@@ -1,15 +1,18 @@
 //! Changes, their records and the replay together, without a broker.
 
 use crate::access::{Action, Rights};
+use crate::budget::Budget;
 use crate::changes::Decider;
 use crate::error::{Error, Result, code};
+use crate::queries::Reader;
 use crate::records::{Key, Record};
-use crate::{Change, Config, Image, Mode, VersionNumber};
-use corelog_base::{Offset, TimestampMs};
+use crate::{Change, Config, Image, Mode, Options, Query, VersionNumber};
+use corelog_base::{Instant, Offset, TimestampMs};
 use corelog_record::BatchBuilder;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 struct SuperUser;
@@ -37,8 +40,14 @@ impl Topic {
     }
 
     fn change(&mut self, change: &Change) -> Result<Value> {
+        self.change_with_clock(|| Instant(0), change)
+    }
+
+    fn change_with_clock(&mut self, clock: fn() -> Instant, change: &Change) -> Result<Value> {
         let scope = &change.authorized_scope(&self.image, &SuperUser)?;
-        let decision = Decider { image: &self.image, rights: &SuperUser, scope, bytes_max: 1 << 30 }.decide(change)?;
+        let decision = Budget::run(clock, |budget| {
+            Decider { image: &self.image, rights: &SuperUser, budget, scope, bytes_max: 1 << 30 }.decide(change)
+        })?;
         decision.records.into_iter().for_each(|record| self.append(record));
         Ok(decision.response)
     }
@@ -179,6 +188,37 @@ fn a_deleted_context_keeps_its_ids_until_a_new_one_needs_its_place() {
         assert_eq!([".new", ".999"].map(|it| topic.image.schema(it, 1).unwrap().text()), ["\"float\"", "\"int\""]);
         assert_eq!([id(&mut topic, ":.0:s", "int"), id(&mut topic, "s", "int")], [Err(code::TOO_LARGE), Ok(1)]);
     }
+}
+
+/// A second passes at each reading.
+fn fast_clock() -> Instant {
+    thread_local!(static SECONDS: Cell<u64> = const { Cell::new(0) });
+    Instant(SECONDS.replace(SECONDS.get() + 1) * 1_000_000_000)
+}
+
+#[test]
+fn a_request_that_runs_out_of_time_fails_instead_of_skipping_versions() {
+    let (mut topic, schema) =
+        (Topic::default(), |note: i32| json!({ "schema": json!({ "type": "int", "note": note }).to_string() }));
+    for note in 0..10 {
+        topic.change(&register("s", schema(note))).unwrap();
+        topic.change(&register(&format!(":.{note}:t"), schema(note))).unwrap();
+    }
+    let request = || serde_json::from_value(schema(10)).unwrap();
+    let code = |topic: &Topic, query: &Query| {
+        let (image, options) = (&topic.image, &Options::default());
+        let answer =
+            Budget::run(fast_clock, |budget| Reader { image, rights: &SuperUser, budget, options }.answer(query));
+        answer.err().map(|error| error.code)
+    };
+    let check = Query::Compatibility { subject: "s".into(), number: None, request: request(), verbose: false };
+    assert_eq!(code(&topic, &check), None);
+    let config = Config::of_request(&json!({ "compatibility": "FULL_TRANSITIVE" })).unwrap();
+    topic.change(&Change::SetConfig { scope: "s".into(), config }).unwrap();
+    let lookup = |subject: &str| Query::Lookup { subject: subject.into(), request: request() };
+    assert_eq!([check, lookup("s"), lookup("t")].map(|query| code(&topic, &query)), [Some(code::TOO_LARGE); 3]);
+    assert_eq!(topic.change_with_clock(fast_clock, &register("s", schema(10))).unwrap_err().code, code::TOO_LARGE);
+    assert_eq!(topic.change(&register("s", schema(10))).unwrap()["version"], 11);
 }
 
 #[test]

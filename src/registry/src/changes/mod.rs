@@ -5,6 +5,7 @@ mod registration;
 mod settings;
 
 use crate::access::{Action, Rights};
+use crate::budget::Budget;
 use crate::candidate::SchemaRequest;
 use crate::error::{Error, Result, code};
 use crate::image::{Image, VersionNumber};
@@ -100,6 +101,7 @@ pub(crate) struct Decision {
 pub(crate) struct Decider<'a> {
     pub image: &'a Image,
     pub rights: &'a dyn Rights,
+    pub budget: &'a Budget,
     pub scope: &'a str,
     /// `corelog.registry.max.bytes`.
     pub bytes_max: usize,

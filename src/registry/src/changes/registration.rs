@@ -97,10 +97,11 @@ impl<'a> Decider<'a> {
         let (id, number) = (self.given_id(request), given_version(request));
         let fits = |it: &&Version| id.is_none_or(|id| id == it.schema.id()) && number.is_none_or(|n| n == it.number);
         let versions: Vec<_> = self.subject().into_iter().flat_map(Subject::live).filter(fits).collect();
-        if let Some(version) = versions.iter().rfind(|version| request.repeats(&version.schema)) {
+        if let Some(version) = self.budget.limit(versions.iter().rev()).find(|version| request.repeats(&version.schema))
+        {
             return Ok(Search::Registered(version));
         }
-        let candidate = Candidate::new(self.image, self.rights, self.scope, request, normalize)?;
+        let candidate = Candidate::new(self.image, self.rights, self.budget, self.scope, request, normalize)?;
         let found = candidate.find_annotated(&versions, Spelling::Own);
         Ok(found.map_or_else(|| Search::New(Box::new(candidate)), Search::Registered))
     }

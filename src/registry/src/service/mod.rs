@@ -124,8 +124,10 @@ impl Registry {
     /// The body of the response. While the leader is away it may be out of date, but nothing is reported as missing.
     pub async fn query(self: &Rc<Self>, caller: Caller, query: Query, options: Options) -> Result<Vec<u8>> {
         if let Some(image) = self.follower().current() {
-            let reader = Reader { image: &image, rights: &caller, options: &options };
-            if let Some(body) = caller.timed(|| reader.quick_answer(&query)) {
+            let quick = caller.timed(|budget| {
+                Ok(Reader { image: &image, rights: &caller, budget, options: &options }.quick_answer(&query))
+            });
+            if let Some(body) = quick? {
                 return Ok(body);
             }
         }
@@ -134,7 +136,7 @@ impl Registry {
             let request = request.clone();
             compute(&self.reading, move || {
                 let (caller, query, options) = &*request;
-                caller.timed(|| Reader { image: &image, rights: caller, options }.answer(query))
+                caller.timed(|budget| Reader { image: &image, rights: caller, budget, options }.answer(query))
             })
         };
         let (image, is_current) = self.follower().recent(deadline).await?;

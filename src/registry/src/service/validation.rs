@@ -1,12 +1,14 @@
 //! Whether the schemas that a batch names are registered for its topic. A partition asks once for each schema.
 
 use super::{Registry, compute};
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::image::Image;
 use crate::names;
 use crate::stored::{Guid, StoredSchema};
 use corelog_config::topic::SubjectNameStrategy;
 use corelog_record::schema_id::SchemaId;
+use corelog_ring::clock;
 use corelog_server::local::{Approval, ValidationError, ValidationRequest};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,7 +28,8 @@ impl Registry {
         }
         let judge = async |image: Arc<Image>| {
             let (approval, request) = (follower.approval(), request.clone());
-            let errors = compute(&self.validating, move || errors(&image, &request)).await.map_err(unavailable)?;
+            let check = move || Budget::run(clock::mono, |budget| Ok(errors(&image, budget, &request)));
+            let errors = compute(&self.validating, check).await.map_err(unavailable)?.map_err(|_| too_slow())?;
             if errors.is_empty() { Ok(approval) } else { Err(ValidationError::Invalid(errors)) }
         };
         match judge(follower.loaded(request.deadline).await.map_err(unavailable)?).await {
@@ -37,6 +40,12 @@ impl Registry {
             verdict => verdict,
         }
     }
+}
+
+fn too_slow() -> ValidationError {
+    ValidationError::Unavailable(
+        "Checking the batch's schemas takes too long. Send fewer different ones in a batch.".into(),
+    )
 }
 
 fn part(is_key: bool) -> &'static str {
@@ -52,8 +61,8 @@ fn not_framed(is_key: bool) -> String {
 }
 
 /// The records that are refused, by their index.
-fn errors(image: &Image, request: &ValidationRequest) -> Vec<(i32, String)> {
-    let checked = request.uses.iter().filter_map(|it| {
+fn errors(image: &Image, budget: &Budget, request: &ValidationRequest) -> Vec<(i32, String)> {
+    let checked = budget.limit(request.uses.iter()).filter_map(|it| {
         let strategy = request.strategies[usize::from(!it.is_key)]?;
         Some((it.index, check(image, &request.topic, strategy, it.is_key, it.id).err()?))
     });

@@ -93,8 +93,9 @@ impl Registry {
         let (caller, change) = (caller.clone(), change.clone());
         let search = move || {
             let Change::Register { request, normalize, .. } = &*change else { return Ok(None) };
-            caller.timed(|| {
-                Decider { image: &image, rights: &caller, scope: &scope, bytes_max: 0 }.registered(request, *normalize)
+            caller.timed(|budget| {
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max: 0 }
+                    .registered(request, *normalize)
             })
         };
         compute(&self.reading, search).await?
@@ -193,8 +194,9 @@ impl Registry {
         let (bytes_max, batch_bytes_max, now) =
             (self.config.bytes_max, self.client.message_bytes_max(TOPIC), self.node.now().wall);
         let decide = move || {
-            let decider = Decider { image: &image, rights: &caller, scope: &scope, bytes_max };
-            let mut decision = caller.timed(|| decider.decide(&change))?;
+            let mut decision = caller.timed(|budget| {
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max }.decide(&change)
+            })?;
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))
         };
