@@ -2,12 +2,14 @@
 
 import json
 import os
+import re
 
 import pytest
 
 from harness.console import create_topics
 from harness.observe import ADMIN, eventually, metric
-from harness.paths import LONG, ROOT
+from harness.paths import CORELOG, LONG, ROOT
+from harness.process import run
 from harness.registry import REGISTRY, TOPIC, Registry, compacted, fetch, karapace, many_versions, record, send
 from harness.wire import Connection
 
@@ -78,6 +80,20 @@ def test_old_spellings_of_a_key_are_deleted_too_and_void_records_are_skipped(mak
     assert registry("GET /config/old") == {"compatibilityLevel": "NONE"}
     assert registry("DELETE /subjects/old") == registry("DELETE /subjects/old?permanent=true") == [1]
     assert [json.loads(key)["keytype"] for key, _ in compacted(fetch(broker)) if b'"old"' in key] == ["DELETE_SUBJECT"]
+
+
+def test_settings_that_can_lose_ids_are_warned_of_once(make_broker):
+    broker = holding(make_broker, [])
+    registry, settings = Registry(broker), "flush.messages=1,unclean.leader.election.enable=false"
+    alter = lambda configs: run([CORELOG, "configs", "--bootstrap-server", broker.address, "--alter", "--topic", TOPIC, "--add-config", configs])
+    warned = lambda: re.findall(r"can lose schema ids.*; set (\S+) on", broker.log.read_text())
+    assert [registry.register("a", '"int"'), registry.register("b", '"long"')] == [1, 2]
+    alter(settings)
+    registry.register("c", '"int"')
+    alter("unclean.leader.election.enable=true")
+    registry.register("d", '"int"')
+    eventually(lambda: len(warned()) >= 2, "the warnings")
+    assert warned() == [settings, "unclean.leader.election.enable=false"]
 
 
 def test_it_only_reads_while_another_registry_is_in_its_group(make_broker):

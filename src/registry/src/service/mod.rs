@@ -41,6 +41,7 @@ pub struct Registry {
     /// By the first digit of the status: 2, 4 and 5.
     responses: [Cell<u64>; 3],
     refused_batches: Cell<u64>,
+    has_warned_of_settings: Cell<bool>,
 }
 
 /// For metrics.
@@ -85,6 +86,7 @@ impl Registry {
                 validating: Lock::default(),
                 responses: Default::default(),
                 refused_batches: Cell::new(0),
+                has_warned_of_settings: Cell::new(false),
             });
             node.register(&registry);
             registry

@@ -76,6 +76,17 @@ pub fn require_compaction(node: &LocalNode) -> Result<()> {
     Ok(())
 }
 
+/// The settings that a topic of another registry lacks to keep every acknowledged id.
+pub(super) fn missing_settings(node: &LocalNode) -> Vec<&'static str> {
+    let overrides = node.with_image(|image| image.config(ResourceType::Topic, TOPIC));
+    let flushes = corelog_config::topic::resolve(&*overrides, &node.live().topic_defaults).flush_messages == 1;
+    // The default is the controller's, which a broker does not know.
+    let elects_cleanly =
+        overrides.get("unclean.leader.election.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("false"));
+    let settings = [(flushes, "flush.messages=1"), (elects_cleanly, "unclean.leader.election.enable=false")];
+    settings.into_iter().filter(|(is_set, _)| !is_set).map(|(_, setting)| setting).collect()
+}
+
 /// For [`LATEST`], the high watermark, which a new leader tells only when it has reached that of its predecessor.
 pub(super) async fn offset(client: &NodeClient, partition: Partition, which: i64) -> Result<Offset, String> {
     let wanted =

@@ -203,6 +203,17 @@ impl Registry {
         runtime::blocking_for_requests(decide).await
     }
 
+    /// Once, until the settings have been right again.
+    fn warn_of_settings(&self) {
+        let missing = topic::missing_settings(&self.node);
+        if !self.has_warned_of_settings.replace(!missing.is_empty()) && !missing.is_empty() {
+            let settings = missing.join(",");
+            tracing::warn!(
+                "a failure can lose schema ids, which are then given again; set {settings} on the topic {TOPIC}"
+            );
+        }
+    }
+
     async fn append(&self, append: FencedAppend) -> Result<(), Failure> {
         topic::require_compaction(&self.node)?;
         if let Some(group) = &self.config.takeover_group {
@@ -218,6 +229,7 @@ impl Registry {
                 return Err(Error::new(code::NOT_PERMITTED, message).into());
             }
         }
+        self.warn_of_settings();
         self.node.append_fenced(append).await.map_err(|error| {
             let refused = || Error::new(code::STORE_FAILED, format!("Writing to {TOPIC} failed: {error}."));
             match error {
