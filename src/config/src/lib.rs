@@ -64,7 +64,7 @@ pub use load::{ConfigError, Given, Outside};
 pub use log_dirs::LogDirSettings;
 pub use member::{ControllerAddress, MemberConfig};
 pub use registry::RegistryConfig;
-pub use remote_log::{RemoteLogConfig, RemoteLogLimits};
+pub use remote_log::{AIVEN_PLUGIN_CLASS, RemoteLogConfig, RemoteLogLimits};
 pub use replication::ReplicaSelector;
 pub use role::{CLOSED_CONTROLLER_LISTENER, Role};
 pub use security::SecuritySettings;

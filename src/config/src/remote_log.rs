@@ -5,6 +5,11 @@ use super::role::Role;
 use super::settings::Settings;
 use std::time::Duration;
 
+/// The plugin whose keys and objects are built in.
+pub const AIVEN_PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
+const URL: &str = "corelog.remote.url";
+const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
+const STORAGE_PREFIX: &str = "remote.log.storage.manager.impl.prefix";
 pub(super) const ENABLE: &str = "remote.log.storage.system.enable";
 const METADATA_MANAGER: &str = "remote.log.metadata.manager.class.name";
 const METADATA_PREFIX: &str = "remote.log.metadata.manager.impl.prefix";
@@ -26,13 +31,12 @@ impl RemoteLogConfig {
     /// `None` where tiered storage is off.
     pub(super) fn read(settings: &Settings) -> Result<Option<Self>, String> {
         let task_interval = Duration::from_millis(settings.number("remote.log.manager.task.interval.ms"));
-        let (manager, prefix) = (settings.text(METADATA_MANAGER), settings.text(METADATA_PREFIX).unwrap_or_default());
+        let prefix = settings.text(METADATA_PREFIX).unwrap_or_default();
         if !settings.flag(ENABLE) {
             return Ok(None);
         }
         // A controller uses neither class, and may serve Java brokers that have their own.
-        let is_default = manager == settings.get(METADATA_MANAGER).and_then(|setting| setting.key.default);
-        if !is_default && Role::of(settings) != Role::Controller {
+        if !has_default_metadata_manager(settings) && Role::of(settings) != Role::Controller {
             return Err(format!(
                 "{METADATA_MANAGER} is not supported: corelog keeps the metadata of remote segments only in \
                  __remote_log_metadata, as Kafka's default class does"
@@ -103,13 +107,37 @@ impl RemoteLogLimits {
 
 /// A URL is all that a new user has to set.
 pub(super) fn enable_for_url(settings: &mut Settings) -> Result<(), String> {
-    let is_implied = settings.text("corelog.remote.url").is_some() && !settings.is_given(ENABLE);
+    let is_implied = settings.text(URL).is_some() && !settings.is_given(ENABLE);
     if is_implied { settings.put(ENABLE, "true") } else { Ok(()) }
+}
+
+/// Turns tiered storage off where the properties name no store that corelog has, and returns the warning. 0.1.0 started
+/// with such properties, so this is no error. The logs of tiered topics then stay closed.
+pub(super) fn disable_without_store(settings: &mut Settings) -> Result<Option<String>, String> {
+    if !settings.flag(ENABLE) || settings.text(URL).is_some() || Role::of(settings) == Role::Controller {
+        return Ok(None);
+    }
+    let backend = format!("{}storage.backend.class", settings.text(STORAGE_PREFIX).unwrap_or("rsm.config."));
+    let cause = if settings.text(STORAGE_MANAGER).is_some_and(|class| class.trim() != AIVEN_PLUGIN_CLASS) {
+        format!("{STORAGE_MANAGER} names another plugin than Aiven's, which is built in")
+    } else if !has_default_metadata_manager(settings) {
+        format!("{METADATA_MANAGER} names a Java class, which corelog cannot load")
+    } else if !settings.unknown.contains_key(&backend) {
+        format!("neither {URL} nor {backend} names an object store")
+    } else {
+        return Ok(None);
+    };
+    settings.put(ENABLE, "false")?;
+    Ok(Some(format!("{ENABLE}=true has no effect, because {cause}")))
+}
+
+fn has_default_metadata_manager(settings: &Settings) -> bool {
+    settings.text(METADATA_MANAGER) == settings.get(METADATA_MANAGER).and_then(|setting| setting.key.default)
 }
 
 /// Whether `name` is under the prefix of the object store or of the metadata topic.
 pub(super) fn is_plugin_key(settings: &Settings, name: &str) -> bool {
-    let prefixes = ["remote.log.storage.manager.impl.prefix", METADATA_PREFIX];
+    let prefixes = [STORAGE_PREFIX, METADATA_PREFIX];
     prefixes.iter().filter_map(|key| settings.text(key)).any(|prefix| name.starts_with(prefix))
 }
 
@@ -123,6 +151,24 @@ mod tests {
     fn a_url_turns_tiered_storage_on_unless_it_is_turned_off() {
         let is_on = |keys: &[(&str, &str)]| Config::from_overrides(keys).unwrap().remote_log.is_some();
         assert!(!is_on(&[]) && is_on(&[URL]) && !is_on(&[URL, (super::ENABLE, "false")]));
+    }
+
+    #[test]
+    fn properties_without_a_store_that_corelog_has_start_with_a_warning() {
+        let (on, backend) = ((super::ENABLE, "true"), ("rsm.config.storage.backend.class", "a.Backend"));
+        let plugin = |class| (super::STORAGE_MANAGER, class);
+        for (keys, cause) in [
+            (vec![on], backend.0),
+            (vec![on, backend, plugin("other.Plugin")], super::STORAGE_MANAGER),
+            (vec![on, backend, (super::METADATA_MANAGER, "other.Manager")], super::METADATA_MANAGER),
+        ] {
+            let config = Config::from_overrides(&keys).unwrap();
+            assert!(config.remote_log.is_none());
+            assert!(config.warnings.iter().any(|warning| warning.contains(cause)), "{:?}", config.warnings);
+        }
+        assert!(
+            Config::from_overrides(&[on, backend, plugin(super::AIVEN_PLUGIN_CLASS)]).unwrap().remote_log.is_some()
+        );
     }
 
     #[test]

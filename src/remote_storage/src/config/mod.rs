@@ -5,7 +5,7 @@ mod keys;
 
 pub(crate) use backend::{AzureConfig, Backend, GcsConfig, KeyNames, S3Config, StoreConfig, is_host_label};
 
-use corelog_config::{ConfigError, Settings};
+use corelog_config::{AIVEN_PLUGIN_CLASS, ConfigError, Settings};
 use keys::Keys;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,7 +16,6 @@ pub const URL_KEY: &str = "corelog.remote.url";
 const CLASS_KEY: &str = "remote.log.storage.manager.class.name";
 const PREFIX_KEY: &str = "remote.log.storage.manager.impl.prefix";
 pub(crate) const CUSTOM_METADATA_KEY: &str = "remote.log.metadata.custom.metadata.max.bytes";
-const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 
 const CHUNK_BYTES_DEFAULT: i64 = 4 << 20;
 /// A compressed or encrypted chunk is downloaded whole, however little of it is read.
@@ -113,10 +112,10 @@ impl StorageConfig {
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         let text = |name| properties.get(name).map(|value| value.trim()).filter(|value| !value.is_empty());
         let mut keys = Keys::new(text(PREFIX_KEY).unwrap_or("rsm.config."), properties);
-        if text(CLASS_KEY).is_some_and(|class| class != PLUGIN_CLASS) {
+        if text(CLASS_KEY).is_some_and(|class| class != AIVEN_PLUGIN_CLASS) {
             return Err(ConfigError::new(format!(
-                "{CLASS_KEY} names a Java class, which corelog cannot load. It has the object format of {PLUGIN_CLASS} \
-                 built in, and cannot read that of another plugin"
+                "{CLASS_KEY} names a Java class, which corelog cannot load. It has the object format of \
+                 {AIVEN_PLUGIN_CLASS} built in, and cannot read that of another plugin"
             )));
         }
         if keys.text("segment.format").is_some_and(|format| !format.eq_ignore_ascii_case("kafka")) {
