@@ -122,8 +122,8 @@ impl Access {
         self.allows(user, Operation::Write, topic) || self.deny(user, Operation::Write, self.resource(topic))
     }
 
-    /// One readable Kafka topic is enough, since each delivery is checked. A member of a shared subscription must be able
-    /// to take every message. A denial is audited.
+    /// One readable Kafka topic is enough, since each delivery is checked. A member of a shared subscription must be
+    /// able to take every message. A denial is audited.
     pub fn may_subscribe(&self, user: &User, filter: &str, is_shared: bool) -> bool {
         if !user.is_within(&self.context.config().subscribe_filters, filter) {
             return self.deny(user, Operation::Read, (MQTT_TOPIC, filter));
@@ -169,7 +169,14 @@ impl Access {
     /// Always false.
     fn deny(&self, user: &User, operation: Operation, resource: (&'static str, &str)) -> bool {
         let api_key = if operation == Operation::Write { ApiKey::Produce } else { ApiKey::Fetch };
-        tracing::info!(principal = %user.principal, peer = %user.peer, resource_type = resource.0, resource = resource.1, operation = operation.name(), "MQTT access denied");
+        tracing::info!(
+            principal = %user.principal,
+            peer = %user.peer,
+            resource_type = resource.0,
+            resource = resource.1,
+            operation = operation.name(),
+            "MQTT access denied"
+        );
         self.service
             .client(user.peer, user.principal.clone())
             .report_denial(api_key, operation, resource.0, resource.1);

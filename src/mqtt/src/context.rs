@@ -49,7 +49,7 @@ pub struct Shared {
     pub subscribing: AtomicUsize,
     /// All cores have their parts.
     pub is_started: AtomicBool,
-    /// This broker reaches neither the controller nor the sessions.
+    /// This broker has lost the controller, and either is fenced or cannot store sessions.
     pub is_isolated: AtomicBool,
 }
 
@@ -142,7 +142,8 @@ impl Context {
         self.node.post(core, |node| node.find().map_or((), job));
     }
 
-    /// Runs `work` with the part `T` of `core`. What it does before it returns its future happens in the order of calling.
+    /// Runs `work` with the part `T` of `core`. What it does before it returns its future happens in the order of
+    /// calling.
     pub fn ask<T, R, F, Fut>(
         &self,
         core: usize,

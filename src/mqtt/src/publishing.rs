@@ -1,6 +1,7 @@
 //! Writes messages: to their Kafka topic, and before that to the retained messages.
 //!
-//! In this order a new subscriber cannot miss both: it starts at the end of the topic, and then reads the retained ones.
+//! In this order a new subscriber cannot miss both: it starts at the end of the topic, and then reads the retained
+//! ones.
 
 use crate::codec::Publish;
 use crate::context::{Context, Unavailable};
@@ -41,7 +42,8 @@ impl Publishing {
         })
     }
 
-    /// Whether the message fits its Kafka topic and the memory for retained messages. One that replaces a larger one does.
+    /// Whether the message fits its Kafka topic and the memory for retained messages. One that replaces a larger one
+    /// does.
     pub async fn may_retain(&self, message: &Message, publisher: Publisher<'_>) -> Result<bool, Unavailable> {
         let bytes_max = self.topics.batch_bytes_max(message.route);
         if !with_record(message, publisher, None, |record| record.fits(bytes_max)) {

@@ -197,11 +197,14 @@ async fn until_ready(context: &Context) {
 /// A broker that is cut off closes its connections, so that the clients go to another. While only the controllers are
 /// down, it goes on.
 async fn watch_isolation(context: &Context, sessions: &Sessions) {
+    let mut is_fenced = false;
     loop {
         runtime::sleep(ISOLATION_CHECK_INTERVAL).await;
-        let is_isolated = !context.node.has_broker_session() && !sessions.is_writable(ISOLATION_PROBE_TIMEOUT).await;
+        let has_session = context.node.has_broker_session();
+        is_fenced = (sessions.is_taken_for_dead.take() || is_fenced) && !has_session;
+        let is_isolated = is_fenced || !has_session && !sessions.is_writable(ISOLATION_PROBE_TIMEOUT).await;
         if !context.shared.is_isolated.swap(is_isolated, Ordering::Relaxed) && is_isolated {
-            tracing::warn!("closing all MQTT connections: this broker reaches neither the controller nor the sessions");
+            tracing::warn!("closing all MQTT connections: this broker is cut off from the cluster");
             on_all_cores(context, |it| async move { it.close_all(Reason::ServerUnavailable) }).await;
         }
     }

@@ -90,7 +90,8 @@ impl Inbound {
         Ok(())
     }
 
-    /// The oldest reply, if it no longer waits. `None` in place of the reason if its message may or may not be in the log.
+    /// The oldest reply, if it no longer waits. `None` in place of the reason if its message may or may not be in the
+    /// log.
     fn pop(&mut self, saved: u64, cx: Option<&mut task::Context<'_>>) -> Option<(Ack, Option<Reason>)> {
         let reason = match &mut self.replies.front_mut()?.gate {
             Gate::Open(reason) => Some(*reason),
@@ -124,7 +125,10 @@ impl Connection {
             has_settled = true;
             if reason == Some(Reason::QuotaExceeded) {
                 self.context().count_dropped(DropReason::PublishRefused, 1);
-                tracing::warn!(client_id = %self.user.client_id, "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages");
+                tracing::warn!(
+                    client_id = %self.user.client_id,
+                    "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages"
+                );
             }
             let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));
             if let Some((AckKind::PubRec, packet_id)) = ack.filter(|_| is_refused || reason.is_none()) {

@@ -124,8 +124,8 @@ impl Connection {
         self.wake();
     }
 
-    /// Serves the client after CONNACK. `assembler` has what followed CONNECT. Here and below, what an idle connection does
-    /// not wait for is boxed.
+    /// Serves the client after CONNACK. `assembler` has what followed CONNECT. Here and below, what an idle connection
+    /// does not wait for is boxed.
     async fn serve(self: &Rc<Self>, mut assembler: Box<Assembler>) {
         let read = async {
             let interrupted = async {

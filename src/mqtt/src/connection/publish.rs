@@ -1,9 +1,9 @@
 //! PUBLISH from a client.
 //!
-//! Most messages join a batch of the producer at once. The others need a write before their own, and wait in a [`Batch`]:
-//! a retained one, and one with QoS 2 in a persistent session. For that the session first stores an intent: the producer
-//! id under which the message will be appended, and an offset before it. Whoever resumes the session fences that producer
-//! id, and then knows from the log whether the message is there.
+//! Most messages join a batch of the producer at once. The others need a write before their own, and wait in a
+//! [`Batch`]: a retained one, and one with QoS 2 in a persistent session. For that the session first stores an intent:
+//! the producer id under which the message will be appended, and an offset before it. Whoever resumes the session
+//! fences that producer id, and then knows from the log whether the message is there.
 
 use super::inbound::{Ack, Gate, PENDING_BYTES_MAX};
 use super::{Connection, End};

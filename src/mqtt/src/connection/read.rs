@@ -125,7 +125,10 @@ impl Connection {
     async fn receive(&self, assembler: &mut Assembler, partial: &Charge) -> Result<(), End> {
         partial.set(assembler.partial_bytes() + self.inbound.borrow().alias_bytes());
         if !partial.has_room(usize::MAX) {
-            tracing::warn!(client_id = %self.user.client_id, "MQTT connection closed: no memory is left for incomplete packets");
+            tracing::warn!(
+                client_id = %self.user.client_id,
+                "MQTT connection closed: no memory is left for incomplete packets"
+            );
             return Err(End::ByServer(Reason::ServerBusy));
         }
         self.silent_since.set(self.silent_since.get().or(Some(clock::turn_began())));

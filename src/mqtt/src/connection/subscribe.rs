@@ -92,7 +92,11 @@ impl Connection {
                 let fits =
                     known.len() < context.config().subscriptions_max && text_bytes + text.len() <= FILTER_BYTES_MAX;
                 if !fits || !context.shared.sessions.has_room(memory + bytes) {
-                    tracing::warn!(client_id = %self.user.client_id, "MQTT subscription refused: corelog.mqtt.max.subscriptions, corelog.mqtt.sessions.max.bytes or 256 KiB of filters are reached");
+                    tracing::warn!(
+                        client_id = %self.user.client_id,
+                        "MQTT subscription refused: corelog.mqtt.max.subscriptions, corelog.mqtt.sessions.max.bytes \
+                         or 256 KiB of filters are reached"
+                    );
                     return Ok(Err(Reason::QuotaExceeded));
                 }
                 (text_bytes, memory) = (text_bytes + text.len(), memory + bytes);

@@ -16,8 +16,8 @@ const YIELD_BYTES_MIN: usize = 32 << 10;
 type Pause = Option<Pin<Box<dyn Future<Output = ()>>>>;
 
 impl Connection {
-    /// Returns after the reader has ended and the client has its answers. After a failed send it only discards them: the
-    /// reader may still have the client's last messages and its DISCONNECT to handle.
+    /// Returns after the reader has ended and the client has its answers. After a failed send it only discards them:
+    /// the reader may still have the client's last messages and its DISCONNECT to handle.
     pub(super) async fn write(self: &Rc<Self>) {
         let (mut is_broken, mut pause) = (false, None);
         loop {

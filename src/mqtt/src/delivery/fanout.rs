@@ -54,8 +54,8 @@ impl Fanout {
         topics.into_iter().map(|topic| self.followed(topic).unwrap_or_else(|| self.start_following(topic))).collect()
     }
 
-    /// Waits until this core is past everything that is committed now, and returns where that ends. A subscription that is
-    /// then added gets nothing from before this call, and misses nothing after its return.
+    /// Waits until this core is past everything that is committed now, and returns where that ends. A subscription that
+    /// is then added gets nothing from before this call, and misses nothing after its return.
     pub async fn sync(&self, topics: &[Rc<Followed>]) -> Result<Positions, Unavailable> {
         let mut all_ends = Positions::new();
         for followed in topics {

@@ -1,7 +1,8 @@
 //! From the log to the queues of subscribers.
 //!
 //! A broker reads each mapped topic once (`readers`), and each core matches the records against its subscriptions
-//! (`fanout`). A subscriber whose queue is full, or who was offline, reads the log by itself until it is back (`catch_up`).
+//! (`fanout`). A subscriber whose queue is full, or who was offline, reads the log by itself until it is back
+//! (`catch_up`).
 
 mod catch_up;
 mod fanout;

@@ -4,7 +4,7 @@ use super::fanout::{Fanout, Followed};
 use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
 use crate::codec::{Qos, SubscriptionOptions};
-use crate::context::{Context, Unavailable, Wakeup};
+use crate::context::{Context, Unavailable, Wakeup, back_off};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
 use crate::sessions::{Key, SLICES, SavedSubscription, State};
@@ -12,12 +12,14 @@ use crate::topics::{TopicIndex, Trie, overlap};
 use corelog_base::java_hash::partition_of_key;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
+use corelog_ring::clock;
 use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// What a subscription takes, and each level of its filter in the trie.
 const SUBSCRIPTION_BYTES: usize = 200;
@@ -26,6 +28,7 @@ const LEVEL_BYTES: usize = 220;
 const LISTED_SAVED_MAX: usize = 1000;
 /// The further filters of a SUBSCRIBE begin only just before its SUBACK.
 const EARLY_FILTERS_MAX: usize = 16;
+const STALE_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module.
 pub struct Subscriber {
@@ -148,8 +151,8 @@ impl Subscriber {
         self.subscriptions.borrow().iter().for_each(|it| visit(&it.filter, it.options.get()));
     }
 
-    /// Adds a subscription or changes its options, after [`Fanout::follow`] and [`Fanout::sync`] for it. Returns whether
-    /// it is new. `unread` is [`Self::unread`].
+    /// Adds a subscription or changes its options, after [`Fanout::follow`] and [`Fanout::sync`] for it. Returns
+    /// whether it is new. `unread` is [`Self::unread`].
     pub fn subscribe(self: &Rc<Self>, filter: &str, options: SubscriptionOptions, unread: &Positions) -> bool {
         if let Some(known) = self.subscriptions.borrow().iter().find(|it| *it.filter == *filter) {
             known.options.set(options);
@@ -188,8 +191,8 @@ impl Subscriber {
         self.fanout.context.shared.sessions.replace(Self::bytes_of(&subscription.filter), 0);
     }
 
-    /// Follows the topics of `filters` until subscriptions to them can be added. Also returns the messages for the new ones
-    /// that were committed meanwhile: clients publish from another connection without waiting for SUBACK.
+    /// Follows the topics of `filters` until subscriptions to them can be added. Also returns the messages for the new
+    /// ones that were committed meanwhile: clients publish from another connection without waiting for SUBACK.
     pub async fn prepare(
         &self,
         filters: &[(&str, SubscriptionOptions)],
@@ -224,7 +227,7 @@ impl Subscriber {
         positions: &Positions,
     ) -> Result<(), Unavailable> {
         let followed = self.fanout.follow(subscriptions.iter().map(|it| &*it.text));
-        self.fanout.sync(&followed).await?;
+        self.reach(&followed, positions).await?;
         let is_slice = matches!(self.key, Key::Slice { .. });
         let has_queue = subscriptions.iter().any(|it| it.options.qos > Qos::AtMostOnce);
         subscriptions.into_iter().for_each(|it| self.insert(&it.text, it.options, it.starts));
@@ -238,6 +241,25 @@ impl Subscriber {
         }
         catch_up::start(self);
         Ok(())
+    }
+
+    /// Waits until the core is not before `positions`, or a former leader here would repeat messages. If it stays so on
+    /// a
+    /// broker that is not cut off, the log has been truncated.
+    async fn reach(&self, followed: &[Rc<Followed>], positions: &Positions) -> Result<(), Unavailable> {
+        let (node, began) = (&self.fanout.context.node, clock::mono());
+        let is_before =
+            |it: &Rc<Followed>| it.positions.borrow().iter().any(|(id, live)| positions.get(id) > Some(live));
+        loop {
+            self.fanout.sync(followed).await?;
+            if !node.is_member() || !followed.iter().any(is_before) {
+                return Ok(());
+            }
+            if clock::mono().since(began) > STALE_LEADER_TIMEOUT {
+                return if node.has_broker_session() { Ok(()) } else { Err(Unavailable) };
+            }
+            back_off().await;
+        }
     }
 
     /// The first offset that has not left the queue, in each partition in which that is before the live position.

@@ -80,7 +80,8 @@ impl Feed {
         self.positions.borrow().get(partition).copied().unwrap_or_default()
     }
 
-    /// Returns when the sink has taken everything that was committed before this call. Concurrent calls share a request.
+    /// Returns when the sink has taken everything that was committed before this call. Concurrent calls share a
+    /// request.
     pub async fn sync(&self) -> Result<(), Unavailable> {
         let begun_before = self.syncs_begun.get();
         let in_turn = async {

@@ -1,4 +1,5 @@
-//! One core's idempotent producer. The records of all its connections share batches, and a leader's batches share a request.
+//! One core's idempotent producer. The records of all its connections share batches, and a leader's batches share a
+//! request.
 
 use super::queue::{AppendError, Queue, Receipt};
 use super::requests::{Bound, REQUEST_TIMEOUT, leader, offset_at, report};
@@ -227,7 +228,11 @@ impl Producer {
             queue.is_busy = false;
             if queue.is_overdue(clock::mono()) {
                 let name = leader(&self.context, &partition).map(|leader| leader.topic).unwrap_or_default();
-                tracing::warn!(topic = %name, partition = partition.partition, "MQTT messages were not committed in time; closing their connections");
+                tracing::warn!(
+                    topic = %name,
+                    partition = partition.partition,
+                    "MQTT messages were not committed in time; closing their connections"
+                );
                 queue.fail();
             }
             if !queue.is_empty() {

@@ -52,7 +52,11 @@ pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader>
 pub(super) fn report(action: &str, topic: &str, error: ErrorCode) {
     match error {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
-            tracing::warn!(topic, %error, "MQTT cannot {action} on another broker: make the brokers' principal a super user");
+            tracing::warn!(
+                topic,
+                %error,
+                "MQTT cannot {action} on another broker: make the brokers' principal a super user"
+            );
         }
         _ => tracing::debug!(topic, %error, "MQTT cannot {action}"),
     }
@@ -176,8 +180,9 @@ async fn list_offsets(context: &Context, led: &[(TopicIdPartition, Leader)], bou
     found
 }
 
-/// Makes a partition refuse all further batches of one of the listener's producers, as a transaction coordinator fences a
-/// producer: with an abort marker of the next epoch. Consumers see no record. When this returns, the marker is committed.
+/// Makes a partition refuse all further batches of one of the listener's producers, as a transaction coordinator fences
+/// a producer: with an abort marker of the next epoch. Consumers see no record. When this returns, the marker is
+/// committed.
 pub async fn fence_producer(
     context: &Context,
     partition: TopicIdPartition,

@@ -80,7 +80,12 @@ impl Topics {
                 match self.context.client.create_topic(self.description(name)).await {
                     Ok(()) => _ = within(RETRY_INTERVAL, poll_until(exists)).await,
                     Err(error) => {
-                        tracing::warn!(topic = name, %error, "MQTT cannot create its topic yet; it needs as many brokers as offsets.topic.replication.factor");
+                        tracing::warn!(
+                            topic = name,
+                            %error,
+                            "MQTT cannot create its topic yet; it needs as many brokers as \
+                             offsets.topic.replication.factor"
+                        );
                         runtime::sleep(RETRY_INTERVAL).await;
                     }
                 }

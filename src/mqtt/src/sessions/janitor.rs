@@ -16,6 +16,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(100);
 /// The time that each broker has for a job before the next one does it.
 const TURN_MS: i64 = 3000;
+/// A fenced broker may still write, and a tombstone has no condition: it must not meet the state that follows a claim.
+const CLAIM_SECONDS: u32 = 300;
 const SCANNED_AT_ONCE: usize = 1000;
 const JOBS_AT_ONCE: usize = 10_000;
 /// A scan is followed by a pause of so many times its duration.
@@ -93,7 +95,8 @@ fn jobs_of<'a>(
         }
         let is_unused = matches!(key, Key::Slice { group, .. } if entry.is_void || table.members(group).is_none());
         Some(match value.phase {
-            Phase::Claimed => (entry, Job::Remove, dead_since),
+            Phase::Claimed if value.broker.0 == sessions.context.broker_id() => (entry, Job::Remove, dead_since),
+            Phase::Claimed => (entry, Job::Remove, dead_since.max(value.after(CLAIM_SECONDS))),
             Phase::Connected => (entry, Job::Advance, dead_since),
             Phase::Offline if is_unused => (entry, Job::Remove, value.time),
             Phase::Offline => {

@@ -63,6 +63,8 @@ pub struct Sessions {
     active: RefCell<IdMap<u64, Active>>,
     /// The janitor has nothing to do before this time.
     next_due: Cell<TimestampMs>,
+    /// The janitor of another broker has ended a session that is in use here.
+    pub is_taken_for_dead: Cell<bool>,
     /// The members of a shared subscription, or the live brokers, have changed.
     pub members_changed: Event,
 }
@@ -77,8 +79,18 @@ impl Sessions {
     pub fn new(publishing: Rc<Publishing>) -> Rc<Self> {
         let context = publishing.context.clone();
         let feed = Feed::new(context.clone(), MQTT_SESSIONS_TOPIC, Start::State);
-        let (topic_id, table, active, next_due, members_changed) = Default::default();
-        Rc::new(Self { context, publishing, feed, topic_id, table, active, next_due, members_changed })
+        let (topic_id, table, active, next_due, is_taken_for_dead, members_changed) = Default::default();
+        Rc::new(Self {
+            context,
+            publishing,
+            feed,
+            topic_id,
+            table,
+            active,
+            next_due,
+            is_taken_for_dead,
+            members_changed,
+        })
     }
 
     /// Follows the topic and cleans up, until it is dropped.
@@ -100,8 +112,8 @@ impl Sessions {
         !self.active.borrow().is_empty()
     }
 
-    /// Makes `id` the owner of the session, and returns the state to resume. After success, [`Self::release`] must follow.
-    /// The previous holder's will is committed by then, so that it cannot overtake the client's next message.
+    /// Makes `id` the owner of the session, and returns the state to resume. After success, [`Self::release`] must
+    /// follow. The previous holder's will is committed by then, so that it cannot overtake the client's next message.
     pub async fn open(
         &self,
         key: &Key,
@@ -133,6 +145,8 @@ impl Sessions {
         if !is_handed_over() {
             let _ = within(HANDOVER_TIMEOUT, poll_until(is_handed_over)).await;
         }
+        // Without its own entry it would see no earlier ones, and store an empty session over them.
+        self.check_owner(id)?;
         let previous =
             self.table.borrow().earlier(key, holder).iter().rfind(|it| it.value.phase != Phase::Claimed).cloned();
         let Some(Entry { mut value, .. }) = previous.filter(Entry::has_state) else { return Ok(None) };
@@ -153,18 +167,21 @@ impl Sessions {
         content: Option<Content>,
     ) -> impl Future<Output = Result<(), SessionError>> + use<> {
         let holder = self.holder(id);
-        let saved = content.map(|content| self.write(key, holder, Some(&self.value(id, Phase::Connected, content))));
-        let last = self.remove_earlier(key, holder).or(saved);
+        let is_owner = self.check_owner(id);
+        let saved = content
+            .filter(|_| is_owner.is_ok())
+            .map(|content| self.write(key, holder, Some(&self.value(id, Phase::Connected, content))));
+        let last = is_owner.map(|()| self.remove_earlier(key, holder).or(saved));
         async move {
-            match last {
+            match last? {
                 Some(last) => self.confirm(id, last).await,
                 None => Ok(()),
             }
         }
     }
 
-    /// Ends a hold, and publishes a will that has no delay. The session goes offline with `content`, or ends if that has no
-    /// expiry. `None` leaves the session to the previous holder's state.
+    /// Ends a hold, and publishes a will that has no delay. The session goes offline with `content`, or ends if that
+    /// has no expiry. `None` leaves the session to the previous holder's state.
     pub async fn release(&self, key: &Key, id: u64, mut content: Option<Content>) {
         let holder = self.holder(id);
         let is_held = |entry: &Entry| entry.holder == holder && entry.value.phase != Phase::Offline;
@@ -220,7 +237,8 @@ impl Sessions {
         self.context.node.with_image(|image| image.broker(broker).filter(|it| !it.fenced).map(|it| it.epoch))
     }
 
-    /// Whether the entry's holder will release it. A later epoch than the known one is that of a broker that is starting.
+    /// Whether the entry's holder will release it. A later epoch than the known one is that of a broker that is
+    /// starting.
     fn is_alive(&self, entry: &Entry) -> bool {
         let (broker, epoch) = entry.value.broker;
         if broker == self.context.broker_id() {
@@ -259,6 +277,10 @@ impl Sessions {
 
     async fn confirm(&self, id: u64, receipt: Receipt) -> Result<(), SessionError> {
         self.read_back(receipt).await?;
+        self.check_owner(id)
+    }
+
+    fn check_owner(&self, id: u64) -> Result<(), SessionError> {
         let is_owner = self.active.borrow().get(&id).is_some_and(|it| it.fence.is_some() && it.epoch != NONE);
         if is_owner { Ok(()) } else { Err(SessionError::Fenced) }
     }
@@ -293,6 +315,10 @@ impl Sessions {
             let is_claim = holder.process == process && value.as_ref().is_some_and(|value| value.epoch == NONE);
             if is_claim && let Some(active) = self.active.borrow_mut().get_mut(&holder.id) {
                 active.epoch = offset;
+            }
+            let is_by_janitor = value.as_ref().is_some_and(|value| value.replaces != NONE);
+            if is_by_janitor && holder.process == process && self.active.borrow().contains_key(&holder.id) {
+                self.is_taken_for_dead.set(true);
             }
             let members = |table: &Table| {
                 let entry = table.entries(&key).iter().find(|entry| entry.holder == holder);

@@ -1,8 +1,8 @@
 //! Shared subscriptions, on the home core.
 //!
-//! A subscription is cut into slices by MQTT topic. Each slice is a session, which one of the brokers with members holds,
-//! and that broker deals the slice's messages to its own members. Every broker knows all members from their sessions, and
-//! so computes the same assignment.
+//! A subscription is cut into slices by MQTT topic. Each slice is a session, which one of the brokers with members
+//! holds, and that broker deals the slice's messages to its own members. Every broker knows all members from their
+//! sessions, and so computes the same assignment.
 
 mod slice;
 
@@ -73,8 +73,8 @@ impl Groups {
         }
     }
 
-    /// Adds a member whose stored session has the subscription, or changes its options. Completes when every slice has a
-    /// position, so that no later message is missed.
+    /// Adds a member whose stored session has the subscription, or changes its options. Completes when every slice has
+    /// a position, so that no later message is missed.
     pub fn join(self: Rc<Self>, text: Arc<str>, member: Member) -> impl Future<Output = Result<(), Unavailable>> {
         let group = self.groups.borrow_mut().entry(text.clone()).or_default().clone();
         group.members.borrow_mut().retain(|it| it.id != member.id);

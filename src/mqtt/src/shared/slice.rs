@@ -16,7 +16,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most messages of one slice that a member has not acknowledged. More would wait there while other members are idle.
+/// The most messages of one slice that a member has not acknowledged. More would wait there while other members are
+/// idle.
 const WINDOW_MAX: usize = 32;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long acknowledgements are awaited before the next holder deals their messages again.

@@ -36,7 +36,8 @@ impl Routing {
         &self.topics[topic.0]
     }
 
-    /// The Kafka topic of an MQTT topic. `None` if a pattern gave up on it: a guess could pass by the right topic's ACLs.
+    /// The Kafka topic of an MQTT topic. `None` if a pattern gave up on it: a guess could pass by the right topic's
+    /// ACLs.
     pub fn route(&self, name: &str) -> Option<TopicIndex> {
         for (selector, topic) in &self.rules {
             let matches = match selector {
