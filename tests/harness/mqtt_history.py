@@ -29,9 +29,17 @@ class Relay:
                 except OSError:
                     near.close()
                     continue
-                for ends in ((near, far), (far, near)):
-                    ends[1].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    threading.Thread(target=self._copy, args=ends, daemon=True).start()
+                threading.Thread(target=self._join, args=(near, far), daemon=True).start()
+
+    def _join(self, near, far):
+        """Closes neither socket while the other direction still uses it."""
+        with near, far:
+            for end in (near, far):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            back = threading.Thread(target=self._copy, args=(far, near), daemon=True)
+            back.start()
+            self._copy(near, far)
+            back.join()
 
     def _copy(self, source, sink):
         with suppress(OSError):
@@ -39,7 +47,6 @@ class Relay:
                 sink.sendall(data)
         with suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
-        source.close()
 
     def close(self):
         self.is_open.set()
@@ -59,8 +66,11 @@ class Device(threading.Thread):
     def broker(self):
         return self.brokers[self.turn % len(self.brokers)]
 
+    def is_finished(self):
+        return self.is_finishing
+
     def run(self):
-        while True:
+        while not self.is_finished():
             try:
                 with Client(self.broker, self.name, expiry=3600, timeout=PATIENCE) as client:
                     if self.has_session and not client.session_present:
@@ -79,14 +89,18 @@ class Publisher(Device):
         #: by packet id the number, or None after PUBREC
         self.qos, self.count, self.in_flight = qos, 0, {}
 
+    def is_finished(self):
+        return self.is_finishing and not self.in_flight
+
     def work(self, client):
         self.has_session = True
         send = lambda packet_id, dup: client.send(
             client.publish_packet(f"history/{self.name}", b"%d" % self.in_flight[packet_id], self.qos, packet_id=packet_id, dup=dup))
         for packet_id, number in self.in_flight.items():
             client.ack(PUBREL, packet_id) if number is None else send(packet_id, True)
-        while self.in_flight or not self.is_finishing:
-            for packet_id in set() if self.is_finishing else set(range(1, WINDOW + 1)) - set(self.in_flight):
+        while not self.is_finished():
+            # The flag may be set at any moment, and a read needs something in flight.
+            for packet_id in set() if self.is_finishing and self.in_flight else set(range(1, WINDOW + 1)) - set(self.in_flight):
                 self.in_flight[packet_id], self.count = self.count, self.count + 1
                 send(packet_id, False)
                 time.sleep(0.005)

@@ -13,7 +13,7 @@ from paho.mqtt.properties import Properties
 
 from harness import clients, mqtt
 from harness.certificates import authority
-from harness.console import Console, create_topics, produce
+from harness.console import Console, ask, create_topics, produce
 from harness.mqtt import PUBACK, PUBCOMP, PUBREC, PUBREL, Client, packet, refusal, text
 from harness.observe import ADMIN, eventually, get, metric
 from harness.paths import ROOT, TOOLS
@@ -161,11 +161,27 @@ def test_a_slow_subscriber_reads_the_log_in_order_and_a_new_filter_gets_no_histo
         slow.subscribe("slow/a")
         before = metric(node, "corelog_mqtt_catch_up_bytes_total")
         publisher.publish_all([*sent, ("slow/b", b"history")])
+        window = [slow.receive(ack=False) for _ in range(2)]
         slow.subscribe("slow/b")
-        assert len(slow.messages) == 2
+        assert not slow.messages
         publisher.publish("slow/b", b"new")
-        assert slow.payloads(1001) == [payload for _, payload in sent] + [b"new"]
+        for message in window:
+            slow.ack(PUBACK, message.id)
+        assert slow.payloads(999) == [payload for _, payload in sent[2:]] + [b"new"]
         assert metric(node, "corelog_mqtt_catch_up_bytes_total") > before
+
+
+def test_what_retention_removed_from_an_offline_session_is_counted(node):
+    with Client(node, "away", expiry=600) as away:
+        away.subscribe("sensors/away")
+        away.disconnect()
+    eventually(lambda: metric(node, "corelog_mqtt_subscriptions") == 0, "the end of its subscription")
+    with Client(node) as publisher:
+        publisher.publish_all([("sensors/away", b"removed")] * 3)
+        ask(node, 21, 2, Topics=[{"Name": "sensors", "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], TimeoutMs=30000)
+        publisher.publish("sensors/away", b"kept")
+    with Client(node, "away", expiry=600) as away:
+        assert away.receive().payload == b"kept" and dropped(node, "retention") == 3
 
 
 def test_a_will_follows_every_end_but_a_normal_disconnect(node):
@@ -256,7 +272,7 @@ def test_what_exceeds_a_limit_is_refused_or_skipped(node):
 def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
     with Client(node, "<b>Lamp</b>") as client:
         client.subscribe("lights/<i>", "$share/g/lights/#")
-        page.open(Console(node).url()).activate("MQTT").sees("<b>Lamp</b>", "lights/<i> QoS 1", "$share/g/lights/#", "Retained messages")
+        page.open(Console(node).url()).sees("MQTT").activate("MQTT").sees("<b>Lamp</b>", "lights/<i> QoS 1", "$share/g/lights/#", "Retained messages")
         assert [row["id"] for row in Console(node)("mqtt", q="LIGHTS/<")["clients"]] == ["<b>Lamp</b>"]
         assert metric(node, "corelog_mqtt_subscriptions") >= 2
     eventually(lambda: metric(node, "corelog_mqtt_subscriptions") == 0, "no subscription")

@@ -3,6 +3,7 @@
 import itertools
 import os
 import threading
+from contextlib import suppress
 
 import pytest
 
@@ -72,7 +73,8 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     member = Subscriber("member", cluster.brokers, 0, "$share/g/history/#")
     publishers = [Publisher(f"qos{qos}-{n}", cluster.brokers, n, qos) for qos in (1, 2) for n in range(3)]
     devices = [*subscribers, member, *publishers]
-    for device in devices:
+    watcher = Subscriber("watcher", cluster.brokers, 0, "wills/a")
+    for device in [watcher, *devices]:
         device.start()
         wait_for(lambda: device.has_session, f"the session of {device.name}")
 
@@ -81,17 +83,20 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
         stuck = lambda: [device.name for device, count in zip(devices, before) if len(device.done) < count + 20]
         wait_for(lambda: not stuck(), lambda: f"progress of {stuck()}")
 
-    for kind in itertools.islice(itertools.cycle(["cut", "kill", "stop", "freeze"]), FAULTS):
+    def connect_with_will(broker, number):
+        """A broker that was cut off refuses clients for a moment."""
+        with suppress(OSError):
+            return Client(broker, will=("wills/a", str(number), 0))
+
+    for number, kind in zip(range(FAULTS), itertools.cycle(["cut", "kill", "stop", "freeze"])):
         for topic, partition in [(SESSIONS, 0), *(("mqtt", n) for n in range(3))]:
             cluster.wait_for_isr(topic, partition=partition)
         wait_for_progress()
         victim = seed.choice([cluster.wait_for_leader(SESSIONS), seed.choice(cluster.brokers)])
-        other = next(broker for broker in cluster.brokers if broker is not victim)
         print(kind, victim.id)
-        with Client(victim, will=("wills/a", kind, 0)), Client(other) as watcher:
-            watcher.subscribe("wills/a")
+        with wait_for(lambda: connect_with_will(victim, number), "a connection"):
             {"cut": victim.is_linked.clear, "kill": victim.kill, "stop": victim.stop, "freeze": victim.freeze}[kind]()
-            assert watcher.receive().payload == kind.encode()
+            wait_for(lambda: ("wills/a", number) in watcher.done or watcher.errors, "the will")
         wait_for_progress()
         victim.is_linked.set()
         cluster.start()
@@ -104,7 +109,7 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     lines = run(clients.kcat(cluster, "-C", "-t", "mqtt", "-e", "-X", "fetch.wait.max.ms=10", "-f", "%k %s\\n")).out.splitlines()
     histories = {"log": [(key, int(value)) for key, value in map(str.split, lines) if key.startswith("history/")]}
     histories |= {reader.name: reader.done for reader in [*subscribers, member]}
-    for device in devices:
+    for device in [watcher, *devices]:
         device.is_finishing = True
         assert not device.errors
     for (name, history), publisher in itertools.product(histories.items(), publishers):
