@@ -1,6 +1,6 @@
 //! The requests to a real store, through `object_store`.
 
-use super::directory::Directory;
+use super::directory::{Directory, read_range};
 use super::explain::Explainer;
 use super::s3::UploadLister;
 use super::{Action, Listing};
@@ -67,7 +67,10 @@ impl Client {
             if len > bytes_max {
                 return Ok(None);
             }
-            let GetResultPayload::Stream(mut body) = response.payload else { return response.bytes().await.map(Some) };
+            let mut body = match response.payload {
+                GetResultPayload::Stream(body) => body,
+                GetResultPayload::File(file, _) => return read_range(file, response.range).await.map(Some),
+            };
             let mut bytes = Vec::with_capacity(len as usize);
             while let Some(piece) = unless_stalled(body.try_next()).await? {
                 if bytes.len() + piece.len() > len as usize {

@@ -4,8 +4,11 @@ use super::client::{Client, Extension};
 use super::explain::Explainer;
 use crate::config::StoreConfig;
 use crate::error::{ErrorKind, StorageError};
+use bytes::Bytes;
 use corelog_ring::fs;
 use object_store::local::LocalFileSystem;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -48,4 +51,22 @@ impl Directory {
         // What keeps it from being removed also fails the deletion of the object.
         let _ = spawn_blocking(move || fs::remove_file(&staging)).await;
     }
+}
+
+/// The library's own read fills its buffer with zeros first, which takes longer than the read.
+pub(super) async fn read_range(
+    mut file: impl Read + Seek + Send + 'static,
+    range: Range<u64>,
+) -> object_store::Result<Bytes> {
+    let read = move || {
+        let len = range.end - range.start;
+        let mut bytes = Vec::with_capacity(len as usize);
+        file.seek(SeekFrom::Start(range.start))?;
+        if file.take(len).read_to_end(&mut bytes)? < len as usize {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(bytes.into())
+    };
+    let read: io::Result<Bytes> = spawn_blocking(read).await.unwrap_or_else(|stopped| Err(stopped.into()));
+    read.map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
 }
