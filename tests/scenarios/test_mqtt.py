@@ -225,6 +225,19 @@ def test_a_shared_subscription_deals_each_message_once_and_again_after_a_member_
             assert worker.receive().payload == b"new group"
 
 
+def test_a_shared_subscription_keeps_all_that_its_members_left_unacknowledged(node):
+    members, sent = [Client(node, f"busy{n}", expiry=600) for n in range(33)], [b"%d" % n for n in range(33 * 32)]
+    for member in members:
+        member.subscribe("$share/g/busy")
+    with Client(node) as publisher:
+        publisher.publish_all([("busy", payload) for payload in sent])
+    assert {member.receive(ack=False).payload for member in members for _ in range(32)} == set(sent)
+    for member in members:
+        member.disconnect()
+    with Client(node, "busy0", expiry=600) as member:
+        assert set(member.payloads(len(sent))) == set(sent)
+
+
 BAD_PACKETS = {
     "reserved flags": (packet(0x80, b"\0\1\0", text("a"), b"\0"), 0x81),
     "QoS 3": (packet(0x36, text("a"), b"\0\1\0"), 0x81),

@@ -132,7 +132,7 @@ impl Connection {
             });
             refused.extend(entries.is_none().then_some(*index));
             deliveries.extend(entries.into_iter().flatten().map(|(message, position)| {
-                let mut delivery = Delivery::new(message, position, Origin::Listed);
+                let mut delivery = Delivery::new(message, position, Origin::Retained);
                 delivery.add_subscription(*options);
                 Delivery { retain: true, ..delivery }
             }));

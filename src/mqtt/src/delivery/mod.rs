@@ -19,6 +19,7 @@ use crate::log::{self, Chunk, Position};
 use crate::message::Message;
 use crate::sessions::SavedDelivery;
 use crate::stats::DropReason;
+use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -38,8 +39,10 @@ pub struct Delivery {
 pub enum Origin {
     /// By the subscriber's position in its partition.
     Log,
-    /// By its own position: it is a retained message, or was sent before.
+    /// By its own position, which the subscriber's has passed.
     Listed,
+    /// By its position among the retained messages.
+    Retained,
     /// Its shared subscription deals it again.
     Shared(Ticket),
 }
@@ -85,6 +88,7 @@ pub async fn load(
     let mut wanted: Vec<_> = saved.into_iter().enumerate().filter_map(|(index, (_, it))| Some((index, it?))).collect();
     wanted.sort_by_key(|(_, it)| it.position);
     let mut chunk: Option<Chunk> = None;
+    let retained = log::state_partition(context, MQTT_RETAINED_TOPIC);
     for (index, SavedDelivery { position, qos, retain, subscription_ids }) in wanted {
         if chunk.as_ref().is_none_or(|it| it.partition != position.partition || it.next <= position.offset) {
             chunk = log::read(context, position).await?;
@@ -102,7 +106,7 @@ pub async fn load(
             qos,
             retain,
             subscription_ids,
-            origin: Origin::Listed,
+            origin: if retained == Ok(position.partition) { Origin::Retained } else { Origin::Listed },
         });
     }
     Ok(loaded)

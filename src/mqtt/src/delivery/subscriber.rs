@@ -25,7 +25,7 @@ use std::time::Duration;
 const SUBSCRIPTION_BYTES: usize = 200;
 const LEVEL_BYTES: usize = 220;
 /// So many of the retained messages that wait are stored with a session.
-const LISTED_SAVED_MAX: usize = 1000;
+const RETAINED_SAVED_MAX: usize = 1000;
 /// The further filters of a SUBSCRIBE begin only just before its SUBACK.
 const EARLY_FILTERS_MAX: usize = 16;
 const STALE_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -289,8 +289,13 @@ impl Subscriber {
             SavedSubscription { text: subscription.filter.to_string(), options: subscription.options.get(), starts }
         }));
         let queue = self.queue.borrow();
-        let listed = queue.iter().filter(|it| it.origin == Origin::Listed && it.qos > Qos::AtMostOnce);
-        state.outbound.extend(listed.take(LISTED_SAVED_MAX).map(|delivery| (0, Some(delivery.saved()))));
+        let mut retained = 0..RETAINED_SAVED_MAX;
+        let listed = queue.iter().filter(|it| it.qos > Qos::AtMostOnce).filter(|it| match it.origin {
+            Origin::Listed => true,
+            Origin::Retained => retained.next().is_some(),
+            Origin::Log | Origin::Shared(_) => false,
+        });
+        state.outbound.extend(listed.map(|delivery| (0, Some(delivery.saved()))));
     }
 
     /// The topic of a partition that it follows, and how far the core is there.

@@ -19,6 +19,8 @@ use std::time::Duration;
 /// The most messages of one slice that a member has not acknowledged. More would wait there while other members are
 /// idle.
 const WINDOW_MAX: usize = 32;
+/// The same for all members. Each of these messages is a part of every save.
+const DEALT_MAX: usize = 32_768;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long acknowledgements are awaited before the next holder deals their messages again.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -137,6 +139,7 @@ impl Slice {
     fn deal(&self, context: &Context) {
         let mut by_core: BTreeMap<usize, Vec<(u64, Delivery)>> = BTreeMap::new();
         while self.subscriber.queue_len() > 0
+            && self.dealt.borrow().len() < DEALT_MAX
             && let Some(member) = self.next_member(context)
             && let Some(delivery) = self.subscriber.pop_if(|_| true)
         {
