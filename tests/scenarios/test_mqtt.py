@@ -124,7 +124,7 @@ def test_retained_messages_follow_the_options_of_a_subscription(node):
         for topic, payload in [("r/a", b"old"), ("r/a", b"new"), ("r/b", b"gone"), ("r/b", b"")]:
             old.publish(topic, payload, retain=True)
         for options in (RETAINED_IF_NEW, RETAINED_IF_NEW, 0, NO_RETAINED | AS_PUBLISHED):
-            client.subscribe("r/#", options=options | 1)
+            client.subscribe("r/#", "r/#", options=options | 1)
         old.subscribe("r/c")
         old.publish("r/c", b"live", retain=True)
         assert [client.receive()[1:4] for _ in range(3)] == [(b"new", 1, True), (b"new", 1, True), (b"live", 1, True)]

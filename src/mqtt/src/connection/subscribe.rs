@@ -28,24 +28,25 @@ impl Connection {
         let mut results = self.check_filters(&mut filters)?;
         // The client's own earlier messages are history too.
         self.await_inbound(Inbound::is_settled).await?;
-        let granted = filters.iter().zip(&results).enumerate().filter(|(_, (_, result))| result.is_ok());
+        let granted = filters.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let (shared, own): (Vec<_>, Vec<_>) =
-            granted.map(|(index, ((text, options), _))| (index, &**text, *options)).partition(|it| is_shared(it.1));
-        let (followed, early) = self.subscriber.prepare(&Vec::from_iter(own.iter().map(|it| (it.1, it.2)))).await?;
+            granted.map(|((text, options), _)| (&**text, *options)).partition(|it| is_shared(it.0));
+        let (followed, early) = self.subscriber.prepare(&own).await?;
 
         self.is_subscribing.set(true);
         let (count_before, unread, queued) =
             (self.subscription_count(), self.subscriber.unread(), self.subscriber.queue_len());
-        let mut wanting = Vec::new();
-        for (index, filter, options) in own {
+        let (mut wanting, mut added) = (Vec::new(), BTreeSet::new());
+        for (filter, options) in own.iter().copied() {
             let is_new = self.subscriber.subscribe(filter, options, &unread);
+            added.extend(is_new.then_some(filter));
             let handling = options.retain_handling;
             wanting.extend(
                 (handling == RetainHandling::Always || handling == RetainHandling::IfNew && is_new)
-                    .then_some((index, filter, options)),
+                    .then_some((filter, options)),
             );
         }
-        let shared = Vec::from_iter(shared.into_iter().map(|(_, text, options)| (Arc::from(text), options)));
+        let shared = Vec::from_iter(shared.into_iter().map(|(text, options)| (Arc::from(text), options)));
         for subscription in &shared {
             let known = &mut *self.shared_subscriptions.borrow_mut();
             known.retain(|(text, _)| *text != subscription.0);
@@ -55,9 +56,11 @@ impl Connection {
         drop(followed);
         self.subscriber.insert_at(queued, early);
 
-        for index in self.queue_retained(&wanting, queued).await? {
-            self.remove_subscription(&filters[index].0);
-            results[index] = Err(Reason::QuotaExceeded);
+        let refused = self.queue_retained(wanting, queued).await?;
+        // One that existed before stays, or its backlog would be lost.
+        refused.intersection(&added).for_each(|filter| _ = self.remove_subscription(filter));
+        for (_, result) in filters.iter().zip(&mut results).filter(|((text, _), _)| refused.contains(&**text)) {
+            *result = Err(Reason::QuotaExceeded);
         }
         if self.session.is_persistent() || !shared.is_empty() {
             self.save().await?;
@@ -110,27 +113,30 @@ impl Connection {
     }
 
     /// Puts the retained messages before the live ones that came meanwhile. Returns the filters that match too many.
-    async fn queue_retained(
+    async fn queue_retained<'a>(
         &self,
-        wanting: &[(usize, &str, SubscriptionOptions)],
+        mut wanting: Vec<(&'a str, SubscriptionOptions)>,
         queued: usize,
-    ) -> Result<Vec<usize>, End> {
+    ) -> Result<BTreeSet<&'a str>, End> {
         if wanting.is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeSet::new());
         }
-        let (context, filters) = (self.context(), wanting.iter().map(|(_, filter, _)| (*filter).to_owned()).collect());
+        // A repeated filter is searched once.
+        let mut seen = BTreeSet::new();
+        wanting.retain(|(filter, _)| seen.insert(*filter));
+        let (context, filters) = (self.context(), wanting.iter().map(|(filter, _)| (*filter).to_owned()).collect());
         let count_max = RETAINED_MAX.saturating_sub(queued);
         let found = context
             .ask(context.shared.home_core, move |it: Rc<Retained>| async move { it.find(filters, count_max).await })
             .await??;
-        let (mut deliveries, mut refused) = (Vec::new(), Vec::new());
-        for ((index, _, options), entries) in wanting.iter().zip(found) {
+        let (mut deliveries, mut refused) = (Vec::new(), BTreeSet::new());
+        for ((filter, options), entries) in wanting.iter().zip(found) {
             let entries = entries.filter(|it| {
                 it.is_empty()
                     || !context.outbound.is_exhausted()
                     || queued + deliveries.len() + it.len() <= RETAINED_GUARANTEED
             });
-            refused.extend(entries.is_none().then_some(*index));
+            refused.extend(entries.is_none().then_some(*filter));
             deliveries.extend(entries.into_iter().flatten().map(|(message, position)| {
                 let mut delivery = Delivery::new(message, position, Origin::Retained);
                 delivery.add_subscription(*options);
