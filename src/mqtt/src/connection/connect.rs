@@ -176,7 +176,7 @@ impl Connection {
             subscriber: Subscriber::new(&clients.fanout, Key::Client { client_id: user.client_id.clone(), user: name }),
             shared_subscriptions: RefCell::default(),
             session: Session::new(expiry_seconds),
-            inbound: RefCell::new(Inbound::new(context)),
+            inbound: RefCell::new(Inbound::new(&context.inbound)),
             outbound: RefCell::new(Outbound::new(context)),
             silent_since: None.into(),
             deadline: None.into(),

@@ -1,14 +1,14 @@
 //! What a client has sent and is not finished: its messages on their way to the log, and the answers that it awaits.
 
 use super::{Connection, End};
-use crate::buffers::Charge;
+use crate::buffers::{Budget, Charge};
 use crate::codec::{AckKind, ProtocolError, Publish, Reason, Version, encode};
-use crate::context::Context;
 use crate::log::{AppendError, Receipt};
 use crate::sessions::Intent;
 use crate::stats::DropReason;
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{self, Poll};
 
 pub(super) const TOPIC_ALIASES_MAX: u16 = 64;
@@ -29,6 +29,8 @@ pub(super) struct Inbound {
     pub received: BTreeMap<u16, Option<Intent>>,
     /// A message has failed. No later one is taken or acknowledged, or it would overtake the retry of that one.
     pub failure: Option<End>,
+    /// The producer's count of failures when the replies were last searched for one.
+    known_failures: u64,
     /// Indexed by the alias less one.
     aliases: Vec<Box<str>>,
 }
@@ -51,9 +53,9 @@ struct Reply {
 }
 
 impl Inbound {
-    pub fn new(context: &Context) -> Self {
+    pub fn new(budget: &Rc<Budget>) -> Self {
         let (replies, ready, received, aliases) = Default::default();
-        Self { replies, pending: context.inbound.charge(), ready, received, failure: None, aliases }
+        Self { replies, pending: budget.charge(), ready, received, failure: None, known_failures: 0, aliases }
     }
 
     pub fn push(&mut self, gate: Gate, ack: Ack, message_bytes: usize) {
@@ -88,6 +90,12 @@ impl Inbound {
             self.aliases[index] = publish.topic.as_str().into();
         }
         Ok(())
+    }
+
+    /// Whether a message has failed since the last call, also behind one that still waits for another partition.
+    fn has_new_failure(&mut self, failures: u64) -> bool {
+        let has_failed = |reply: &Reply| matches!(&reply.gate, Gate::Append(receipt) if receipt.result() == Some(Err(AppendError::Unavailable)));
+        std::mem::replace(&mut self.known_failures, failures) != failures && self.replies.iter().any(has_failed)
     }
 
     /// The oldest reply, if it no longer waits. `None` in place of the reason if its message may or may not be in the
@@ -144,6 +152,9 @@ impl Connection {
                 (Some(_), _) => {}
             }
         }
+        if inbound.has_new_failure(self.clients.publishing.producer.failures.get()) {
+            self.fail(&mut inbound, Reason::ServerUnavailable);
+        }
         has_settled
     }
 
@@ -159,5 +170,20 @@ impl Connection {
             if self.inbound.borrow().is_settled() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_found_behind_a_reply_that_still_waits() {
+        let mut inbound = Inbound::new(&Budget::new(1000));
+        inbound.push(Gate::Save(1), None, 0);
+        inbound.push(Gate::Append(Receipt::failed(AppendError::Refused)), None, 0);
+        assert!(!inbound.has_new_failure(1));
+        inbound.push(Gate::Append(Receipt::failed(AppendError::Unavailable)), None, 0);
+        assert!(inbound.pop(0, None).is_none() && inbound.has_new_failure(2));
     }
 }

@@ -13,7 +13,7 @@ use corelog_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceR
 use corelog_record::HEADER_LEN;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -50,6 +50,8 @@ pub struct Producer {
     ready: RefCell<BTreeSet<TopicIdPartition>>,
     requests: RefCell<BTreeMap<BrokerId, usize>>,
     has_work: Event,
+    /// How often a queue has given up its batches.
+    pub failures: Cell<u64>,
 }
 
 type Batches = Vec<(TopicIdPartition, Str, Bytes)>;
@@ -72,8 +74,8 @@ impl NewRecord<'_> {
 
 impl Producer {
     pub fn start(context: Rc<Context>) -> Rc<Self> {
-        let (queues, ready, requests, has_work) = Default::default();
-        let producer = Rc::new(Self { context, queues, ready, requests, has_work });
+        let (queues, ready, requests, has_work, failures) = Default::default();
+        let producer = Rc::new(Self { context, queues, ready, requests, has_work, failures });
         runtime::spawn(producer.clone().run()).detach();
         producer
     }
@@ -156,6 +158,7 @@ impl Producer {
         for partition in self.ready.take() {
             let Some(leader) = leader(&self.context, &partition) else {
                 self.queues.borrow_mut().remove(&partition).iter_mut().for_each(Queue::fail);
+                self.failures.set(self.failures.get() + 1);
                 continue;
             };
             let (batches, bytes) = by_leader.entry(leader.broker).or_default();
@@ -235,6 +238,7 @@ impl Producer {
                 );
                 queue.fail();
             }
+            self.failures.set(self.failures.get() + u64::from(std::mem::take(&mut queue.has_failed)));
             if !queue.is_empty() {
                 self.ready.borrow_mut().insert(partition);
                 self.has_work.notify();

@@ -98,6 +98,8 @@ pub(super) struct Queue {
     sequence: i32,
     /// A request or a pause is in progress.
     pub is_busy: bool,
+    /// It has given up batches, and the producer has not counted that yet.
+    pub has_failed: bool,
     /// A committed offset, and when it was the latest known.
     pub end: Option<(Offset, Instant)>,
 }
@@ -175,7 +177,7 @@ impl Queue {
 
     /// Gives up all batches. A later one must not succeed, or a client's next message would overtake the failed one.
     pub fn fail(&mut self) {
-        (self.producer, self.sequence) = (None, 0);
+        (self.producer, self.sequence, self.has_failed) = (None, 0, true);
         let outcomes =
             self.sent.take().map(|sent| sent.outcome).into_iter().chain(self.open.drain(..).map(|it| it.outcome));
         outcomes.for_each(|outcome| outcome.finish(Err(AppendError::Unavailable)));
@@ -271,6 +273,6 @@ mod tests {
         assert!(queue.is_overdue(Instant(10)) && !queue.is_overdue(Instant(9)));
         queue.complete(Err(ErrorCode::InvalidProducerEpoch), NOW);
         assert_eq!([first.result(), second.result()], [Some(Err(AppendError::Unavailable)); 2]);
-        assert!(queue.is_empty());
+        assert!(queue.is_empty() && queue.has_failed);
     }
 }
