@@ -6,8 +6,8 @@ use crate::message::{SEQUENCE, header};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use corelog_record::header::sequence_plus;
-use corelog_record::{BatchBuilder, BatchView};
-use std::cell::{Cell, RefCell};
+use corelog_record::{BatchBuilder, BatchView, Record};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -30,12 +30,16 @@ struct Outcome {
     result: Cell<Option<Result<Offset, AppendError>>>,
     /// Its bound records were taken out.
     lost_producer: Cell<bool>,
+    /// In place of a result: the batch was split before the record with this index.
+    halves: OnceCell<(u32, [Rc<Outcome>; 2])>,
     waiting: RefCell<Vec<Waker>>,
 }
 
 /// Completes when a record is committed, with an offset beyond it.
 pub struct Receipt {
     outcome: Rc<Outcome>,
+    /// In the batch that it was appended to.
+    index: u32,
     is_bound: bool,
     is_waiting: bool,
 }
@@ -43,6 +47,10 @@ pub struct Receipt {
 impl Outcome {
     fn finish(&self, result: Result<Offset, AppendError>) {
         self.result.set(Some(result));
+        self.wake();
+    }
+
+    fn wake(&self) {
         self.waiting.take().into_iter().for_each(Waker::wake);
     }
 }
@@ -50,13 +58,27 @@ impl Outcome {
 impl Receipt {
     pub fn failed(error: AppendError) -> Self {
         let outcome = Rc::new(Outcome { result: Some(Err(error)).into(), ..Outcome::default() });
-        Self { outcome, is_bound: false, is_waiting: false }
+        Self { outcome, index: 0, is_bound: false, is_waiting: false }
     }
 
     /// `None` while the record waits.
     pub fn result(&self) -> Option<Result<Offset, AppendError>> {
-        let is_fenced = self.is_bound && self.outcome.lost_producer.get();
-        self.outcome.result.get().map(|result| if is_fenced { Err(AppendError::Fenced) } else { result })
+        let outcome = self.current();
+        let is_over = outcome.result.get().is_some() || outcome.halves.get().is_some();
+        if self.is_fenced_in(outcome) { is_over.then_some(Err(AppendError::Fenced)) } else { outcome.result.get() }
+    }
+
+    /// That of the last batch that had the record.
+    fn current(&self) -> &Rc<Outcome> {
+        let mut outcome = &self.outcome;
+        while let Some((middle, halves)) = outcome.halves.get().filter(|_| !self.is_fenced_in(outcome)) {
+            outcome = &halves[usize::from(self.index >= *middle)];
+        }
+        outcome
+    }
+
+    fn is_fenced_in(&self, outcome: &Outcome) -> bool {
+        self.is_bound && outcome.lost_producer.get()
     }
 }
 
@@ -65,6 +87,10 @@ impl Future for Receipt {
     type Output = Result<Offset, AppendError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if !Rc::ptr_eq(self.current(), &self.outcome) {
+            self.outcome = self.current().clone();
+            self.is_waiting = false;
+        }
         let result = self.result();
         if result.is_none() && !std::mem::replace(&mut self.is_waiting, true) {
             self.outcome.waiting.borrow_mut().push(cx.waker().clone());
@@ -75,6 +101,8 @@ impl Future for Receipt {
 
 struct Batch {
     records: BatchBuilder,
+    /// The indexes in the receipts of its records, if it is a part of an earlier batch. It then takes no more.
+    indexes: Vec<u32>,
     outcome: Rc<Outcome>,
     deadline: Instant,
 }
@@ -83,6 +111,7 @@ struct Batch {
 struct SentBatch {
     bytes: Bytes,
     count: i32,
+    indexes: Vec<u32>,
     outcome: Rc<Outcome>,
     deadline: Instant,
     is_retry: bool,
@@ -117,24 +146,24 @@ impl Queue {
         deadline: Instant,
         write: impl FnOnce(&mut BatchBuilder),
     ) -> Receipt {
-        // A record that is bound to the new producer id must not share the outcome of those that lost the old one.
-        let has_room = |batch: &Batch| batch.records.size() <= filled_max && !batch.outcome.lost_producer.get();
+        let has_room = |batch: &Batch| batch.records.size() <= filled_max && batch.indexes.is_empty();
         if !self.open.back().is_some_and(has_room) {
-            self.open.push_back(Batch { records: BatchBuilder::new(Offset::ZERO), outcome: Rc::default(), deadline });
+            self.open.push_back(Batch::new(Rc::default(), deadline));
         }
         let Some(batch) = self.open.back_mut() else { return Receipt::failed(AppendError::Unavailable) };
+        let index = batch.records.count() as u32;
         write(&mut batch.records);
-        Receipt { outcome: batch.outcome.clone(), is_bound, is_waiting: false }
+        Receipt { outcome: batch.outcome.clone(), index, is_bound, is_waiting: false }
     }
 
     /// The batch to send now. `None` without batches or a producer id.
     pub fn next_batch(&mut self) -> Option<Bytes> {
         if self.sent.is_none() {
             let producer = self.producer?;
-            let Batch { records, outcome, deadline } = self.open.pop_front()?;
+            let Batch { records, indexes, outcome, deadline } = self.open.pop_front()?;
             let count = records.count() as i32;
             let bytes = records.producer(producer, ProducerEpoch(0), self.sequence).build();
-            self.sent = Some(SentBatch { bytes, count, outcome, deadline, is_retry: false });
+            self.sent = Some(SentBatch { bytes, count, indexes, outcome, deadline, is_retry: false });
         }
         self.sent.as_ref().map(|sent| sent.bytes.clone())
     }
@@ -153,6 +182,9 @@ impl Queue {
                 if !sent.is_retry =>
             {
                 self.change_producer(sent);
+            }
+            Err(MessageTooLarge | RecordListTooLarge | InvalidRecord) if !sent.is_retry && sent.count > 1 => {
+                self.split(&sent);
             }
             Err(MessageTooLarge | RecordListTooLarge | InvalidRecord | InvalidTimestamp | InvalidTopicException)
                 if !sent.is_retry =>
@@ -186,26 +218,54 @@ impl Queue {
     /// Keeps the records for the next producer id, except those that are bound to this one.
     fn change_producer(&mut self, sent: SentBatch) {
         (self.producer, self.sequence) = (None, 0);
-        let open = std::mem::take(&mut self.open).into_iter().map(|it| (it.records.build(), it.outcome, it.deadline));
-        for (bytes, outcome, deadline) in [(sent.bytes, sent.outcome, sent.deadline)].into_iter().chain(open) {
+        let open = std::mem::take(&mut self.open).into_iter();
+        let open = open.map(|it| (it.records.build(), it.indexes, it.outcome, it.deadline));
+        let first = (sent.bytes, sent.indexes, sent.outcome, sent.deadline);
+        for (bytes, indexes, outcome, deadline) in [first].into_iter().chain(open) {
             outcome.lost_producer.set(true);
-            match without_bound_records(&bytes) {
-                Some(records) => self.open.push_back(Batch { records, outcome, deadline }),
-                None => outcome.finish(Err(AppendError::Fenced)),
+            let mut kept = Batch::new(outcome, deadline);
+            kept.copy(&bytes, &indexes, |_, record| header(record, SEQUENCE).is_none());
+            if kept.records.is_empty() {
+                kept.outcome.finish(Err(AppendError::Fenced));
+            } else {
+                self.open.push_back(kept);
             }
+        }
+    }
+
+    /// Sends each half of a refused batch by itself, so that one client's record does not fail those of others.
+    fn split(&mut self, sent: &SentBatch) {
+        let middle = receipt_index(&sent.indexes, sent.count as usize / 2);
+        let mut halves = [(); 2].map(|()| Batch::new(Rc::default(), sent.deadline));
+        halves[0].copy(&sent.bytes, &sent.indexes, |index, _| index < middle);
+        halves[1].copy(&sent.bytes, &sent.indexes, |index, _| index >= middle);
+        let _ = sent.outcome.halves.set((middle, halves.each_ref().map(|half| half.outcome.clone())));
+        sent.outcome.wake();
+        halves.into_iter().rev().for_each(|half| self.open.push_front(half));
+    }
+}
+
+impl Batch {
+    fn new(outcome: Rc<Outcome>, deadline: Instant) -> Self {
+        Self { records: BatchBuilder::new(Offset::ZERO), indexes: Vec::new(), outcome, deadline }
+    }
+
+    /// Adds some records of an earlier batch.
+    fn copy(&mut self, bytes: &[u8], indexes: &[u32], is_wanted: impl Fn(u32, &Record<'_>) -> bool) {
+        let Ok(batch) = BatchView::parse(bytes) else { return };
+        let records = batch.records().flatten().enumerate().map(|(at, record)| (receipt_index(indexes, at), record));
+        for (index, record) in records.filter(|(index, record)| is_wanted(*index, record)) {
+            let headers =
+                record.headers.iter().filter_map(|(name, value)| Some((std::str::from_utf8(name).ok()?, value)));
+            let timestamp = TimestampMs(batch.header().base_timestamp().0 + record.timestamp_delta);
+            self.records.append(timestamp, record.key, record.value, &headers.collect::<Vec<_>>());
+            self.indexes.push(index);
         }
     }
 }
 
-/// `None` if no record is left.
-fn without_bound_records(batch: &[u8]) -> Option<BatchBuilder> {
-    let (batch, mut kept) = (BatchView::parse(batch).ok()?, BatchBuilder::new(Offset::ZERO));
-    for record in batch.records().flatten().filter(|record| header(record, SEQUENCE).is_none()) {
-        let headers = record.headers.iter().filter_map(|(name, value)| Some((std::str::from_utf8(name).ok()?, value)));
-        let timestamp = TimestampMs(batch.header().base_timestamp().0 + record.timestamp_delta);
-        kept.append(timestamp, record.key, record.value, &headers.collect::<Vec<_>>());
-    }
-    (!kept.is_empty()).then_some(kept)
+fn receipt_index(indexes: &[u32], at: usize) -> u32 {
+    indexes.get(at).copied().unwrap_or(at as u32)
 }
 
 #[cfg(test)]
@@ -261,6 +321,35 @@ mod tests {
             [free, bound, queued, rebound].map(|it| it.result().unwrap()),
             [Ok(Offset(1)), fenced, fenced, Ok(Offset(2))]
         );
+    }
+
+    #[test]
+    fn an_invalid_record_fails_alone_and_the_others_keep_their_order() {
+        for (invalid, is_fenced) in (1..7).flat_map(|invalid| [(invalid, false), (invalid, true)]) {
+            let (mut queue, mut log) = (queue(), Vec::new());
+            let mut receipts = vec![append(&mut queue, true)];
+            for value in 1..7_u8 {
+                let write = |batch: &mut BatchBuilder| batch.append(TimestampMs(1), None, Some(&[value]), &[]);
+                receipts.push(queue.append(1000, false, Instant(10), write));
+            }
+            if is_fenced {
+                next(&mut queue);
+                queue.complete(Err(ErrorCode::InvalidProducerEpoch), NOW);
+                queue.producer = Some(ProducerId(2));
+            }
+            while let Some(bytes) = queue.next_batch() {
+                let batch = BatchView::parse(&bytes).unwrap();
+                let values = Vec::from_iter(batch.records().filter_map(|it| Some(it.unwrap().value?[0])));
+                let is_valid = !values.contains(&invalid);
+                log.extend(values.into_iter().filter(|_| is_valid));
+                queue.complete(if is_valid { Ok(Offset(0)) } else { Err(ErrorCode::InvalidRecord) }, NOW);
+            }
+            assert_eq!(log, Vec::from_iter((1..7).filter(|it| *it != invalid)));
+            let mut expected = [None; 7];
+            expected[0] = is_fenced.then_some(AppendError::Fenced);
+            expected[usize::from(invalid)] = Some(AppendError::Refused);
+            assert_eq!(Vec::from_iter(receipts.iter().map(|it| it.result().unwrap().err())), expected);
+        }
     }
 
     #[test]
