@@ -14,7 +14,7 @@ from harness.process import run
 from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow, set_scram_password
 
 pytestmark = pytest.mark.corelog
-TOPIC, READ, WRITE = 2, 3, 4
+TOPIC, GROUP, READ, WRITE = 2, 3, 3, 4
 DENIED = 0x87
 
 
@@ -34,6 +34,7 @@ def node(_module_brokers, ca):
     for user in ("alice", "carol", "dave", "meter"):
         for operation in (READ, WRITE):
             allow(node, user, operation, TOPIC, "mqtt")
+    allow(node, "alice", READ, GROUP, "g")
     allow(node, "carol", WRITE, TOPIC, "secrets")
     return node
 
@@ -73,6 +74,12 @@ def test_acls_apply_to_the_mapped_topic_and_to_each_delivery(node):
         eventually(lambda: metric(node, "corelog_mqtt_dropped_messages_total", reason="read_denied") == 1, "the denied delivery")
         carol.publish("devices/alice/a", b"open")
         assert alice.receive().payload == b"open"
+
+
+def test_a_shared_subscription_needs_read_on_the_group_of_its_name(node):
+    with Client(node, user="alice") as alice:
+        assert alice.subscribe("$share/g/all/a", "$share/backend/all/a") == [1, DENIED]
+    eventually(lambda: audit_lines(audit_file(node), principal="User:alice", resource="backend"), "the denial")
 
 
 def test_the_console_lists_clients_only_to_those_who_may_describe_the_cluster(node):

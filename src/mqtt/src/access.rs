@@ -119,25 +119,32 @@ impl Access {
         if is_reserved || !user.is_within(&self.context.config().publish_filters, name) {
             return self.deny(user, Operation::Write, (MQTT_TOPIC, name));
         }
-        self.allows(user, Operation::Write, topic) || self.deny(user, Operation::Write, self.resource(topic))
+        self.allows(user, Operation::Write, ResourceType::Topic, self.context.shared.routing.name(topic))
+            || self.deny(user, Operation::Write, self.resource(topic))
     }
 
     /// One readable Kafka topic is enough, since each delivery is checked. A member of a shared subscription must be
-    /// able to take every message. A denial is audited.
-    pub fn may_subscribe(&self, user: &User, filter: &str, is_shared: bool) -> bool {
+    /// able to take every message, and needs Read on the group of its name, since it takes them away from the other
+    /// members. A denial is audited.
+    pub fn may_subscribe(&self, user: &User, filter: &str, share_name: Option<&str>) -> bool {
         if !user.is_within(&self.context.config().subscribe_filters, filter) {
             return self.deny(user, Operation::Read, (MQTT_TOPIC, filter));
+        }
+        if let Some(name) = share_name.filter(|name| !self.allows(user, Operation::Read, ResourceType::Group, name)) {
+            return self.deny(user, Operation::Read, (ResourceType::Group.name(), name));
         }
         let topics = self.context.shared.routing.topics_of(filter);
         let (allowed, denied): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| self.may_read(user, *topic));
         match denied.first() {
-            Some(topic) if is_shared || allowed.is_empty() => self.deny(user, Operation::Read, self.resource(*topic)),
+            Some(topic) if share_name.is_some() || allowed.is_empty() => {
+                self.deny(user, Operation::Read, self.resource(*topic))
+            }
             _ => true,
         }
     }
 
     pub fn may_read(&self, user: &User, topic: TopicIndex) -> bool {
-        self.allows(user, Operation::Read, topic)
+        self.allows(user, Operation::Read, ResourceType::Topic, self.context.shared.routing.name(topic))
     }
 
     /// Charges the user's quota, and returns the end of the pause that it demands.
@@ -153,12 +160,9 @@ impl Access {
         Some(now.plus(pause))
     }
 
-    fn allows(&self, user: &User, operation: Operation, topic: TopicIndex) -> bool {
-        let name = self.context.shared.routing.name(topic);
+    fn allows(&self, user: &User, operation: Operation, kind: ResourceType, name: &str) -> bool {
         user.requester.as_ref().is_none_or(|requester| {
-            self.context
-                .node
-                .with_image(|it| requester.authorizer(it.acls()).allows(operation, ResourceType::Topic, name))
+            self.context.node.with_image(|it| requester.authorizer(it.acls()).allows(operation, kind, name))
         })
     }
 

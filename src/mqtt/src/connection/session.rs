@@ -9,7 +9,7 @@ use crate::context::until;
 use crate::delivery;
 use crate::log::Positions;
 use crate::sessions::{Content, SavedSubscription, Sessions, State, Will};
-use crate::topics::{filter_of, is_shared};
+use crate::topics::{filter_of, is_shared, share_name};
 use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
 use std::cell::{Cell, RefCell};
@@ -87,7 +87,7 @@ impl Connection {
         self.resume_deliveries(delivery::load(self.context(), outbound).await?);
         let access = &self.clients.access;
         subscriptions.retain(|it| {
-            filter_of(&it.text).is_some_and(|filter| access.may_subscribe(&self.user, filter, is_shared(&it.text)))
+            filter_of(&it.text).is_some_and(|filter| access.may_subscribe(&self.user, filter, share_name(&it.text)))
         });
         let (shared, own): (Vec<_>, _) = subscriptions.into_iter().partition(|it| is_shared(&it.text));
         self.shared_subscriptions.replace(shared.into_iter().map(|it| (it.text.into(), it.options)).collect());

@@ -7,7 +7,7 @@ use crate::delivery::{Delivery, Origin, Subscriber};
 use crate::retained::Retained;
 use crate::sessions::SLICES;
 use crate::shared::{Groups, Member};
-use crate::topics::{filter_of, is_shared};
+use crate::topics::{filter_of, is_shared, share_name};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ impl Connection {
             if is_shared(text) && options.no_local {
                 return Err(ProtocolError::violation("No Local in a shared subscription"));
             }
-            if !self.clients.access.may_subscribe(&self.user, filter, is_shared(text)) {
+            if !self.clients.access.may_subscribe(&self.user, filter, share_name(text)) {
                 return Ok(Err(Reason::NotAuthorized));
             }
             if !known.contains(text) {

@@ -24,6 +24,11 @@ pub fn is_shared(subscription: &str) -> bool {
     subscription.starts_with(SHARED_PREFIX)
 }
 
+/// The NAME in `$share/NAME/FILTER`.
+pub fn share_name(subscription: &str) -> Option<&str> {
+    Some(subscription.strip_prefix(SHARED_PREFIX)?.split_once('/')?.0)
+}
+
 /// The topic filter in a subscription's text, which may begin with `$share/NAME/`. `None` if it is invalid.
 pub fn filter_of(subscription: &str) -> Option<&str> {
     let filter = match subscription.strip_prefix(SHARED_PREFIX) {
