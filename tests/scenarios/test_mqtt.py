@@ -292,15 +292,17 @@ def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
 
 
 def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_bounded(make_broker):
-    node = make_broker(corelog_mqtt_sessions_max_bytes=2000, corelog_mqtt_retained_max_bytes=2000, corelog_mqtt_connect_timeout_ms=2000, **ADMIN)
+    node = make_broker(corelog_mqtt_sessions_max_bytes=8000, corelog_mqtt_retained_max_bytes=2000, corelog_mqtt_connect_timeout_ms=2000, **ADMIN)
     mqtt.listen(node).start(until="ready")
     with socket.create_connection(("127.0.0.1", node.mqtt["mqtt"]), 60) as silent, Client(node) as client:
         client.publish("a", bytes(1000), retain=True)
         eventually(lambda: metric(node, "corelog_mqtt_retained_messages") == 1, "the retained message")
         assert [client.publish(topic, bytes(1000), retain=True) for topic in "ba"] == [0x97, 0]
-        assert client.subscribe("/" * 20) == [0x97]
-        codes = [refusal(node, f"c{n}", expiry=600) for n in range(8)]
+        assert client.subscribe("/" * 40) == [0x97]
+        codes = [refusal(node, f"c{n}", expiry=600) for n in range(24)]
         assert (codes[0], codes[-1], refusal(node, "c0", expiry=600)) == (0, 0x97, 0)
+        assert [refusal(node, "c1", expiry=600, will=("a", bytes(size), 300)) for size in (4000, 1)] == [0x97, 0]
+        assert refusal(node, "clean") == 0
         assert silent.recv(1) == b""
 
 

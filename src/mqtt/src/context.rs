@@ -35,6 +35,9 @@ pub struct Usage {
     limit: usize,
 }
 
+/// Bytes of a [`Usage`], which are given back on drop.
+pub struct Reservation<'a>(&'a Usage, usize);
+
 /// What all cores share.
 pub struct Shared {
     pub config: Arc<MqttConfig>,
@@ -75,6 +78,12 @@ impl Usage {
         self.used.load(Ordering::Relaxed).saturating_add(bytes) <= self.limit
     }
 
+    /// Counts `bytes` for a while, whatever the limit.
+    pub fn reserve(&self, bytes: usize) -> Reservation<'_> {
+        self.replace(0, bytes);
+        Reservation(self, bytes)
+    }
+
     /// Something of `old` bytes now has `new` bytes, whatever the limit.
     pub fn replace(&self, old: usize, new: usize) {
         // Wraps around to a subtraction where it shrinks.
@@ -83,6 +92,12 @@ impl Usage {
 
     pub fn used_and_limit(&self) -> (usize, usize) {
         (self.used.load(Ordering::Relaxed), self.limit)
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.0.replace(self.1, 0);
     }
 }
 

@@ -73,7 +73,9 @@ impl Connection {
             Err(Reason::NotAuthorized)
         };
         let is_new = is_exactly_once && message.is_ok();
-        if is_new && self.version == Version::V5 && inbound.received.len() >= context.config().receive_maximum.into() {
+        // Version 3.1.1 cannot tell the client of a limit, so it has one only while memory is short.
+        let is_limited = || self.version == Version::V5 || !context.shared.sessions.has_room(0);
+        if is_new && inbound.received.len() >= context.config().receive_maximum.into() && is_limited() {
             return Err(
                 ProtocolError::new(Reason::ReceiveMaximumExceeded, "too many QoS 2 messages are not released").into()
             );

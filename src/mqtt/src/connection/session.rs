@@ -8,7 +8,7 @@ use crate::codec::Reason;
 use crate::context::until;
 use crate::delivery;
 use crate::log::Positions;
-use crate::sessions::{Content, SavedSubscription, Sessions, State, Will};
+use crate::sessions::{Content, OpenRequest, SavedSubscription, Sessions, State, Will};
 use crate::topics::{filter_of, is_shared, share_name};
 use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
@@ -59,7 +59,10 @@ impl Connection {
     /// Returns whether a session was resumed.
     pub(super) async fn open_session(self: &Rc<Self>, clean_start: bool, will: Option<Box<Will>>) -> Result<bool, End> {
         let (context, key, id) = (self.context(), self.subscriber.key.clone(), self.id);
-        let open = move |it: Rc<Sessions>| async move { it.open(&key, id, clean_start, clients::fence).await };
+        let will_bytes = will.as_deref().map_or(0, Will::bytes);
+        let _until_stored = context.shared.sessions.reserve(will_bytes);
+        let request = OpenRequest { clean_start, is_persistent: self.session.is_persistent(), will_bytes };
+        let open = move |it: Rc<Sessions>| async move { it.open(&key, id, request, clients::fence).await };
         let previous = context.ask(context.shared.home_core, open).await??;
         let is_resumed = previous.is_some();
         self.session.hold.set(Hold::Claimed);

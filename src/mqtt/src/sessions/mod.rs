@@ -30,6 +30,10 @@ use table::{ENTRY_BYTES, Entry, Table};
 
 /// How long a new holder waits for the last state of the previous one, whose broker may be dead and not fenced yet.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// One such part of the memory is kept for sessions that end with their connections.
+const RESERVE_PARTS: usize = 8;
+/// An offline session has mostly published its will, and must be able to return with an ordinary one.
+const WILL_BYTES_GUARANTEED: usize = 1024;
 const NONE: Offset = Offset(-1);
 
 /// Why a session was not opened or saved.
@@ -40,6 +44,15 @@ pub enum SessionError {
     NoRoom,
     /// The holder no longer owns the session.
     Fenced,
+}
+
+/// What a new holder asks for.
+#[derive(Clone, Copy, Default)]
+pub struct OpenRequest {
+    pub clean_start: bool,
+    pub is_persistent: bool,
+    /// The caller has reserved them.
+    pub will_bytes: usize,
 }
 
 /// Tells a holder that it no longer owns its session, by the holder's id.
@@ -118,22 +131,33 @@ impl Sessions {
         &self,
         key: &Key,
         id: u64,
-        clean_start: bool,
+        request: OpenRequest,
         fence: Fence,
     ) -> Result<Option<State>, SessionError> {
-        if !self.context.shared.sessions.has_room(ENTRY_BYTES) && self.table.borrow().entries(key).is_empty() {
+        if !self.has_room(key, request) {
             return Err(SessionError::NoRoom);
         }
         for topic in [MQTT_SESSIONS_TOPIC, MQTT_RETAINED_TOPIC] {
             self.publishing.topics.create(topic).await?;
         }
         self.active.borrow_mut().insert(id, Active { epoch: NONE, fence: Some(fence) });
-        let opened = self.take_over(key, id, clean_start).await;
+        let opened = self.take_over(key, id, request.clean_start).await;
         if opened.is_err() {
             self.write(key, self.holder(id), None);
             self.abandon(id);
         }
         opened
+    }
+
+    /// A known session fits unless it becomes persistent, or brings a large will that it did not have.
+    fn has_room(&self, key: &Key, request: OpenRequest) -> bool {
+        let covers = |Entry { value: Value { content, .. }, .. }: &Entry| {
+            (content.expiry_seconds > 0 || !request.is_persistent)
+                && request.will_bytes <= content.will.as_deref().map_or(0, Will::bytes).max(WILL_BYTES_GUARANTEED)
+        };
+        let usage = &self.context.shared.sessions;
+        let reserve = if request.is_persistent { usage.used_and_limit().1 / RESERVE_PARTS } else { 0 };
+        usage.has_room(ENTRY_BYTES + reserve) || self.table.borrow().entries(key).iter().any(covers)
     }
 
     async fn take_over(&self, key: &Key, id: u64, clean_start: bool) -> Result<Option<State>, SessionError> {

@@ -134,6 +134,11 @@ impl Key {
 }
 
 impl Will {
+    /// An estimate of its memory.
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.message.topic.len() + self.message.payload.len() + self.message.properties.len()
+    }
+
     fn encode(&self, out: &mut Vec<u8>) {
         let Publish { topic, payload, qos, retain, expiry_seconds, properties, .. } = &self.message;
         out.extend([*qos as u8, u8::from(*retain)]);
@@ -165,8 +170,7 @@ impl Content {
 
     /// An estimate of the memory that it refers to.
     pub fn bytes(&self) -> usize {
-        let will = self.will.as_ref().map(|will| &will.message);
-        let will = will.map_or(0, |it| size_of::<Will>() + it.topic.len() + it.payload.len() + it.properties.len());
+        let will = self.will.as_deref().map_or(0, Will::bytes);
         will + self.groups.iter().map(|group| 2 * size_of::<Arc<str>>() + group.len()).sum::<usize>() + self.state.len()
     }
 }

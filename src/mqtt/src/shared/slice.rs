@@ -5,7 +5,7 @@ use crate::codec::{Qos, RetainHandling, SubscriptionOptions};
 use crate::context::{Context, until, within};
 use crate::delivery::{self, Delivery, Fanout, Origin, Subscriber, Ticket};
 use crate::log::Positions;
-use crate::sessions::{Content, Key, SessionError, State};
+use crate::sessions::{Content, Key, OpenRequest, SessionError, State};
 use crate::topics::filter_of;
 use corelog_base::IdMap;
 use corelog_ring::runtime;
@@ -87,7 +87,7 @@ impl Slice {
     async fn hold(&self, groups: &Groups, filter: &str) {
         let (sessions, key) = (&groups.sessions, &self.subscriber.key);
         self.subscriber.wakeup.register().await;
-        let Ok(previous) = sessions.open(key, self.id, false, fence).await else { return };
+        let Ok(previous) = sessions.open(key, self.id, OpenRequest::default(), fence).await else { return };
         if self.restore(groups, filter, previous).await.is_err() {
             return sessions.release(key, self.id, None).await;
         }
