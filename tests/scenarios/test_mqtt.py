@@ -307,10 +307,11 @@ def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_b
 
 
 def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly_once(make_broker):
-    node = mqtt.listen(make_broker(num_partitions=3)).start(until="ready")
+    node = mqtt.listen(make_broker(num_partitions=3, **ADMIN)).start(until="ready")
     watcher, device = Client(node, "watcher", expiry=600), Client(node, "device", expiry=600)
     watcher.subscribe("will", options=2)
     device.publish("state", b"on", retain=True)
+    device.publish("expired", retain=True, properties={mqtt.EXPIRY: 0})
     doomed = Client(node, will=("will", "crashed", 0))
     # The session has only the intent to append it.
     device.send(device.publish_packet("once", b"first", qos=2, packet_id=9))
@@ -328,6 +329,7 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
     with Client(node, "watcher", expiry=600) as watcher:
         watcher.subscribe("state")
         assert watcher.session_present and watcher.receive().payload == b"on"
+        assert metric(node, "corelog_mqtt_retained_messages") == 1
 
 
 def test_a_taken_port_stops_the_node_and_without_the_key_nothing_runs(make_broker, node):

@@ -117,13 +117,15 @@ impl Retained {
             self.context.shared.retained.replace(self.context.shared.retained.used_and_limit().0, 0);
             self.messages.take();
         }
+        let now = clock::now().wall;
         for (offset, _, record) in chunk.records() {
             let Some(name) = record.key.filter(|key| is_name(key)).and_then(|key| std::str::from_utf8(key).ok()) else {
                 continue;
             };
             let route = self.context.shared.routing.route(name).filter(|_| record.value.is_some());
             let position = Position { partition: chunk.partition, offset };
-            self.set(name, route.map(|route| (Arc::new(Message::from_record(name, route, &record)), position)));
+            let message = route.map(|route| Message::from_record(name, route, &record));
+            self.set(name, message.filter(|it| !it.is_expired(now)).map(|it| (Arc::new(it), position)));
         }
     }
 
