@@ -22,7 +22,7 @@ pub const LISTENER: &str = "corelog.mqtt";
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The default limits for sessions and for retained messages are each one such part of the node's memory, and
-/// the messages that wait take another.
+/// the budgets for messages that wait are half of one.
 const MEMORY_PARTS: usize = 16;
 
 /// A partition or a core did not answer in time. A write may still take effect.
@@ -61,10 +61,16 @@ pub struct Context {
     pub node: LocalNode,
     pub shared: Arc<Shared>,
     pub client: NodeClient,
-    /// For packets that are incomplete, and messages that are not committed yet.
+    /// For incomplete CONNECT packets. Each use has a budget of its own, so that it cannot starve the others.
+    pub handshakes: Rc<Budget>,
+    /// For the other incomplete packets, and topic aliases.
+    pub incomplete: Rc<Budget>,
+    /// For messages that are not committed yet.
     pub inbound: Rc<Budget>,
     /// For messages that wait for subscribers, or for their acknowledgements.
     pub outbound: Rc<Budget>,
+    /// For retained messages that wait for new subscriptions.
+    pub outbound_retained: Rc<Budget>,
     counts: RefCell<Counts>,
     next_id: Cell<u64>,
 }
@@ -124,8 +130,18 @@ impl Context {
         let (client, next_id) = (NodeClient::new(&node, "corelog-mqtt"), Cell::new(node.core() as u64));
         let bytes =
             (limits::part_of_memory(2 * MEMORY_PARTS) / node.core_count()).max(2 * shared.config.packet_bytes_max);
-        let (inbound, outbound) = (Budget::new(bytes), Budget::new(bytes));
-        Rc::new(Self { node, shared, client, inbound, outbound, counts: RefCell::default(), next_id })
+        Rc::new(Self {
+            node,
+            shared,
+            client,
+            handshakes: Budget::new(bytes / 4),
+            incomplete: Budget::new(bytes),
+            inbound: Budget::new(bytes),
+            outbound: Budget::new(bytes),
+            outbound_retained: Budget::new(bytes),
+            counts: RefCell::default(),
+            next_id,
+        })
     }
 
     pub fn config(&self) -> &MqttConfig {

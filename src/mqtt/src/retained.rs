@@ -84,7 +84,10 @@ impl Retained {
             let mut found = Vec::new();
             if filter.contains(['+', '#']) {
                 let _turn = self.searching.lock().await;
-                let take = |entry: &Entry| found.extend(covers(&filter, &entry.0.topic).then(|| entry.clone()));
+                let take = |entry: &Entry| {
+                    found.extend(covers(&filter, &entry.0.topic).then(|| entry.clone()));
+                    found.len() <= count_max
+                };
                 self.scan(literal_prefix(&filter), take).await;
             } else {
                 found.extend(self.messages.borrow().get(&*filter).cloned());
@@ -96,15 +99,16 @@ impl Retained {
         Ok(all)
     }
 
-    async fn scan(&self, prefix: &str, mut visit: impl FnMut(&Entry)) {
+    /// Stops when `visit` returns false.
+    async fn scan(&self, prefix: &str, mut visit: impl FnMut(&Entry) -> bool) {
         let mut from = Some(Box::<str>::from(prefix));
         while let Some(first) = from {
             from = {
                 let messages = self.messages.borrow();
                 let range = messages.range::<str, _>((Bound::Included(&*first), Bound::Unbounded));
                 let mut entries = range.take_while(|(name, _)| name.starts_with(prefix));
-                entries.by_ref().take(SCANNED_AT_ONCE).for_each(|(_, entry)| visit(entry));
-                entries.next().map(|(name, _)| name.clone())
+                let goes_on = entries.by_ref().take(SCANNED_AT_ONCE).all(|(_, entry)| visit(entry));
+                entries.next().filter(|_| goes_on).map(|(name, _)| name.clone())
             };
             if from.is_some() {
                 runtime::yield_now().await;
@@ -143,7 +147,11 @@ impl Retained {
         loop {
             runtime::sleep(EXPIRY_INTERVAL).await;
             let (now, mut expired) = (clock::now().wall, Vec::new());
-            self.scan("", |entry| expired.extend(entry.0.is_expired(now).then(|| entry.clone()))).await;
+            let take = |entry: &Entry| {
+                expired.extend(entry.0.is_expired(now).then(|| entry.clone()));
+                true
+            };
+            self.scan("", take).await;
             for (message, position) in expired {
                 if self.messages.borrow().get(&*message.topic).is_some_and(|(_, current)| *current == position) {
                     self.set(&message.topic, None);

@@ -130,7 +130,8 @@ impl Handshake {
 
     async fn read_connect(&mut self) -> Result<Connect, End> {
         let context = &self.clients.context;
-        let (bytes_max, partial) = (context.config().packet_bytes_max.min(CONNECT_BYTES_MAX), context.inbound.charge());
+        let (bytes_max, partial) =
+            (context.config().packet_bytes_max.min(CONNECT_BYTES_MAX), context.handshakes.charge());
         let frame = loop {
             if let Some(frame) = self.assembler.next_frame(bytes_max)? {
                 break frame;

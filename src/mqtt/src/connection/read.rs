@@ -21,7 +21,7 @@ enum Step {
 
 impl Connection {
     pub(super) async fn read(self: &Rc<Self>, assembler: &mut Assembler) -> End {
-        let (mut batch, partial) = (Batch::new(self.context()), self.context().inbound.charge());
+        let (mut batch, partial) = (Batch::new(self.context()), self.context().incomplete.charge());
         loop {
             let step = self.handle_frames(assembler, &mut batch).unwrap_or_else(Step::Stop);
             // More messages share the writes that a batch waits for.

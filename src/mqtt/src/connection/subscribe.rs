@@ -16,7 +16,7 @@ use std::sync::Arc;
 const FILTER_BYTES_MAX: usize = 256 << 10;
 /// The most retained messages that wait for one subscriber. They share their memory with the broker's copy.
 const RETAINED_MAX: usize = 1_000_000;
-/// The same while the memory for waiting messages is used up.
+/// The same while the memory for them is used up.
 const RETAINED_GUARANTEED: usize = 1000;
 
 impl Connection {
@@ -125,17 +125,14 @@ impl Connection {
         let mut seen = BTreeSet::new();
         wanting.retain(|(filter, _)| seen.insert(*filter));
         let (context, filters) = (self.context(), wanting.iter().map(|(filter, _)| (*filter).to_owned()).collect());
-        let count_max = RETAINED_MAX.saturating_sub(queued);
+        let limit = || if context.outbound_retained.is_exhausted() { RETAINED_GUARANTEED } else { RETAINED_MAX };
+        let count_max = limit().saturating_sub(queued);
         let found = context
             .ask(context.shared.home_core, move |it: Rc<Retained>| async move { it.find(filters, count_max).await })
             .await??;
         let (mut deliveries, mut refused) = (Vec::new(), BTreeSet::new());
         for ((filter, options), entries) in wanting.iter().zip(found) {
-            let entries = entries.filter(|it| {
-                it.is_empty()
-                    || !context.outbound.is_exhausted()
-                    || queued + deliveries.len() + it.len() <= RETAINED_GUARANTEED
-            });
+            let entries = entries.filter(|it| it.is_empty() || queued + deliveries.len() + it.len() <= limit());
             refused.extend(entries.is_none().then_some(*filter));
             deliveries.extend(entries.into_iter().flatten().map(|(message, position)| {
                 let mut delivery = Delivery::new(message, position, Origin::Retained);

@@ -39,6 +39,7 @@ pub struct Subscriber {
     pub(super) subscriptions: RefCell<Vec<Rc<Subscription>>>,
     queue: RefCell<VecDeque<Delivery>>,
     queued: Charge,
+    queued_retained: Charge,
     /// The partitions whose live records it does not take.
     pub(super) behind: RefCell<BTreeMap<TopicIdPartition, Lag>>,
     pub(super) is_catching_up: Cell<bool>,
@@ -138,8 +139,18 @@ impl<'a> Offer<'a> {
 impl Subscriber {
     pub fn new(fanout: &Rc<Fanout>, key: Key) -> Rc<Self> {
         let (wakeup, subscriptions, queue, behind, is_catching_up) = Default::default();
-        let queued = fanout.context.outbound.charge();
-        Rc::new(Self { fanout: fanout.clone(), key, wakeup, subscriptions, queue, queued, behind, is_catching_up })
+        let (queued, queued_retained) = (fanout.context.outbound.charge(), fanout.context.outbound_retained.charge());
+        Rc::new(Self {
+            fanout: fanout.clone(),
+            key,
+            wakeup,
+            subscriptions,
+            queue,
+            queued,
+            queued_retained,
+            behind,
+            is_catching_up,
+        })
     }
 
     /// What a subscription is charged to the memory for sessions.
@@ -332,9 +343,13 @@ impl Subscriber {
         has_room
     }
 
+    fn charge_for(&self, delivery: &Delivery) -> &Charge {
+        if delivery.origin == Origin::Retained { &self.queued_retained } else { &self.queued }
+    }
+
     /// Queues a delivery, whatever the limit.
     pub fn push(&self, delivery: Delivery) {
-        self.queued.add(delivery.bytes());
+        self.charge_for(&delivery).add(delivery.bytes());
         let mut queue = self.queue.borrow_mut();
         if queue.is_empty() {
             self.wakeup.wake();
@@ -352,7 +367,7 @@ impl Subscriber {
 
     /// Queues deliveries before the one at `index`, whatever the limit.
     pub fn insert_at(&self, index: usize, deliveries: Vec<Delivery>) {
-        self.queued.add(deliveries.iter().map(Delivery::bytes).sum());
+        deliveries.iter().for_each(|delivery| self.charge_for(delivery).add(delivery.bytes()));
         let mut queue = self.queue.borrow_mut();
         let index = index.min(queue.len());
         let mut later = queue.split_off(index);
@@ -369,7 +384,7 @@ impl Subscriber {
             *queue = VecDeque::new();
         }
         drop(queue);
-        self.queued.subtract(delivery.bytes());
+        self.charge_for(&delivery).subtract(delivery.bytes());
         catch_up::start(self);
         Some(delivery)
     }
