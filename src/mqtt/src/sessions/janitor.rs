@@ -4,7 +4,7 @@
 //! find it done unless those before them have failed or do not serve MQTT.
 
 use super::Sessions;
-use super::record::{Key, Phase, Value};
+use super::record::{Holder, Key, Phase, Value};
 use super::table::{Entry, Table};
 use crate::context::Unavailable;
 use corelog_base::local::join_all;
@@ -22,6 +22,7 @@ const SCANNED_AT_ONCE: usize = 1000;
 const JOBS_AT_ONCE: usize = 10_000;
 /// A scan is followed by a pause of so many times its duration.
 const PAUSE_FACTOR: u32 = 20;
+const REWRITES_MAX: usize = 3;
 const NEVER: TimestampMs = TimestampMs(i64::MAX);
 
 #[derive(Clone, Copy)]
@@ -153,7 +154,20 @@ async fn perform(sessions: Rc<Sessions>, key: Key, entry: Entry, job: Job) -> Re
         Job::Remove => None,
         Job::Advance => advance(&sessions, &key, Value { replaces: entry.offset, ..entry.value }).await?,
     };
-    sessions.read_back(sessions.write(&key, entry.holder, value.as_ref())).await
+    write(&sessions, &key, entry.holder, value).await
+}
+
+/// If the holder has written meanwhile, the table ignores the record, but compaction would keep it in place of the
+/// holder's. So the holder's is written again.
+async fn write(sessions: &Sessions, key: &Key, holder: Holder, mut value: Option<Value>) -> Result<(), Unavailable> {
+    for _ in 0..=REWRITES_MAX {
+        sessions.read_back(sessions.write(key, holder, value.as_ref())).await?;
+        value = value.and_then(|written| sessions.table.borrow().rewrite_after(key, holder, &written));
+        if value.is_none() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// `None` if the session has ended.

@@ -58,6 +58,12 @@ impl Table {
         &entries[..entries.iter().position(|entry| entry.holder == holder).unwrap_or(0)]
     }
 
+    /// The holder's entry as a janitor's record, unless the janitor's `written` has taken effect.
+    pub fn rewrite_after(&self, key: &Key, holder: Holder, written: &Value) -> Option<Value> {
+        let entry = self.entries(key).iter().find(|it| it.holder == holder && it.value.replaces != written.replaces)?;
+        Some(Value { replaces: entry.offset, ..entry.value.clone() })
+    }
+
     pub fn members(&self, group: &str) -> Option<&Members> {
         self.groups.get(group)
     }

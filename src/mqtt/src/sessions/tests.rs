@@ -102,6 +102,18 @@ fn a_janitor_deposes_a_holder_unless_that_has_written_meanwhile() {
 }
 
 #[test]
+fn the_record_that_compaction_keeps_is_not_an_ignored_one() {
+    let (mut table, released) = (Table::default(), value(0, Phase::Offline, &["g"]));
+    let stale = Value { replaces: Offset(1), ..value(0, Phase::Offline, &[]).unwrap() };
+    table.apply(&key(), holder(1), Offset(2), released.clone());
+    table.apply(&key(), holder(1), Offset(3), Some(stale.clone()));
+    let last = table.rewrite_after(&key(), holder(1), &stale).unwrap();
+    assert_eq!(last.content, released.unwrap().content);
+    table.apply(&key(), holder(1), Offset(4), Some(last.clone()));
+    assert_eq!(table.rewrite_after(&key(), holder(1), &last), None);
+}
+
+#[test]
 fn a_shared_subscription_keeps_its_slices_until_its_last_member_is_gone() {
     let (mut table, slice) = (Table::default(), Key::Slice { group: "g".into(), index: 0 });
     table.apply(&key(), holder(1), Offset(0), value(0, Phase::Connected, &["g"]));
