@@ -250,7 +250,6 @@ BAD_PACKETS = {
     "wildcard": (packet(0x30, text("a/+"), b"\0"), 0x90),
     "201 levels": (packet(0x30, text("/" * 200), b"\0"), 0x90),
     "too large": (b"\x30" + mqtt.varint(1 << 20), 0x95),
-    "over Receive Maximum": (b"".join(packet(0x34, text("a"), bytes([0, n, 0])) for n in range(1, 12)), 0x93),
 }
 
 
@@ -262,6 +261,15 @@ def test_a_protocol_error_closes_only_its_connection(node):
                 assert client.closed() == reason, name
         assert [refusal(node, version=3), refusal(node, version=4, expiry=1), refusal(node, "x" * 1025), refusal(node, will=("#", "", 0))] == [1, 2, 0x85, 0x90]
         assert bystander.publish("a", properties={mqtt.ALIAS: 1}) == bystander.publish("", properties={mqtt.ALIAS: 1}) == 0
+
+
+@pytest.mark.parametrize("expiry", [0, 600])
+def test_unreleased_messages_are_limited_to_receive_maximum(node, expiry):
+    with Client(node, "unreleased", expiry=expiry) as client:
+        client.send(b"".join(client.publish_packet("a", qos=2) for _ in range(10)))
+        assert all(len(client.expect(PUBREC)) == 2 for _ in range(10))
+        client.send(client.publish_packet("a", qos=2))
+        assert client.closed() == 0x93
 
 
 def test_websocket_needs_its_handshake_and_a_listed_origin(node):

@@ -28,6 +28,8 @@ const BINDINGS_MAX: usize = 10;
 pub(super) struct Batch {
     /// A message that is not appended has its answer instead.
     entries: Vec<(Ack, Result<Message, Reason>)>,
+    /// The packet ids of its new QoS 2 messages.
+    exactly_once: BTreeSet<u16>,
     charge: Charge,
 }
 
@@ -36,7 +38,7 @@ type Routed = (Ack, Result<(Message, TopicIdPartition), Reason>);
 
 impl Batch {
     pub fn new(context: &Context) -> Self {
-        Self { entries: Vec::new(), charge: context.inbound.charge() }
+        Self { entries: Vec::new(), exactly_once: BTreeSet::new(), charge: context.inbound.charge() }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -45,10 +47,6 @@ impl Batch {
 
     pub fn has_room(&self) -> bool {
         self.charge.has_room(PENDING_BYTES_MAX)
-    }
-
-    fn has(&self, ack: Ack) -> bool {
-        self.entries.iter().any(|(other, _)| *other == ack)
     }
 }
 
@@ -64,7 +62,9 @@ impl Connection {
         let (packet_id, is_exactly_once) = (publish.packet_id, publish.qos == Qos::ExactlyOnce);
         let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
         let ack = (publish.qos != Qos::AtMostOnce).then_some((kind, packet_id));
-        let message = if is_exactly_once && (inbound.received.contains_key(&packet_id) || batch.has(ack)) {
+        let message = if is_exactly_once
+            && (inbound.received.contains_key(&packet_id) || batch.exactly_once.contains(&packet_id))
+        {
             Err(Reason::Success)
         } else if self.clients.access.may_publish(&self.user, &publish.topic, route) {
             Ok(Message::new(publish, route, || clock::now().wall))
@@ -75,7 +75,8 @@ impl Connection {
         let is_new = is_exactly_once && message.is_ok();
         // Version 3.1.1 cannot tell the client of a limit, so it has one only while memory is short.
         let is_limited = || self.version == Version::V5 || !context.shared.sessions.has_room(0);
-        if is_new && inbound.received.len() >= context.config().receive_maximum.into() && is_limited() {
+        let unreleased = inbound.received.len() + batch.exactly_once.len();
+        if is_new && unreleased >= context.config().receive_maximum.into() && is_limited() {
             return Err(
                 ProtocolError::new(Reason::ReceiveMaximumExceeded, "too many QoS 2 messages are not released").into()
             );
@@ -93,6 +94,7 @@ impl Connection {
             }
             None => {
                 batch.charge.add(message.as_ref().map_or(size_of::<Message>(), Message::bytes));
+                batch.exactly_once.extend(is_new.then_some(packet_id));
                 batch.entries.push((ack, message));
             }
         }
@@ -105,6 +107,7 @@ impl Connection {
 
     /// Empties the batch.
     pub(super) async fn publish_batch(self: &Rc<Self>, batch: &mut Batch) -> Result<(), End> {
+        batch.exactly_once.clear();
         let mut routed = self.retain_all(std::mem::take(&mut batch.entries)).await?;
         if self.session.is_persistent() {
             self.append_exactly_once(&mut routed).await?;
