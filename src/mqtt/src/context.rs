@@ -20,6 +20,8 @@ use std::time::Duration;
 pub const LISTENER: &str = "corelog.mqtt";
 /// How long a client waits for partitions. It spans the failover after a broker's death.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long messages wait for a SUBSCRIBE that looks up where its subscriptions begin.
+pub const SUBSCRIBE_PRECEDENCE_MAX: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The default limits for sessions and for retained messages are each one such part of the node's memory, and
 /// the budgets for messages that wait are half of one.
@@ -48,8 +50,9 @@ pub struct Shared {
     pub home_core: usize,
     pub sessions: Usage,
     pub retained: Usage,
-    /// How many SUBSCRIBE packets are looking up where their subscriptions begin.
-    pub subscribing: AtomicUsize,
+    /// How many SUBSCRIBE packets have been given precedence over messages, and how many of them no longer have it.
+    pub subscribes_begun: AtomicUsize,
+    pub subscribes_ended: AtomicUsize,
     /// All cores have their parts.
     pub is_started: AtomicBool,
     /// This broker has lost the controller, and either is fenced or cannot store sessions.
@@ -117,7 +120,8 @@ impl Shared {
             home_core: core_count - 1,
             sessions: Usage::new(config.session_bytes_max),
             retained: Usage::new(config.retained_bytes_max),
-            subscribing: 0.into(),
+            subscribes_begun: 0.into(),
+            subscribes_ended: 0.into(),
             is_started: false.into(),
             is_isolated: false.into(),
             config,

@@ -4,7 +4,7 @@ use super::fanout::{Fanout, Followed};
 use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
 use crate::codec::{Qos, SubscriptionOptions};
-use crate::context::{Context, Unavailable, Wakeup, back_off};
+use crate::context::{Context, SUBSCRIBE_PRECEDENCE_MAX, Unavailable, Wakeup, back_off};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
 use crate::sessions::{Key, SLICES, SavedSubscription, State};
@@ -12,7 +12,8 @@ use crate::topics::{TopicIndex, Trie, overlap};
 use corelog_base::java_hash::partition_of_key;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
-use corelog_ring::clock;
+use corelog_ring::{clock, runtime};
+use futures_lite::future::or;
 use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -48,17 +49,32 @@ pub struct Subscriber {
 /// Stands in for a subscriber during its SUBSCRIBE.
 struct Temporary(Rc<Subscriber>);
 
-impl Temporary {
-    fn new(subscriber: &Subscriber) -> Self {
-        subscriber.fanout.context.shared.subscribing.fetch_add(1, Ordering::Relaxed);
-        Self(Subscriber::new(&subscriber.fanout, subscriber.key.clone()))
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 
-impl Drop for Temporary {
+/// While it exists, the broker's producers hold back new messages.
+struct Precedence<'a>(&'a Context);
+
+impl<'a> Precedence<'a> {
+    fn new(context: &'a Context) -> Self {
+        context.shared.subscribes_begun.fetch_add(1, Ordering::Relaxed);
+        Self(context)
+    }
+
+    /// Gives it up after a moment, since a partition without a leader holds a SUBSCRIBE for long. Never returns.
+    async fn expire<T>(self) -> T {
+        runtime::sleep(SUBSCRIBE_PRECEDENCE_MAX).await;
+        drop(self);
+        std::future::pending().await
+    }
+}
+
+impl Drop for Precedence<'_> {
     fn drop(&mut self) {
-        self.0.fanout.context.shared.subscribing.fetch_sub(1, Ordering::Relaxed);
-        self.0.close();
+        self.0.shared.subscribes_ended.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -208,7 +224,8 @@ impl Subscriber {
         &self,
         filters: &[(&str, SubscriptionOptions)],
     ) -> Result<(Vec<Rc<Followed>>, Vec<Delivery>), Unavailable> {
-        let early = Temporary::new(self);
+        let precedence = Precedence::new(&self.fanout.context);
+        let early = Temporary(Self::new(&self.fanout, self.key.clone()));
         let followed = self.fanout.follow(filters.iter().map(|(filter, _)| *filter));
 
         // A message for a present subscription must not come a second time.
@@ -216,7 +233,7 @@ impl Subscriber {
         for (filter, options) in filters.iter().take(EARLY_FILTERS_MAX).filter(|(filter, _)| is_new(filter)) {
             early.0.subscribe(filter, *options, &Positions::new());
         }
-        let ends = self.fanout.sync(&followed).await?;
+        let ends = or(self.fanout.sync(&followed), precedence.expire()).await?;
         let is_wanted = |it: &Delivery| {
             !early.0.is_behind() && ends.get(&it.position.partition).is_none_or(|end| *end <= it.position.offset)
         };

@@ -3,9 +3,10 @@
 
 use super::queue::{AppendError, Queue, Receipt};
 use super::requests::{Bound, REQUEST_TIMEOUT, leader, offset_at, report};
-use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, poll_until, within};
+use crate::context::{Context, OPERATION_TIMEOUT, SUBSCRIBE_PRECEDENCE_MAX, Unavailable, back_off, poll_until, within};
 use bytes::Bytes;
 use corelog_base::local::Event;
+use corelog_base::topic::is_mqtt_state;
 use corelog_base::{BrokerId, ErrorCode, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
 use corelog_protocol::Str;
 use corelog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -30,7 +31,6 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An older end offset would make the search after a failover long.
 const END_OFFSET_AGE_MAX: Duration = Duration::from_secs(5);
-const SUBSCRIBE_PRECEDENCE_MAX: Duration = Duration::from_millis(5);
 
 /// A record to append.
 pub struct NewRecord<'a> {
@@ -146,9 +146,12 @@ impl Producer {
 
     /// A message that arrives just after a SUBSCRIBE would otherwise often be committed first, and count as history.
     async fn let_subscriptions_begin(&self) {
-        let is_clear =
-            || self.ready.borrow().is_empty() || self.context.shared.subscribing.load(Ordering::Relaxed) == 0;
-        if !is_clear() {
+        let shared = &self.context.shared;
+        let begun = shared.subscribes_begun.load(Ordering::Relaxed);
+        let is_clear = || shared.subscribes_ended.load(Ordering::Relaxed) >= begun;
+        let has_messages =
+            |id: &TopicIdPartition| leader(&self.context, id).is_some_and(|it| !is_mqtt_state(&it.topic));
+        if !is_clear() && self.ready.borrow().iter().any(has_messages) {
             let _ = within(SUBSCRIBE_PRECEDENCE_MAX, poll_until(is_clear)).await;
         }
     }
