@@ -290,6 +290,14 @@ def test_what_exceeds_a_limit_is_refused_or_skipped(node):
             old.expect(PUBACK)
 
 
+def test_the_internal_topics_stay_compacted(node):
+    Client(node).disconnect()
+    resources = [{"ResourceType": 2, "ResourceName": name, "Configs": [{"Name": "cleanup.policy", "ConfigOperation": 0, "Value": "delete"}]}
+                 for name in ("__mqtt_sessions", "__mqtt_retained")]
+    assert [answer["ErrorCode"] for answer in ask(node, 44, 1, Resources=resources)["Responses"]] == [40, 40]
+    assert "set cleanup.policy=compact" not in node.log.read_text()
+
+
 def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
     with Client(node, "<b>Lamp</b>") as client:
         client.subscribe("lights/<i>", "$share/g/lights/#")

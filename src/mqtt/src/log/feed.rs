@@ -125,6 +125,9 @@ impl Feed {
         }
         loop {
             let image = self.topic_image();
+            if self.start == Start::State && image.is_some() {
+                self.warn_unless_compacted();
+            }
             let mut by_leader: BTreeMap<BrokerId, Vec<(TopicIdPartition, i32)>> = BTreeMap::new();
             for (partition, leader, epoch) in image.iter().flat_map(|image| self.partitions(image)) {
                 by_leader.entry(leader).or_default().push((partition, epoch));
@@ -137,6 +140,17 @@ impl Feed {
                 or(self.context.node.image_changed(), runtime::sleep(CLEANUP_INTERVAL)).await;
                 self.wake_waiters();
             }
+        }
+    }
+
+    /// Someone else may have created the topic.
+    fn warn_unless_compacted(&self) {
+        let is_compacted = |config: (&str, &str)| config == ("cleanup.policy", "compact");
+        if !self.context.node.with_image(|image| image.topic_overrides(&self.topic).any(is_compacted)) {
+            tracing::warn!(
+                topic = %self.topic,
+                "set cleanup.policy=compact on this topic, or retention deletes MQTT sessions or retained messages"
+            );
         }
     }
 

@@ -64,7 +64,7 @@ pub(in crate::api) async fn alter(
         // The controller refuses a resource that is named twice, so it must see both.
         let is_repeated = mentions.get(&resource(&alteration)) != Some(&1);
         let checked = if is_repeated { Ok(()) } else { check_security(ctx, &alteration).await };
-        let checked = checked.and_then(|()| check_registry(ctx, &alteration));
+        let checked = checked.and_then(|()| check_service_topic(ctx, &alteration));
         outcomes.push(checked.map(|()| accepted.push(alteration)));
     }
     let applied = apply(ctx, accepted, validate_only).await?;
@@ -140,8 +140,10 @@ fn is_for_this_node(ctx: &RequestContext, alteration: &Alteration) -> bool {
     ctx.connection.forwarded.is_none() && alteration.resource_name.parse() == Ok(ctx.shard.shared.identity.node_id.0)
 }
 
-fn check_registry(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
-    if ctx.shard.shared.config.settings.text("corelog.registry.listener").is_none() {
+fn check_service_topic(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
+    // Without the registry, `_schemas` may belong to another one.
+    let has_registry = ctx.shard.shared.config.settings.text("corelog.registry.listener").is_some();
+    if !has_registry && !corelog_base::topic::is_mqtt_state(&alteration.resource_name) {
         return Ok(());
     }
     check_schemas_topic(&ctx.shard.image(), alteration, &ctx.shard.live().topic_defaults)
