@@ -308,9 +308,9 @@ def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
 
 
 def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_bounded(make_broker):
-    node = make_broker(corelog_mqtt_sessions_max_bytes=8000, corelog_mqtt_retained_max_bytes=2000, corelog_mqtt_connect_timeout_ms=2000, **ADMIN)
+    node = make_broker(corelog_mqtt_sessions_max_bytes=8000, corelog_mqtt_retained_max_bytes=2000, **ADMIN)
     mqtt.listen(node).start(until="ready")
-    with socket.create_connection(("127.0.0.1", node.mqtt["mqtt"]), 60) as silent, Client(node) as client:
+    with Client(node) as client:
         client.publish("a", bytes(1000), retain=True)
         eventually(lambda: metric(node, "corelog_mqtt_retained_messages") == 1, "the retained message")
         assert [client.publish(topic, bytes(1000), retain=True) for topic in "ba"] == [0x97, 0]
@@ -319,6 +319,8 @@ def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_b
         assert (codes[0], codes[-1], refusal(node, "c0", expiry=600)) == (0, 0x97, 0)
         assert [refusal(node, "c1", expiry=600, will=("a", bytes(size), 300)) for size in (4000, 1)] == [0x97, 0]
         assert refusal(node, "clean") == 0
+    node.restart(until="ready", corelog_mqtt_connect_timeout_ms=100)
+    with socket.create_connection(("127.0.0.1", node.mqtt["mqtt"]), 60) as silent:
         assert silent.recv(1) == b""
 
 
@@ -344,7 +346,9 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
     assert [line for line in records(node, "mqtt") if line.startswith("once")] == ["once first", "once second"]
     with Client(node, "watcher", expiry=600) as watcher:
         watcher.subscribe("state")
-        assert watcher.session_present and watcher.receive().payload == b"on"
+        # A will is published at least once, and the stop may have come before it was marked as done.
+        messages = iter(watcher.receive, None)
+        assert watcher.session_present and next(it for it in messages if it.topic != "will").payload == b"on"
         assert metric(node, "corelog_mqtt_retained_messages") == 1
 
 

@@ -41,7 +41,8 @@ def node(_module_brokers, ca):
 
 def test_a_password_is_needed_and_checked(node):
     set_scram_password(node, "SCRAM-SHA-512", "dave", "dave-secret")
-    assert [refusal(node, user=user) for user in ("alice", "dave", "nobody", None)] == [0, 0, 0x86, DENIED]
+    eventually(lambda: refusal(node, user="dave") == 0, "the new password")
+    assert [refusal(node, user=user) for user in ("alice", "nobody", None)] == [0, 0x86, DENIED]
     assert [refusal(node, version=4, user=user, password=user and "wrong-guess") for user in ("alice", "dave", None)] == [4, 4, 5]
     eventually(lambda: audit_lines(audit_file(node), listener="corelog.mqtt"), "the failed logins")
     assert "wrong-guess" not in node.log.read_text() + audit_file(node).read_text()

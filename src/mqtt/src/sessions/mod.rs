@@ -166,8 +166,11 @@ impl Sessions {
         self.confirm(id, claim).await?;
         let is_busy = |entry: &Entry| entry.value.phase != Phase::Offline && self.is_alive(entry);
         let is_handed_over = || !self.table.borrow().earlier(key, holder).iter().any(is_busy);
-        if !is_handed_over() {
-            let _ = within(HANDOVER_TIMEOUT, poll_until(is_handed_over)).await;
+        if !is_handed_over() && within(HANDOVER_TIMEOUT, poll_until(is_handed_over)).await.is_err() {
+            // A holder in this process is only slow.
+            let is_busy_here = |entry: &Entry| entry.holder.process == holder.process && is_busy(entry);
+            let is_released = || !self.table.borrow().earlier(key, holder).iter().any(is_busy_here);
+            let _ = within(OPERATION_TIMEOUT, poll_until(is_released)).await;
         }
         // Without its own entry it would see no earlier ones, and store an empty session over them.
         self.check_owner(id)?;
