@@ -39,7 +39,8 @@ const TOPIC_KEYS_WITHOUT_EFFECT: &[&str] = &["preallocate"];
 
 #[test]
 fn a_key_acts_where_something_reads_it_and_only_there() {
-    let settings = Settings::new(&BTreeMap::new()).unwrap();
+    // MQTT's other keys are read only while its listener is on.
+    let settings = Settings::new(&BTreeMap::from([("corelog.mqtt.listener".into(), ":1883".into())])).unwrap();
     let config = Config::from_overrides(&[]).unwrap();
     READ.take();
     Config::from_settings(settings, None).unwrap();

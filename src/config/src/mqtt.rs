@@ -246,7 +246,7 @@ mod tests {
         assert!(Config::from_overrides(&[]).unwrap().mqtt.is_none());
         let config =
             Config::from_overrides(&[("corelog.mqtt.listener", ":1, MQTTS://a:2,ws://[::1]:3,wss://:4")]).unwrap();
-        let listeners = config.mqtt.unwrap().listeners;
+        let listeners = config.mqtt.unwrap().listeners.clone();
         let urls: Vec<_> = listeners.iter().map(|it| format!("{}://{}", it.scheme(), it.address)).collect();
         assert_eq!(urls, ["mqtt://:1", "mqtts://a:2", "ws://[::1]:3", "wss://:4"]);
     }
