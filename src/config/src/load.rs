@@ -143,7 +143,7 @@ fn checked(
         }
     }
     super::remote_log::enable_for_url(&mut settings).map_err(ConfigError::new)?;
-    warnings.extend(super::remote_log::disable_without_store(&mut settings).map_err(ConfigError::new)?);
+    warnings.extend(super::remote_log::missing_store_warning(&settings));
     errors.extend(rules::identity(&settings));
     let contradictions = Contradictions::of(&settings);
     errors.extend(contradictions.refused);

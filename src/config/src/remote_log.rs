@@ -10,7 +10,7 @@ pub const AIVEN_PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorage
 const URL: &str = "corelog.remote.url";
 const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
 const STORAGE_PREFIX: &str = "remote.log.storage.manager.impl.prefix";
-pub(super) const ENABLE: &str = "remote.log.storage.system.enable";
+const ENABLE: &str = "remote.log.storage.system.enable";
 const METADATA_MANAGER: &str = "remote.log.metadata.manager.class.name";
 const METADATA_PREFIX: &str = "remote.log.metadata.manager.impl.prefix";
 
@@ -32,11 +32,12 @@ impl RemoteLogConfig {
     pub(super) fn read(settings: &Settings) -> Result<Option<Self>, String> {
         let task_interval = Duration::from_millis(settings.number("remote.log.manager.task.interval.ms"));
         let prefix = settings.text(METADATA_PREFIX).unwrap_or_default();
-        if !settings.flag(ENABLE) {
+        let has_default_manager = has_default_metadata_manager(settings);
+        if !is_enabled(settings) {
             return Ok(None);
         }
         // A controller uses neither class, and may serve Java brokers that have their own.
-        if !has_default_metadata_manager(settings) && Role::of(settings) != Role::Controller {
+        if !has_default_manager && Role::of(settings) != Role::Controller {
             return Err(format!(
                 "{METADATA_MANAGER} is not supported: corelog keeps the metadata of remote segments only in \
                  __remote_log_metadata, as Kafka's default class does"
@@ -111,11 +112,16 @@ pub(super) fn enable_for_url(settings: &mut Settings) -> Result<(), String> {
     if is_implied { settings.put(ENABLE, "true") } else { Ok(()) }
 }
 
-/// Turns tiered storage off where the properties name no store that corelog has, and returns the warning. 0.1.0 started
+/// Whether topics can be tiered.
+pub(super) fn is_enabled(settings: &Settings) -> bool {
+    settings.flag(ENABLE) && missing_store_warning(settings).is_none()
+}
+
+/// Why tiered storage stays off although its key is set: the properties name no store that corelog has. 0.1.0 started
 /// with such properties, so this is no error. The logs of tiered topics then stay closed.
-pub(super) fn disable_without_store(settings: &mut Settings) -> Result<Option<String>, String> {
+pub(super) fn missing_store_warning(settings: &Settings) -> Option<String> {
     if !settings.flag(ENABLE) || settings.text(URL).is_some() || Role::of(settings) == Role::Controller {
-        return Ok(None);
+        return None;
     }
     let backend = format!("{}storage.backend.class", settings.text(STORAGE_PREFIX).unwrap_or("rsm.config."));
     let cause = if settings.text(STORAGE_MANAGER).is_some_and(|class| class.trim() != AIVEN_PLUGIN_CLASS) {
@@ -125,10 +131,9 @@ pub(super) fn disable_without_store(settings: &mut Settings) -> Result<Option<St
     } else if !settings.unknown.contains_key(&backend) {
         format!("neither {URL} nor {backend} names an object store")
     } else {
-        return Ok(None);
+        return None;
     };
-    settings.put(ENABLE, "false")?;
-    Ok(Some(format!("{ENABLE}=true has no effect, because {cause}")))
+    Some(format!("{ENABLE}=true has no effect, because {cause}"))
 }
 
 fn has_default_metadata_manager(settings: &Settings) -> bool {

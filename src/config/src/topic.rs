@@ -149,7 +149,7 @@ impl TopicDefaults {
             let synonyms = first.map(|(name, _)| of_broker_key(name, start, dynamic)).unwrap_or_default();
             default_row(key, settings, synonyms)
         });
-        Ok(Self { rows: rows.collect::<Result<_, _>>()?, allows_tiering: settings.flag(super::remote_log::ENABLE) })
+        Ok(Self { rows: rows.collect::<Result<_, _>>()?, allows_tiering: super::remote_log::is_enabled(settings) })
     }
 
     /// The configuration of a topic without overrides.
