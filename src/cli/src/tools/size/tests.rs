@@ -34,7 +34,7 @@ fn each_resource_can_set_the_number_of_brokers() {
 
 #[test]
 fn the_peak_sets_partitions_and_page_cache() {
-    let report = run(&input("--peak 2 --consumer-rate 100 --lag 10s --tls --output json")).unwrap();
+    let report = run(&input("--peak 2 --consumer-rate 100 --lag 10s --tls --compression lz4 --output json")).unwrap();
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["partitions"], 21);
     assert_eq!(report["per_broker"]["cores"], 2);
