@@ -11,7 +11,7 @@ use corelog_protocol::messages::offset_fetch_request::{OffsetFetchRequest, Offse
 use corelog_remote_storage::RemoteStorage;
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, GroupOffsets, TopicEntry};
 use corelog_ring::runtime;
-use corelog_server::local::{Client, LocalNode, Service, SharedServices};
+use corelog_server::local::{LocalNode, NodeClient, SharedServices};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
@@ -99,8 +99,7 @@ impl Writer {
         if tiered_topics(&image).next().is_none() {
             return Ok(());
         }
-        let service = Service::new(&self.node, "catalog", "corelog-catalog");
-        let client = service.client_of_node();
+        let client = NodeClient::new(&self.node, "corelog-catalog");
         let log_starts = self.log_starts(&client, &image).await?;
         let catalog = Arc::new(BrokerCatalog { log_starts, groups: group_offsets(&client).await? });
         let (current, written, now) = (catalog.clone(), self.broker.take(), self.node.now().wall);
@@ -116,7 +115,7 @@ impl Writer {
     /// Of the tiered partitions that this broker leads. A restore takes the highest that any broker has written.
     async fn log_starts(
         &self,
-        client: &Client<'_>,
+        client: &NodeClient,
         image: &MetadataImage,
     ) -> Result<BTreeMap<String, BTreeMap<i32, i64>>> {
         let node_id = self.node.shared().identity.node_id;
@@ -133,7 +132,7 @@ impl Writer {
         let mut starts = BTreeMap::new();
         for topics in topics.chunks(TOPICS_PER_REQUEST) {
             let request = ListOffsetsRequest { replica_id: -1, topics: topics.to_vec(), ..Default::default() };
-            for topic in client.send(&request).await?.topics {
+            for topic in client.send_locally(&request).await?.topics {
                 let Some(id) = image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
                 let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);
                 starts.insert(
@@ -152,9 +151,9 @@ fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
 }
 
 /// Of the groups that this broker coordinates. It fails rather than leave a group out.
-async fn group_offsets(client: &Client<'_>) -> Result<BTreeMap<String, GroupOffsets>> {
+async fn group_offsets(client: &NodeClient) -> Result<BTreeMap<String, GroupOffsets>> {
     let refused = |code: i16| format!("the group coordinator answered with error code {code}");
-    let listed = client.send(&ListGroupsRequest::default()).await?;
+    let listed = client.send_locally(&ListGroupsRequest::default()).await?;
     if listed.error_code != 0 {
         return Err(refused(listed.error_code).into());
     }
@@ -162,7 +161,7 @@ async fn group_offsets(client: &Client<'_>) -> Result<BTreeMap<String, GroupOffs
     for some in listed.groups.chunks(GROUPS_PER_REQUEST) {
         let all_topics = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
         let asked = some.iter().map(|group| all_topics(group.group_id.clone())).collect();
-        for group in client.send(&OffsetFetchRequest { groups: asked, ..Default::default() }).await?.groups {
+        for group in client.send_locally(&OffsetFetchRequest { groups: asked, ..Default::default() }).await?.groups {
             // A share group has no such offsets.
             if group.error_code != 0 && group.error_code != ErrorCode::GroupIdNotFound.code() {
                 return Err(refused(group.error_code).into());

@@ -103,7 +103,8 @@ impl NodeClient {
         usize::try_from(shard.with_image(|image| shard.topic_config(image, topic)).max_message_bytes).unwrap_or(0)
     }
 
-    async fn send_locally<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+    /// Runs this broker's own handler.
+    pub async fn send_locally<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         let (frame, version) = frame(request, self.name).map_err(ClientError::Encode)?;
         decode_all(self.exchange(frame).await?, version).map_err(ClientError::Decode)
     }

@@ -44,12 +44,6 @@ impl Service {
         Client::new(self, self.connection(peer, principal))
     }
 
-    /// A client with the node's own rights, for its bookkeeping. No user may choose its requests.
-    pub fn client_of_node(&self) -> Client<'_> {
-        let connection = self.connection(([127, 0, 0, 1], 0).into(), Principal::user(self.client_id));
-        Client::new(self, ConnectionInfo { is_node: true, ..connection })
-    }
-
     /// Checks a password, or a token, with a mechanism of `listener`. Failures are delayed, counted and audited as on a
     /// connection.
     pub async fn log_in(
