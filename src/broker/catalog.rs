@@ -20,7 +20,7 @@ use std::time::Duration;
 const EARLIEST: i64 = -2;
 const GROUPS_PER_REQUEST: usize = 16;
 const TOPICS_PER_REQUEST: usize = 64;
-/// Failures are logged from this one in a row on. The first ones are usually a coordinator that is still loading.
+/// Warn only after this many consecutive failures: the first ones usually come from a coordinator that is loading.
 const FAILURES_BEFORE_WARNING: u32 = 3;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

@@ -34,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The node of this process. It stays on its core: the first, unless [`LocalNode::post`] or [`LocalNode::call`] made it.
+/// The node of this process. A value stays on one core; [`LocalNode::post`] and [`LocalNode::call`] reach the others.
 #[derive(Clone)]
 pub struct LocalNode {
     shard: Rc<Shard>,

@@ -17,10 +17,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first pause while the metadata topic cannot be read. It doubles up to the next, or the task interval.
+/// The first pause while the metadata topic cannot be read. It doubles up to the maximum or the task interval.
 const UNREADY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const UNREADY_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// After failures in a row a job leaves out up to so many intervals, but waits no longer than the next.
+/// A job that keeps failing skips up to this many task intervals, and waits for `BACKOFF_MAX` at most.
 const BACKOFF_INTERVALS_MAX: u32 = 8;
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
 /// After so many failed uploads in a row, a scan starts only one until that succeeds. Each failure leaves records in the
@@ -57,7 +57,7 @@ pub(super) struct Manager {
     /// The ids of the segments that this broker is uploading.
     pub uploading: RefCell<BTreeSet<Uuid>>,
     config: RemoteLogConfig,
-    /// Apart, so that neither a quota nor a slow store lets one kind hold up the other.
+    /// Uploads and deletions have separate queues, so that a quota or a slow store on one does not delay the other.
     copies: Queue,
     deletions: Queue,
     /// Waiting or running.
@@ -174,11 +174,11 @@ impl Manager {
         queue.waiting.borrow_mut().push_back(job);
         if queue.workers.get() < workers_max {
             queue.workers.update(|workers| workers + 1);
-            spawn_until_stop(&self.metadata.shard, self.clone().work_off(job.1));
+            spawn_until_stop(&self.metadata.shard, self.clone().run_jobs(job.1));
         }
     }
 
-    async fn work_off(self: Rc<Self>, kind: Work) {
+    async fn run_jobs(self: Rc<Self>, kind: Work) {
         loop {
             let (queue, workers_max) = self.queue(kind);
             let next = (queue.workers.get() <= workers_max).then(|| queue.waiting.borrow_mut().pop_front()).flatten();

@@ -1,4 +1,4 @@
-//! The periodic look at the tiered logs of one core: how far they are uploaded, where they start, and what is to do.
+//! The periodic scan of one core's tiered logs: it applies retention, and finds segments to upload and to delete.
 
 use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
