@@ -10,6 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from .observe import eventually
 from .process import Running, run
 
 #: EXT4_IOC_SHUTDOWN and XFS_IOC_GOINGDOWN are the same number
@@ -65,11 +66,17 @@ class LoopFs:
         run(["mount", "-o", "loop", self.image, self.path])
 
     def unmount(self):
-        run(["umount", self.path])
+        # The kernel closes the files of a killed process's io_uring some time after the process has ended.
+        eventually(self.try_unmount, f"the release of {self.path}")
         # A mount namespace that another test created meanwhile still has the file system, and the next mount would get
         # it back as it is, also after a power cut. Removing the mount point detaches it there too.
         self.path.rmdir()
         self.path.mkdir()
+
+    def try_unmount(self):
+        done = run(["umount", self.path], check=False, env=os.environ | {"LC_ALL": "C"})
+        assert done.code == 0 or "busy" in done.err, done.err
+        return done.code == 0
 
     def cut_power(self):
         """From here on nothing reaches the disk; what was not synced is gone after the next mount."""
