@@ -98,7 +98,7 @@ franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
 mqtt_js() {
   cmp -s tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed" && return
   mkdir -p "$tools/mqtt-js" && cp tests/mqtt-js/package*.json "$tools/mqtt-js" || return
-  npm ci --silent --no-audit --no-fund --ignore-scripts --prefix "$tools/mqtt-js" && cp tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed"
+  env -C "$tools/mqtt-js" npm ci --no-audit --no-fund --ignore-scripts && cp tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed"
 }
 
 # rust_tests SUITE ARGS...: runs cargo test and counts; ignored tests count as failed
