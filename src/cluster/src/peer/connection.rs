@@ -8,6 +8,7 @@ use corelog_ring::{clock, net};
 use corelog_security::outbound::Credentials;
 use corelog_security::transport::{TlsStream, Transport};
 use std::cell::Cell;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +68,7 @@ impl Connection {
         work: impl AsyncFnOnce(&mut Link) -> Result<T, Cause>,
     ) -> Result<T, PeerError> {
         let attempt = async {
-            let mut link = self.take_link().await?;
+            let mut link = self.boxed_take_link().await?;
             let outcome =
                 work(&mut link).await.map_err(|cause| if link.is_new() { with_hint(cause) } else { cause })?;
             self.link = Some(link);
@@ -75,6 +76,11 @@ impl Connection {
         };
         let outcome = before(clock::mono().plus(timeout), attempt).await;
         outcome.unwrap_or(Err(Cause::TimedOut(timeout))).map_err(|cause| PeerError::new(&self.node, cause))
+    }
+
+    /// Boxed, so that connecting and logging in are compiled once and not in each crate that sends requests.
+    fn boxed_take_link(&mut self) -> Pin<Box<dyn Future<Output = Result<Box<Link>, Cause>> + '_>> {
+        Box::pin(self.take_link())
     }
 
     async fn take_link(&mut self) -> Result<Box<Link>, Cause> {

@@ -10,6 +10,7 @@ use corelog_security::transport::Transport;
 use corelog_security::transport::frame::{Assembler, BadSize, SIZE_BYTES, Step};
 use futures_lite::future;
 use std::cell::Cell;
+use std::pin::Pin;
 use std::rc::Rc;
 use zeroize::Zeroizing;
 
@@ -78,7 +79,7 @@ impl Link {
         if R::API == ApiKey::SaslAuthenticate {
             frame = Bytes::from_owner(Zeroizing::new(Vec::from(frame)));
         }
-        let mut body = self.round_trip(frame, R::API.response_header_version(version)).await?;
+        let mut body = self.boxed_round_trip(frame, R::API.response_header_version(version)).await?;
         Ok(R::Response::decode(&mut body, version)?)
     }
 
@@ -96,6 +97,15 @@ impl Link {
         frame.i32(size.try_into().map_err(|_| Cause::InvalidRequest(format!("it has {size} bytes")))?);
         header.encode(&mut frame, header_version)?;
         Ok(frame)
+    }
+
+    /// An `async fn` is compiled again in each crate that awaits it, here with all of TLS and the sockets.
+    fn boxed_round_trip(
+        &mut self,
+        frame: Bytes,
+        header_version: i16,
+    ) -> Pin<Box<dyn Future<Output = Result<Decoder, Cause>> + '_>> {
+        Box::pin(self.round_trip(frame, header_version))
     }
 
     async fn round_trip(&mut self, frame: Bytes, header_version: i16) -> Result<Decoder, Cause> {

@@ -175,15 +175,17 @@ impl Drop for Ending {
 impl RequestContext {
     /// Counts the errors that an answer carries.
     pub fn count_errors<M: Message>(&self, response: &M) {
-        response.errors(&mut |error| {
-            self.shard.stats.apis.failed(self.api_key, error);
-            tracing::debug!(target: REQUEST, error = ErrorCode::from_wire(error).name(), "response has an error");
-            if let Some(forwarded) = &self.connection.forwarded
-                && error == ErrorCode::NotController.code()
-            {
-                forwarded.not_controller.set(true);
-            }
-        });
+        response.errors(&mut |error| self.count_error(error));
+    }
+
+    fn count_error(&self, error: i16) {
+        self.shard.stats.apis.failed(self.api_key, error);
+        tracing::debug!(target: REQUEST, error = ErrorCode::from_wire(error).name(), "response has an error");
+        if let Some(forwarded) = &self.connection.forwarded
+            && error == ErrorCode::NotController.code()
+        {
+            forwarded.not_controller.set(true);
+        }
     }
 
     /// This node's id, host and port as clients of this listener are told.

@@ -14,6 +14,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+type VisitErrors<'a> = dyn Fn(&mut dyn FnMut(i16)) + 'a;
+
 /// A connection's quota state. It stays behind when the connection moves to another core, which a paused one does not.
 #[derive(Default)]
 pub struct Throttle {
@@ -166,14 +168,21 @@ impl RequestContext {
         if self.shard.shared.quotas.version().is_none() {
             return;
         }
+        let size = || response.size(self.api_version).unwrap_or(0);
+        if let Some(ms) = self.throttle_time_ms(&size, &|each| response.errors(each)) {
+            response.set_throttle_time_ms(ms);
+        }
+    }
+
+    /// Takes the response's size and error codes through `dyn`, so that it is compiled once and not for each API.
+    #[inline(never)]
+    fn throttle_time_ms(&self, size: &dyn Fn() -> usize, errors: &VisitErrors<'_>) -> Option<i32> {
         let throttle = &self.connection.throttle;
         match self.api_key {
-            ApiKey::Fetch | ApiKey::ShareFetch => {
-                self.charge(QuotaType::Fetch, || (response.size(self.api_version).unwrap_or(0), clock::mono()));
-            }
+            ApiKey::Fetch | ApiKey::ShareFetch => self.charge(QuotaType::Fetch, || (size(), clock::mono())),
             ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions => {
                 let mut refused = false;
-                response.errors(&mut |code| refused |= code == ErrorCode::ThrottlingQuotaExceeded.code());
+                errors(&mut |code| refused |= code == ErrorCode::ThrottlingQuotaExceeded.code());
                 self.throttle_mutations(refused);
             }
             _ => {}
@@ -183,9 +192,7 @@ impl RequestContext {
         {
             throttle.pause_for(&bucket, clock::mono());
         }
-        if let Some(left) = throttle.remaining() {
-            response.set_throttle_time_ms(i32::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX));
-        }
+        throttle.remaining().map(|left| i32::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX))
     }
 
     fn throttle_mutations(&self, refused: bool) {

@@ -11,13 +11,19 @@ use corelog_cluster::controller::Decision;
 use corelog_metadata::store::{MetadataLog, StoreError};
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::{process, runtime};
+use std::any::Any;
 use std::cell::RefCell;
 use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// The core that writes the metadata log.
 pub const CONTROLLER: ShardIndex = ShardIndex(0);
+
+/// Types are erased, so that the writer is compiled once and not for each kind of change.
+type Decide = Box<dyn FnOnce(&MetadataImage, &Circumstances) -> Decision<AnyResponse> + Send>;
+type AnyResponse = Box<dyn Any + Send>;
 
 /// The writer's end of the metadata log; empty on all cores but the first.
 #[derive(Default)]
@@ -56,10 +62,7 @@ impl MetadataWriter {
         self.log.borrow_mut().take()
     }
 
-    async fn change<R, F>(&self, shard: &Rc<Shard>, decide: F) -> Result<R, ErrorCode>
-    where
-        F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R>,
-    {
+    async fn change(&self, shard: &Rc<Shard>, decide: Decide) -> Result<AnyResponse, ErrorCode> {
         if shard.is_controller() {
             return shard.control.decide(|_, image, at| decide(image, at)).await;
         }
@@ -150,6 +153,17 @@ where
     R: Send + 'static,
     F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R> + Send + 'static,
 {
+    let deciding = start_change(
+        shard,
+        Box::new(|image, circumstances| {
+            let Decision { records, response } = decide(image, circumstances);
+            Decision { records, response: Box::new(response) }
+        }),
+    );
+    async move { Ok(*deciding.await?.downcast().expect("the response of this decision")) }
+}
+
+fn start_change(shard: &Rc<Shard>, decide: Decide) -> Pin<Box<dyn Future<Output = Result<AnyResponse, ErrorCode>>>> {
     // A task of its own: a client that goes away takes its waiting future with it, and half a change would
     // lose the log that is taken out meanwhile.
     let deciding = shard.call(CONTROLLER, move |controller| {
@@ -157,7 +171,7 @@ where
         runtime::spawn(async move { tx.send(controller.metadata_writer.change(&controller, decide).await) }).detach();
         rx
     });
-    async move { deciding.await.ok().and_then(Result::ok).unwrap_or(Err(ErrorCode::NotController)) }
+    Box::pin(async move { deciding.await.ok().and_then(Result::ok).unwrap_or(Err(ErrorCode::NotController)) })
 }
 
 fn random() -> [u8; 16] {

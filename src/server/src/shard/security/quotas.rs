@@ -1,6 +1,7 @@
 //! A core's part in quotas: following the metadata, and measuring the time that a request takes of it.
 
 use crate::shard::{CONTROLLER, Shard};
+use corelog_base::Instant;
 use corelog_config::Config;
 use corelog_metadata::MetadataImage;
 use corelog_ring::clock;
@@ -31,19 +32,28 @@ pub struct RequestTime {
 impl RequestTime {
     /// Runs one step of a request and charges its time to `bucket`, as will the cores that the step calls.
     pub fn charge<T>(&self, bucket: &mut Option<Arc<Bucket>>, step: impl FnOnce() -> T) -> T {
-        let began = bucket.take().map(|bucket| {
-            self.bucket.replace(Some(bucket));
-            clock::mono()
-        });
+        let began = bucket.take().map(|bucket| self.begin_step(bucket));
         let outcome = step();
         if let Some(began) = began {
-            *bucket = self.bucket.take();
-            if let Some(bucket) = bucket {
-                let now = clock::mono();
-                bucket.charge(now.since(began).as_nanos() as u64, now);
-            }
+            self.end_step(began, bucket);
         }
         outcome
+    }
+
+    #[inline(never)]
+    fn begin_step(&self, bucket: Arc<Bucket>) -> Instant {
+        self.bucket.replace(Some(bucket));
+        clock::mono()
+    }
+
+    /// Gives the bucket back, unless the step was exempt.
+    #[inline(never)]
+    fn end_step(&self, began: Instant, bucket: &mut Option<Arc<Bucket>>) {
+        *bucket = self.bucket.take();
+        if let Some(bucket) = bucket {
+            let now = clock::mono();
+            bucket.charge(now.since(began).as_nanos() as u64, now);
+        }
     }
 
     /// Exempts the running request from `request_percentage`.
