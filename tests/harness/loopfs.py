@@ -84,6 +84,21 @@ class LoopFs:
         fcntl.ioctl(fd, SHUTDOWN, array.array("I", [WITHOUT_LOG_FLUSH]))
         os.close(fd)
 
+    def fill(self) -> Path:
+        """Allocates all but the last blocks to a file, without writing them. Returns that file."""
+        ballast = self.path / "ballast"
+        with open(ballast, "wb") as file:
+            size, step = 0, 1 << 28
+            while step >= 1 << 16:
+                try:
+                    os.posix_fallocate(file.fileno(), size, step)
+                    size += step
+                except OSError as error:
+                    assert error.errno == errno.ENOSPC, error
+                    file.truncate(size)
+                    step //= 2
+        return ballast
+
     def free_bytes(self):
         stat = os.statvfs(self.path)
         return stat.f_bavail * stat.f_frsize

@@ -3,6 +3,8 @@ file system), and the way back to Apache Kafka."""
 
 import itertools
 import os
+import re
+import struct
 import subprocess
 import threading
 
@@ -12,15 +14,18 @@ from harness.loopfs import KINDS, LoopFs
 from harness.node import Node
 from harness.observe import ADMIN, eventually, metric
 from harness.paths import CORELOG, SCRATCH
-from harness.process import run
+from harness.process import die_with_us, run
 from harness.wire import Connection
-from kafka.record import MemoryRecords
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 pytestmark = pytest.mark.corelog
 
 ROUNDS = int(os.environ.get("POWER_CUTS", 2))
 PARTITIONS = 1000 if "POWER_CUTS" in os.environ else 250
+#: Each start reads the whole log, so a long campaign takes a new file system after so many rounds.
+ROUNDS_PER_DISK = 20
+#: A batch's offset, length and leader epoch. The broker does not change what follows them.
+BATCH_HEADER = struct.Struct(">qii")
 
 
 @pytest.fixture(params=KINDS)
@@ -30,29 +35,48 @@ def disk(request):
     made.remove()
 
 
-def produce(connection, value, partitions):
-    """The offset that each partition acknowledged."""
+def batch_of(value):
     batch = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 30)
     batch.append(0, 1_700_000_000_000, None, value, [])
-    records = bytes(batch.build())
-    data = [{"Name": "t", "PartitionData": [{"Index": partition, "Records": records} for partition in partitions]}]
-    response = connection.ask(0, 9, TransactionalId=None, Acks=-1, TimeoutMs=30000, TopicData=data)
-    results = response["Responses"][0]["PartitionResponses"] if response else []
-    return {result["Index"]: result["BaseOffset"] for result in results if result["ErrorCode"] == 0}
+    return bytes(batch.build())
+
+
+def produce(connection, value, partitions):
+    """(partition, offset) -> the batch without its header, for those that were acknowledged.
+
+    Produce v7 is packed by hand, because the harness's codec would take most of a campaign's time."""
+    batch, topic = batch_of(value), struct.pack(">ih1si", 1, 1, b"t", len(partitions))
+    data = b"".join(struct.pack(">ii", partition, len(batch)) + batch for partition in partitions)
+    response = connection.ask_bytes(0, 7, struct.pack(">hhi", -1, -1, 30000) + topic + data)
+    results = struct.iter_unpack(">ihq16x", response[len(topic) : -4]) if response else []
+    return dict.fromkeys(((partition, offset) for partition, error, offset in results if not error), batch[BATCH_HEADER.size :])
 
 
 def read(broker, starts):
-    """(partition, offset) -> value, from each partition's offset in `starts` on. None while a partition is not served."""
-    partitions = [{"Partition": p, "FetchOffset": offset, "PartitionMaxBytes": 1 << 26} for p, offset in starts.items()]
-    response = ask(broker, 1, 12, ReplicaId=-1, MaxBytes=1 << 30, Topics=[{"Topic": "t", "Partitions": partitions}])
+    """As `produce` gives them, from each partition's offset in `starts` on. None while a partition is not served."""
+    wanted = [{"Partition": p, "FetchOffset": offset, "PartitionMaxBytes": 1 << 26} for p, offset in starts.items()]
     found = {}
-    for partition in response["Responses"][0]["Partitions"]:
-        assert partition["ErrorCode"] != 1, f"t-{partition['PartitionIndex']} is shorter than before"
-        if partition["ErrorCode"]:
-            return None
-        for batch in iter(MemoryRecords(partition["Records"] or b"").next_batch, None):
-            found |= {(partition["PartitionIndex"], record.offset): record.value for record in batch}
+    # A hundred partitions stay below the broker's fetch.max.bytes.
+    for first in range(0, len(wanted), 100):
+        topics = [{"Topic": "t", "Partitions": wanted[first : first + 100]}]
+        for partition in ask(broker, 1, 4, ReplicaId=-1, MaxBytes=1 << 30, Topics=topics)["Responses"][0]["Partitions"]:
+            index, records, at = partition["PartitionIndex"], partition["Records"] or b"", 0
+            assert partition["ErrorCode"] != 1, f"t-{index} is shorter than before"
+            if partition["ErrorCode"]:
+                return None
+            while at < len(records):
+                offset, length, _ = BATCH_HEADER.unpack_from(records, at)
+                found[index, offset] = records[at + BATCH_HEADER.size : at + 12 + length]
+                at += 12 + length
     return found
+
+
+def create_topic(broker, partitions):
+    """Returns the offset of each partition's beginning."""
+    starts = dict.fromkeys(range(partitions), 0)
+    create_topics(broker, "t", partitions=partitions, flush_messages=1)
+    eventually(lambda: read(broker, starts) is not None, "the partitions")
+    return starts
 
 
 def journal_files(data):
@@ -69,14 +93,14 @@ def cut_power_and_mount(disk, broker):
 @pytest.mark.parametrize("journal_bytes", [1 << 30, 0])
 def test_the_partitions_of_a_request_share_a_sync_unless_the_journal_is_off(make_broker, journal_bytes):
     broker = make_broker(corelog_shards=1, corelog_flush_journal_bytes=journal_bytes, **ADMIN).start()
-    create_topics(broker, "t", partitions=50, flush_messages=1)
+    partitions, flushes = create_topic(broker, 50), []
     with Connection(broker.address) as connection:
-        assert len(produce(connection, b"first", range(50))) == 50
-        before = metric(broker, "corelog_core_flushes_total")
-        for offset in range(1, 11):
-            assert produce(connection, b"next", range(50)) == dict.fromkeys(range(50), offset)
-    flushes = metric(broker, "corelog_core_flushes_total") - before
-    assert 10 <= flushes <= 250 if journal_bytes else flushes == 500
+        for offset in range(8):
+            assert produce(connection, b"value", partitions).keys() == {(partition, offset) for partition in partitions}
+            flushes.append(metric(broker, "corelog_core_flushes_total"))
+    # On a slow disk the writes of a request end one after the other, and may miss each other's commits.
+    fewest = min(after - before for before, after in itertools.pairwise(flushes))
+    assert 1 <= fewest <= 25 if journal_bytes else fewest == 50
     assert bool(journal_files(broker.data)) == bool(journal_bytes)
     in_use = run([CORELOG, "replay-journal", broker.data], check=False)
     assert in_use.code == 1 and "in use" in in_use.err
@@ -85,70 +109,104 @@ def test_the_partitions_of_a_request_share_a_sync_unless_the_journal_is_off(make
 
 
 @pytest.mark.loop_mount
-@pytest.mark.timeout(120 + 60 * ROUNDS)
-def test_power_cuts_under_load_and_during_a_start_lose_nothing_acknowledged(disk, make_broker, seed):
+@pytest.mark.timeout(120 + 60 * min(ROUNDS, ROUNDS_PER_DISK))
+@pytest.mark.parametrize("first_round", range(0, ROUNDS, ROUNDS_PER_DISK))
+def test_power_cuts_under_load_and_during_a_start_lose_nothing_acknowledged(disk, make_broker, seed, first_round):
     # Small files, so that cuts also fall into checkpoints.
-    broker = make_broker(log_dirs=disk.path / "data", corelog_shards=3, corelog_flush_journal_bytes=6 << 20).start()
-    create_topics(broker, "t", partitions=PARTITIONS, flush_messages=1)
-    starts, total = dict.fromkeys(range(PARTITIONS), 0), 0
-    for cut in range(ROUNDS):
-        acknowledged, requests, has_enough = {}, seed.randrange(5, 40), threading.Event()
-
-        def load(partitions):
-            with Connection(broker.address, timeout=60) as connection:
-                for request in itertools.count():
-                    value = b"%d %d " % (cut, request) * 50
-                    offsets = produce(connection, value, partitions)
-                    acknowledged.update(dict.fromkeys(offsets.items(), value))
-                    if request == requests:
-                        has_enough.set()
-                    if len(offsets) < len(partitions):
-                        return
-
-        producers = [threading.Thread(target=load, args=(range(first, PARTITIONS, 2),)) for first in (0, 1)]
-        for producer in producers:
-            producer.start()
-        assert has_enough.wait(90), broker.tail()
-        cut_power_and_mount(disk, broker)
-        for producer in producers:
-            producer.join()
+    broker = make_broker(log_dirs=disk.path / "data", corelog_shards=3, corelog_flush_journal_bytes=3 << 20).start()
+    beginnings = create_topic(broker, PARTITIONS)
+    starts, served, total, interrupted = dict(beginnings), {}, 0, 0
+    rounds = range(first_round, min(first_round + ROUNDS_PER_DISK, ROUNDS))
+    for cut in rounds:
+        acknowledged = cut_under_load(disk, broker, cut, requests=seed.randrange(2, 25))
         if cut % 2:
-            cut_during_the_start(disk, broker, seed)
+            interrupted += cut_during_the_start(disk, broker, seed)
         broker.start()
         found = eventually(lambda: read(broker, starts), "the records")
         assert acknowledged.items() <= found.items(), f"cut {cut} lost {sorted(acknowledged.keys() - found.keys())[:10]}"
-        # The next round also shows that the last record of this one is still there.
-        starts |= {partition: offset for partition, offset in sorted(found)}
+        starts.update(found.keys())
+        served |= found
         total += len(acknowledged)
-    print(f"{ROUNDS} cuts, {total} records acknowledged, {broker.log.read_text().count('replayed the journal')} replays")
+    assert read(broker, beginnings) == served, "a later cut has changed what was served after an earlier one"
+    replays = broker.log.read_text().count("replayed the journal")
+    print(f"{disk.kind}: {len(rounds)} cuts under load, {interrupted} during a replay, {replays} replays, {total} records")
+
+
+def cut_under_load(disk, broker, cut, requests):
+    """When one of two producers has had so many responses. Returns what was acknowledged."""
+    acknowledged, has_enough = {}, threading.Event()
+
+    def load(connection, partitions):
+        with connection:
+            for request in itertools.count():
+                batches = produce(connection, b"%d %d " % (cut, request) * 30, partitions)
+                acknowledged.update(batches)
+                if len(batches) < len(partitions):
+                    return
+                if request == requests:
+                    has_enough.set()
+
+    # They connect here, because a thread may not run before the cut.
+    shares = [(Connection(broker.address, timeout=60), range(first, PARTITIONS, 2)) for first in (0, 1)]
+    producers = [threading.Thread(target=load, args=share) for share in shares]
+    for producer in producers:
+        producer.start()
+    assert has_enough.wait(90), broker.tail()
+    cut_power_and_mount(disk, broker)
+    for producer in producers:
+        producer.join()
+    return acknowledged
 
 
 def cut_during_the_start(disk, broker, seed):
-    """As soon as a random segment has changed, or the journal is gone."""
+    """As soon as a random segment has changed, or the journal is gone. True if the replay had begun and not ended."""
     segment = broker.data / f"t-{seed.randrange(PARTITIONS)}" / f"{0:020}.log"
     changed_at = lambda: segment.exists() and segment.stat().st_mtime_ns
+    has_journal = lambda: any(broker.data.glob(".corelog-journal-*"))
     before = changed_at()
-    broker.process = subprocess.Popen(broker.command(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    eventually(lambda: changed_at() != before or not any(broker.data.glob(".corelog-journal-*")), "the replay")
+    broker.process = subprocess.Popen(die_with_us(broker.command()), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    eventually(lambda: changed_at() != before or not has_journal(), "the replay", 90)
+    has_begun = changed_at() != before
     cut_power_and_mount(disk, broker)
+    return has_begun and has_journal()
+
+
+def leave_records_only_in_the_journal(disk, broker, values):
+    """In four partitions, whatever the kernel has written back. Returns their beginnings and what was acknowledged."""
+    starts, acknowledged = create_topic(broker, 4), {}
+    with Connection(broker.address) as connection:
+        for value in values:
+            acknowledged |= produce(connection, value, starts)
+    assert len(acknowledged) == 4 * len(values)
+    cut_power_and_mount(disk, broker)
+    # A partition syncs its first batch by itself.
+    for segment in (disk.path / "data").glob("t-*/*.log"):
+        os.truncate(segment, len(batch_of(values[0])))
+    return starts, acknowledged
+
+
+@pytest.mark.loop_mount
+def test_a_replay_on_a_full_disk_keeps_the_journal_and_says_how_much_space_it_needs(disk, make_broker):
+    broker = make_broker(log_dirs=disk.path / "data", corelog_shards=1).start()
+    starts, acknowledged = leave_records_only_in_the_journal(disk, broker, [bytes([n]) * 200_000 for n in range(12)])
+    ballast = disk.fill()
+    failed = run(broker.command(), check=False)
+    advice = re.search(r"the journal, which is kept; free at least (\d+) MiB .* Do not delete", failed.out + failed.err)
+    assert failed.code == 1 and advice, failed
+    os.truncate(ballast, ballast.stat().st_size - (int(advice[1]) << 20))
+    broker.start()
+    assert eventually(lambda: read(broker, starts), "the records") == acknowledged
 
 
 @pytest.mark.loop_mount
 @pytest.mark.parametrize("disk", KINDS[:1], indirect=True)
 def test_apache_kafka_finds_all_records_after_the_replay_command_and_makes_a_journal_invalid(disk, request):
-    node = Node(disk.image.parent / "node", log_dirs=disk.path / "data")
-    data, starts = disk.path / "data", dict.fromkeys(range(4), 0)
+    data = disk.path / "data"
+    node = Node(disk.image.parent / "node", log_dirs=data, corelog_shards=1)
     node.format_by("corelog")
+    request.addfinalizer(lambda: node.process and node.process.kill())
     node.start("corelog")
-    request.addfinalizer(lambda: node.process.kill())
-    create_topics(node, "t", partitions=4, flush_messages=1)
-    with Connection(node.address) as connection:
-        acknowledged = {at: b"%d" % n for n in range(20) for at in produce(connection, b"%d" % n, starts).items()}
-    assert len(acknowledged) == 80
-    cut_power_and_mount(disk, node)
-    # Whatever the kernel had written back, the last batch is now only in the journal.
-    for segment in data.glob("t-*/*.log"):
-        os.truncate(segment, segment.stat().st_size - 1)
+    starts, acknowledged = leave_records_only_in_the_journal(disk, node, [b"%d" % n for n in range(20)])
     journal = {path: path.read_bytes() for path in data.glob(".corelog-journal-*")}
 
     verified = run([CORELOG, "verify", data], check=False)
@@ -163,7 +221,7 @@ def test_apache_kafka_finds_all_records_after_the_replay_command_and_makes_a_jou
     for path, content in journal.items():
         path.write_bytes(content)
     node.start("kafka")
-    assert eventually(lambda: read(node, starts), "the records", 120) == acknowledged
+    eventually(lambda: read(node, starts) == acknowledged, "the records", 120)
     node.kill()
     for segment in data.glob("t-*/*.log"):
         os.truncate(segment, 0)

@@ -48,7 +48,7 @@ pub fn find_missing(log_dir: &Path) -> io::Result<Replayed> {
 pub fn replay(log_dir: &Path, lock: &fs::Lock) -> io::Result<Replayed> {
     let files = journal_files(log_dir)?;
     let mut replay = Replay::new(log_dir, OpenMode::ReadWrite);
-    reserve::release_if_needed(log_dir, || replay.read(&files)).map_err(explain_full_disk)?;
+    reserve::release_if_needed(log_dir, || replay.read(&files)).map_err(|error| explain_full_disk(log_dir, error))?;
     if replay.segments.len() > SYNCS_ONE_BY_ONE_MAX {
         lock.sync_file_system()?;
     } else {
@@ -58,11 +58,17 @@ pub fn replay(log_dir: &Path, lock: &fs::Lock) -> io::Result<Replayed> {
     Ok(replay.result)
 }
 
-fn explain_full_disk(error: io::Error) -> io::Error {
+fn explain_full_disk(log_dir: &Path, error: io::Error) -> io::Error {
     if !errno::is_disk_full(&error) {
         return error;
     }
-    let advice = format!("{error} while replaying the journal, which is kept; free some space and try again");
+    // Each segment may need a further block for its end.
+    let needed = find_missing(log_dir).map(|it| it.missing_bytes + (it.incomplete_segments.len() * BLOCK_BYTES) as u64);
+    let space = needed.map_or_else(|_| "some space".into(), |bytes| format!("{} MiB", bytes.div_ceil(1 << 20) + 1));
+    let advice = format!(
+        "{error} while replaying the journal, which is kept; free at least {space} on this file system and try again. \
+         Do not delete files with `corelog-journal` in their names: acknowledged records would be lost"
+    );
     io::Error::new(io::ErrorKind::StorageFull, advice)
 }
 
