@@ -60,6 +60,8 @@ pub(crate) struct Device {
     path: AppendPath,
     /// Whether appends gain from blocks reserved ahead: on ext4 a third of the write's CPU, on XFS nothing.
     pub(crate) reserves_blocks: bool,
+    /// Whether io_uring is known to start a direct, synced write without waiting for the device.
+    pub(crate) writes_directly: bool,
     plain_again_at: AtomicU64,
     /// How long plain writes were last avoided, in nanoseconds.
     avoided_for: AtomicU64,
@@ -81,7 +83,8 @@ impl Device {
     }
 
     fn new(kind: &FsKind) -> Self {
-        Self { reserves_blocks: *kind == FsKind::Ext4, ..Self::with_path(AppendPath::for_fs(kind)) }
+        let writes_directly = matches!(kind, FsKind::Ext4 | FsKind::Xfs);
+        Self { reserves_blocks: *kind == FsKind::Ext4, writes_directly, ..Self::with_path(AppendPath::for_fs(kind)) }
     }
 
     /// The device of a simulated file. It has no page cache to ask about or to bypass.
@@ -100,6 +103,7 @@ impl Device {
         Self {
             path,
             reserves_blocks: false,
+            writes_directly: false,
             plain_again_at: AtomicU64::new(0),
             avoided_for: AtomicU64::new(0),
             watched_until: AtomicU64::new(0),

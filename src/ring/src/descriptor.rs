@@ -31,6 +31,12 @@ impl Descriptor {
             .map(Self::Real)
     }
 
+    /// Opens a real file for aligned writes that bypass the page cache, and are durable when they complete.
+    pub(super) fn open_direct(path: &Path) -> io::Result<Self> {
+        let flags = libc::O_DIRECT | libc::O_DSYNC;
+        while_out_of_descriptors(|| fs::File::options().write(true).custom_flags(flags).open(path)).map(Self::Real)
+    }
+
     /// Creates or empties a file, for writing.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         if sim::is_active() {

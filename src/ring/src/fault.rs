@@ -13,6 +13,8 @@ pub enum Op {
     Sync,
     /// fallocate: not known to the file system, whatever the number says.
     Allocate,
+    /// The write that tries out direct I/O.
+    Direct,
     /// What a file's operations through the ring give.
     Ring,
 }

@@ -1,9 +1,9 @@
-//! The journal's format. A commit is what one write and one sync add to a file. Pure.
+//! The journal's format. A commit is what one durable write adds to a file. Pure.
 
 use super::Marker;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use corelog_base::{Offset, TopicPartition};
-use corelog_ring::file::WeakFile;
+use corelog_ring::file::{Blocks, WeakFile};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ const CHECKSUMMED_FROM: usize = 12;
 const ENTRY_HEADER_BYTES: usize = 29;
 /// Commits begin at multiples of this, so that a write never touches a page of an earlier commit.
 pub(super) const BLOCK_BYTES: usize = 4096;
+const _: () = assert!(BLOCK_BYTES.is_multiple_of(corelog_ring::file::BLOCK_BYTES));
 /// Bounds the memory of a commit, for the writer and for a replay.
 pub(super) const COMMIT_BYTES_MAX: usize = 4 << 20;
 
@@ -31,7 +32,7 @@ pub(super) struct CoveredSegment {
 #[derive(Debug)]
 pub struct Commit {
     /// Begins with room for the header, unless it is empty.
-    bytes: BytesMut,
+    bytes: Blocks,
     bytes_max: usize,
     pub(super) segments: Vec<(Marker, CoveredSegment)>,
 }
@@ -60,7 +61,7 @@ impl Commit {
     /// An empty commit that fits into an empty journal file of `file_bytes`.
     pub fn new(file_bytes: u64) -> Self {
         let bytes_max = file_bytes.min(COMMIT_BYTES_MAX as u64) as usize / BLOCK_BYTES * BLOCK_BYTES;
-        Self { bytes: BytesMut::new(), bytes_max, segments: Vec::new() }
+        Self { bytes: Blocks::default(), bytes_max, segments: Vec::new() }
     }
 
     /// Takes the entries, and leaves an empty commit.
@@ -86,24 +87,29 @@ impl Commit {
         if end > self.bytes_max {
             return false;
         }
-        self.bytes.reserve(end.next_multiple_of(BLOCK_BYTES) - self.bytes.len());
-        self.bytes.resize(start, 0);
-        self.bytes.put_u64(marker.id);
-        self.bytes.put_i64(marker.segment.0);
-        self.bytes.put_u32(position);
-        self.bytes.put_u32(len as u32);
-        self.bytes.put_i32(partition.partition);
-        self.bytes.put_u8(topic_len);
-        self.bytes.put_slice(partition.topic.as_bytes());
-        parts.iter().for_each(|part| self.bytes.put_slice(part));
+        if self.bytes.is_empty() {
+            self.bytes.pad_to(HEADER_BYTES);
+        }
+        let mut header = [0; ENTRY_HEADER_BYTES];
+        let mut rest = &mut header[..];
+        rest.put_u64(marker.id);
+        rest.put_i64(marker.segment.0);
+        rest.put_u32(position);
+        rest.put_u32(len as u32);
+        rest.put_i32(partition.partition);
+        rest.put_u8(topic_len);
+        self.bytes.extend(&header);
+        self.bytes.extend(partition.topic.as_bytes());
+        parts.iter().for_each(|part| self.bytes.extend(part));
         true
     }
 
     /// The bytes to write.
-    pub(super) fn encode(&mut self, sequence: u64) -> Bytes {
-        let mut bytes = std::mem::take(&mut self.bytes);
-        let len = bytes.len().max(HEADER_BYTES);
-        bytes.resize(len.next_multiple_of(BLOCK_BYTES), 0);
+    pub(super) fn encode(&mut self, sequence: u64) -> Blocks {
+        let mut blocks = std::mem::take(&mut self.bytes);
+        let len = blocks.len().max(HEADER_BYTES);
+        blocks.pad_to(len.next_multiple_of(BLOCK_BYTES));
+        let bytes = blocks.as_mut();
         let mut rest = &mut bytes[CHECKSUMMED_FROM..];
         rest.put_u64(sequence);
         rest.put_u32(len as u32);
@@ -112,7 +118,7 @@ impl Commit {
         front.put_slice(&MAGIC);
         front.put_u32(VERSION);
         front.put_u32(crc);
-        bytes.freeze()
+        blocks
     }
 }
 

@@ -1,12 +1,11 @@
 //! One journal file: filled with commits, checkpointed, and filled again.
 
 use super::Marker;
-use super::commit::{BLOCK_BYTES, Commit, CoveredSegment};
+use super::commit::{Commit, CoveredSegment};
 use crate::dirs::LogDirs;
 use crate::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
-use bytes::Bytes;
 use corelog_base::local::join_all;
-use corelog_ring::file::{File, OpenMode, WeakFile};
+use corelog_ring::file::{DurableFile, DurableWriteError, WeakFile};
 use corelog_ring::{errno, fs, runtime};
 use std::collections::BTreeMap;
 use std::io;
@@ -50,11 +49,20 @@ impl From<io::Error> for JournalError {
     }
 }
 
+impl From<DurableWriteError> for JournalError {
+    fn from(error: DurableWriteError) -> Self {
+        match error {
+            DurableWriteError::Write(error) => error.into(),
+            DurableWriteError::Sync(error) => Self::Failed(error),
+        }
+    }
+}
+
 /// Owned by one core. It is created on disk by its first commit.
 #[derive(Debug)]
 pub struct JournalFile {
     path: PathBuf,
-    file: Option<File>,
+    file: Option<DurableFile>,
     bytes_max: u64,
     /// Where the next commit goes.
     position: u64,
@@ -88,24 +96,23 @@ impl JournalFile {
         let file = self.open().await?;
         let end = self.position + commit.padded_len();
         let len = if end > self.len { end.next_multiple_of(GROWTH_BYTES).min(self.bytes_max) } else { self.len };
-        let mut parts = vec![commit.encode(self.sequence)];
+        let mut blocks = commit.encode(self.sequence);
         if len > self.len {
-            parts.push(Bytes::from(vec![0; (len - end) as usize]));
+            blocks.pad_to((len - self.position) as usize);
         }
-        file.write_vectored(parts, self.position).await?;
-        file.fdatasync().await.map_err(JournalError::Failed)?;
+        file.write(blocks, self.position).await?;
         (self.position, self.len, self.sequence) = (end, len, self.sequence + 1);
         self.segments.extend(commit.segments);
         Ok(())
     }
 
-    async fn open(&mut self) -> io::Result<File> {
+    async fn open(&mut self) -> io::Result<DurableFile> {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
         let path = self.path.clone();
         let file = runtime::blocking(move || {
-            let file = File::open(&path, OpenMode::Create)?;
+            let file = DurableFile::create(&path)?;
             path.parent().map_or(Ok(()), fs::sync_dir).map(|()| file)
         });
         Ok(self.file.insert(file.await?).clone())
@@ -130,7 +137,7 @@ impl JournalFile {
                 file.set_len(len)?;
             }
             // This only shortens a replay, so it needs no sync.
-            file.write_at(&[0; BLOCK_BYTES], 0)
+            file.clear_first_block()
         });
         match emptied.await {
             Err(error) if !errno::is_disk_full(&error) => return Err(error),

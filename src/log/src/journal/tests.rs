@@ -310,7 +310,7 @@ fn a_commit_has_the_documented_bytes() {
     let checksummed = checksummed.concat();
     let mut expected = [b"CLJN\0\0\0\x01", &crc32c::crc32c(&checksummed).to_be_bytes()[..], &checksummed].concat();
     expected.resize(4096, 0);
-    assert_eq!(bytes, expected);
+    assert_eq!(bytes.as_ref(), expected);
     assert_eq!(marker.path(Path::new("")), Path::new("00000000000000000005.corelog-journal-00000000000000ab.deleted"));
 }
 

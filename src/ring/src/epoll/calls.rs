@@ -58,7 +58,9 @@ pub(super) fn perform(fd: RawFd, call: FileCall) -> i32 {
                 let vector = libc::iovec { iov_base: room.cast(), iov_len: len as usize };
                 libc::preadv2(fd, &raw const vector, 1, position as i64, flags)
             }
-            FileCall::Write { vectors, count, position } => libc::pwritev(fd, vectors, count as i32, position as i64),
+            FileCall::Write { vectors, count, position, .. } => {
+                libc::pwritev(fd, vectors, count as i32, position as i64)
+            }
             FileCall::SyncData => libc::fdatasync(fd) as isize,
             FileCall::Evict { position, len } => {
                 return -libc::posix_fadvise(fd, position as i64, len, libc::POSIX_FADV_DONTNEED);

@@ -1,5 +1,6 @@
 //! Files: positioned reads and writes, blocking for recovery and asynchronous for the shards.
 
+mod durable;
 mod read;
 mod recent_writes;
 mod write;
@@ -12,6 +13,7 @@ use super::file_identity::{FileIdentity, identity_of};
 use super::fs::FsKind;
 use super::reactor::{Core, FileCall, Keep, Owner, Request};
 use super::read_failures::ReadCheck;
+pub use durable::{BLOCK_BYTES, Blocks, DurableFile, DurableWriteError};
 use nix::sys::statfs;
 use recent_writes::FileTail;
 use std::io;
@@ -130,7 +132,14 @@ impl std::fmt::Debug for File {
 impl File {
     /// Opens a file. Blocking.
     pub fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
-        let file = Descriptor::open(path, mode)?;
+        Self::of(Descriptor::open(path, mode)?, path)
+    }
+
+    #[cfg_attr(
+        not(any(test, feature = "test-support")),
+        expect(unused_variables, reason = "only faults need the path")
+    )]
+    fn of(file: Descriptor, path: &Path) -> io::Result<Self> {
         let device = match &file {
             Descriptor::Real(file) => Device::of(file.metadata()?.dev(), || {
                 statfs::fstatfs(file).map_or(FsKind::Other("unknown".into()), |stat| FsKind::from_statfs(&stat))

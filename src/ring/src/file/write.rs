@@ -61,7 +61,8 @@ impl File {
                 Some(core) => {
                     let vectors = SendParts::new(parts);
                     let iovecs = vectors.iovecs();
-                    let write = FileCall::Write { vectors: iovecs.as_ptr(), count: iovecs.len() as u32, position: pos };
+                    let count = iovecs.len() as u32;
+                    let write = FileCall::Write { vectors: iovecs.as_ptr(), count, position: pos, off_core: false };
                     let (result, keep) = self.by_ring(&core, write, Keep::Parts(vectors)).await;
                     let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
                     parts = vectors.rest(0);

@@ -59,6 +59,7 @@ pub(crate) enum FileCall {
         vectors: *const libc::iovec,
         count: u32,
         position: u64,
+        off_core: bool,
     },
     SyncData,
     /// Evicts clean pages from the page cache.

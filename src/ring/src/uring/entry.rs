@@ -53,8 +53,9 @@ fn of_file(fd: Fd, call: FileCall) -> Entry {
             let read = opcode::Read::new(fd, room, len).offset(position).rw_flags(flags).build();
             if off_core { read.flags(Flags::ASYNC) } else { read }
         }
-        FileCall::Write { vectors, count, position } => {
-            opcode::Writev::new(fd, vectors, count).offset(position).build()
+        FileCall::Write { vectors, count, position, off_core } => {
+            let write = opcode::Writev::new(fd, vectors, count).offset(position).build();
+            if off_core { write.flags(Flags::ASYNC) } else { write }
         }
         FileCall::SyncData => opcode::Fsync::new(fd).flags(FsyncFlags::DATASYNC).build(),
         FileCall::Evict { position, len } => {
