@@ -113,7 +113,9 @@ def test_the_partitions_of_a_request_share_a_sync_unless_the_journal_is_off(make
 @pytest.mark.parametrize("first_round", range(0, ROUNDS, ROUNDS_PER_DISK))
 def test_power_cuts_under_load_and_during_a_start_lose_nothing_acknowledged(disk, make_broker, seed, first_round):
     # Small files, so that cuts also fall into checkpoints.
-    broker = make_broker(log_dirs=disk.path / "data", corelog_shards=3, corelog_flush_journal_bytes=3 << 20).start()
+    broker = make_broker(log_dirs=disk.path / "data", corelog_shards=3, corelog_flush_journal_bytes=3 << 20)
+    # The syncs of a recovery take most of a round, unless they overlap.
+    broker.start(num_recovery_threads_per_data_dir=16)
     beginnings = create_topic(broker, PARTITIONS)
     starts, served, total, interrupted = dict(beginnings), {}, 0, 0
     rounds = range(first_round, min(first_round + ROUNDS_PER_DISK, ROUNDS))
@@ -127,6 +129,10 @@ def test_power_cuts_under_load_and_during_a_start_lose_nothing_acknowledged(disk
         starts.update(found.keys())
         served |= found
         total += len(acknowledged)
+        if cut == first_round + 1:
+            # With a recovery point, a start no longer syncs each partition's directory.
+            broker.restart()
+            eventually(lambda: read(broker, starts), "the records")
     assert read(broker, beginnings) == served, "a later cut has changed what was served after an earlier one"
     replays = broker.log.read_text().count("replayed the journal")
     print(f"{disk.kind}: {len(rounds)} cuts under load, {interrupted} during a replay, {replays} replays, {total} records")
