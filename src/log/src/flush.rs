@@ -29,7 +29,7 @@ pub struct FlushJob {
     paths: Vec<PathBuf>,
     /// Base offsets of the closed segments among them.
     closed: Vec<Offset>,
-    sync_dir: bool,
+    pub(super) sync_dir: bool,
     created: bool,
     /// The journal marker of a closed segment, to be removed.
     old_marker: Option<Marker>,

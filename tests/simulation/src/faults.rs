@@ -103,6 +103,10 @@ pub async fn inject(cluster: &Rc<Cluster>, situation: Situation, duration: Durat
         Situation::Tiered => Some(pick(&[Fault::LeaderChurn, Fault::Reassign, Fault::LoseFiles])),
         _ => None,
     });
+    if situation == Situation::PowerCuts {
+        // Truncations and full disks while the journal has entries.
+        kinds = vec![Fault::Crash(Crash::PowerCut), pick(&[Fault::LeaderChurn, Fault::Isolate, Fault::FillMount])];
+    }
     let interval_ms_max = pick(&[500, 1000, 1800]);
     sim::set_hiccups(Hiccups { one_in: pick(&[0, 200, 30, 10]), longest: millis(10..800) });
     let injector =

@@ -19,15 +19,19 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the trace hash.
 pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
-    let is_standalone = seed.is_multiple_of(STANDALONE_EVERY)
-        && forced.is_none_or(|it| matches!(it, Situation::Mixed | Situation::Tiered));
+    let is_standalone = match forced {
+        None | Some(Situation::Mixed | Situation::Tiered) => seed.is_multiple_of(STANDALONE_EVERY),
+        // No other replica can make up for a loss there.
+        Some(Situation::PowerCuts) => seed.is_multiple_of(2),
+        Some(_) => false,
+    };
     let situation = forced.unwrap_or_else(|| if is_standalone { Situation::Mixed } else { Situation::choose() });
     let has_table = situation == Situation::Compaction || one_in(10);
     tracing::info!(?situation, has_table);
     let cluster = Cluster::start(if is_standalone { 1 } else { pick(&[3, 3, 4]) }, situation);
     let _following = runtime::spawn(follow_metadata(cluster.clone()));
     eventually(|| cluster.converged()).await;
-    step("creating the topic", workload::create_topic(&cluster)).await;
+    step("creating the topic", workload::create_topic(&cluster, situation)).await;
     if has_table {
         step("creating the compacted topic", table::create(&cluster)).await;
     }

@@ -43,6 +43,8 @@ pub enum Situation {
     Recreate,
     /// The topic is tiered, and the store fails too. No seed chooses this by itself.
     Tiered,
+    /// The topic has `flush.messages=1`, and all nodes lose power again and again. No seed chooses this by itself.
+    PowerCuts,
 }
 
 impl Situation {
@@ -54,6 +56,10 @@ impl Situation {
 
     /// Stages a situation that needs running clients. False if this is none.
     pub async fn stage(self, cluster: &Rc<Cluster>) -> bool {
+        if self == Self::PowerCuts {
+            outage::cut_power_repeatedly(cluster).await;
+            return true;
+        }
         if !matches!(self, Self::DiskFull | Self::DiskStall | Self::DiskLoss | Self::Outage | Self::Compaction) {
             return false;
         }

@@ -202,6 +202,17 @@ fn writes_during_a_commit_go_into_the_next_unless_it_failed() {
     }
 }
 
+/// In the simulation, the sync of any directory makes all names durable, which hides this.
+#[test]
+fn the_flush_that_creates_a_marker_syncs_its_directory() {
+    let mut rig = Rig::new(&config());
+    append(&mut rig.log, batch(1, 10, 0));
+    flush(&mut rig.log);
+    append(&mut rig.log, batch(1, 10, 0));
+    assert!(rig.log.begin_journal_flush(&mut Commit::new(FILE_BYTES)).is_none() && rig.markers() == 0);
+    assert!(rig.log.begin_flush().unwrap().sync_dir);
+}
+
 #[test]
 fn no_partition_has_the_name_of_a_journal_file() {
     let rig = Rig::with_commits(1);

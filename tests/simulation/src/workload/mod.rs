@@ -34,9 +34,9 @@ pub fn partition_name(partition: usize) -> String {
     format!("{TOPIC}-{partition}")
 }
 
-pub async fn create_topic(cluster: &Rc<Cluster>) {
+pub async fn create_topic(cluster: &Rc<Cluster>, situation: Situation) {
     let mut configs = vec![("segment.ms", pick(&["700", "1500", "5000", "604800000"]))];
-    if one_in(4) {
+    if situation == Situation::PowerCuts || one_in(4) {
         configs.push(("flush.messages", "1"));
         cluster.nodes.iter().for_each(|node| node.losses.flushes_every_write.set(true));
     }
