@@ -1,8 +1,9 @@
-//! What a restore needs besides the segments: topics, configuration, log start offsets and group offsets.
-//! The objects are JSON, under `{prefix}corelog/catalog/`.
+//! What a restore needs besides the segments: topics, configuration, log start offsets, group offsets and schemas.
+//! The objects are under `{prefix}corelog/catalog/`.
 
 use crate::error::StorageError;
 use bytes::Bytes;
+use corelog_base::Uuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ pub struct TopicEntry {
 /// Each broker writes this for the partitions that it leads and the groups that it coordinates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerCatalog {
-    /// By topic id and partition.
+    /// Those above 0, by topic id and partition.
     pub log_starts: BTreeMap<String, BTreeMap<i32, i64>>,
     pub groups: BTreeMap<String, GroupOffsets>,
 }
@@ -62,6 +63,11 @@ pub fn cluster_object(cluster_id: &str) -> String {
 
 pub fn broker_object(cluster_id: &str, broker: i32) -> String {
     format!("{DIRECTORY}/{}/broker-{broker}.json", escaped(cluster_id))
+}
+
+/// The record batches of `_schemas`. A topic that is created again does not overwrite them, and a restored one continues them.
+pub fn schemas_object(topic_id: Uuid) -> String {
+    format!("{DIRECTORY}/schemas/{topic_id}.log")
 }
 
 /// A cluster id may be any text.

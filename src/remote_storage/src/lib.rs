@@ -21,7 +21,7 @@ mod upload;
 pub use config::{StorageConfig, URL_KEY};
 pub use error::{ErrorKind, StorageError};
 pub use executor::{Pending, block_on};
-pub use manager::RemoteStorage;
+pub use manager::{OBJECT_BYTES_MAX, RemoteStorage};
 pub use read::{Batches, READ_AHEAD_SEGMENTS, ReadRequest, TimestampMatch};
 pub use segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
 pub use stats::StorageStats;

@@ -21,7 +21,8 @@ use tokio::sync::Semaphore;
 
 /// Further reads fail with [`ErrorKind::Busy`].
 const PENDING_READS_MAX: usize = 1024;
-const OBJECT_BYTES_MAX: usize = 64 << 20;
+/// The largest object of the catalog.
+pub const OBJECT_BYTES_MAX: usize = 64 << 20;
 /// At 50 ms a request, this feeds a consumer with more than a gigabyte a second.
 const READ_AHEAD_BYTES: usize = 64 << 20;
 /// Somebody is waiting at a terminal.
@@ -81,11 +82,12 @@ impl RemoteStorage {
     }
 
     fn expire_cache(&self, retention: Duration) {
-        let (store, reads) = (self.0.store.clone(), self.0.reads.clone());
+        let (store, reads, uploads) = (self.0.store.clone(), self.0.reads.clone(), self.0.uploads.clone());
         self.0.store.executor.spawn(Box::pin(async move {
             loop {
                 store.executor.sleep(EXPIRY_INTERVAL).await;
                 reads.downloads.expire(retention);
+                uploads.free_unused_buffers();
             }
         }));
     }
@@ -269,6 +271,7 @@ impl RemoteStorage {
             cache_bytes: cache_bytes as u64,
             cache_capacity_bytes: capacity as u64,
             pending_reads: (PENDING_READS_MAX - self.0.read_turns.available_permits()) as u64,
+            idle_read_ratio: self.0.store.idle_read_ratio(),
             ..self.0.store.counters.snapshot()
         }
     }

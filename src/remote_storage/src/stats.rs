@@ -22,6 +22,8 @@ pub struct StorageStats {
     pub cache_bytes: u64,
     pub cache_capacity_bytes: u64,
     pub pending_reads: u64,
+    /// The part of the turns for downloads that is free, from 0 to 1.
+    pub idle_read_ratio: f64,
     pub last_error: Option<(TimestampMs, StorageError)>,
     pub last_success: Option<TimestampMs>,
 }

@@ -15,6 +15,7 @@ pub mod append;
 mod backend;
 pub mod buffer;
 mod buffer_pool;
+pub mod bulk;
 mod catch_up;
 pub mod clock;
 mod cold;

@@ -2,6 +2,7 @@
 
 use super::URL_KEY;
 use super::keys::Keys;
+use corelog_ring::bulk;
 use object_store::signer::Url;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -108,7 +109,7 @@ impl StoreConfig {
             mask_prefix: keys.flag("key.prefix.mask").unwrap_or(false),
             bucket,
             endpoint: None,
-            part_bytes: PART_BYTES_DEFAULT as usize,
+            part_bytes: if kind == Kind::Directory { bulk::WRITE_BYTES } else { PART_BYTES_DEFAULT as usize },
             call_timeout: None,
             attempt_timeout: None,
             names: KeyNames {

@@ -52,26 +52,25 @@ impl OpenSegment {
 
     /// The segment's bytes from the first of `chunks` up to the first one that is damaged, and that damage.
     fn decode(&self, chunks: Range<usize>, stored: Bytes) -> (Bytes, Option<Damage>) {
-        let whole = self.chunks.segment_range(&chunks);
-        let (mut plain, mut stored) = match self.transform.is_identity() {
-            true => (Vec::from(stored), Vec::new()),
-            false => (vec![0; whole.len()], Vec::from(stored)),
+        let (whole, chunk_bytes) = (self.chunks.segment_range(&chunks), self.chunks.chunk_bytes);
+        let checksum = |number: usize| self.checksums.as_ref().map(|all| all.log[number]);
+        let (plain, damaged) = if self.transform.is_identity() {
+            let mut numbered = chunks.zip(stored.chunks(chunk_bytes));
+            let damaged = numbered.find_map(|(number, chunk)| Some((number, verify(chunk, checksum(number)).err()?)));
+            (stored, damaged)
+        } else {
+            let (mut plain, mut stored) = (vec![0; whole.len()], Vec::from(stored));
+            let mut stored = &mut stored[..];
+            let damaged = chunks.zip(plain.chunks_mut(chunk_bytes)).find_map(|(number, chunk)| {
+                let encoded = stored.split_off_mut(..self.chunks.stored_size(number)).unwrap_or_default();
+                let checked = self.transform.decode(encoded, chunk).and_then(|()| verify(chunk, checksum(number)));
+                Some((number, checked.err()?))
+            });
+            (plain.into(), damaged)
         };
-        let mut stored = &mut stored[..];
-        let damaged = chunks.zip(plain.chunks_mut(self.chunks.chunk_bytes)).find_map(|(number, chunk)| {
-            let decoded = match self.transform.is_identity() {
-                true => Ok(()),
-                false => self
-                    .transform
-                    .decode(stored.split_off_mut(..self.chunks.stored_size(number)).unwrap_or_default(), chunk),
-            };
-            let position = number * self.chunks.chunk_bytes;
-            let checked = decoded.and_then(|()| verify(chunk, self.checksums.as_ref().map(|all| all.log[number])));
-            checked.err().map(|damage| (position, format!("{damage}, at position {position} of the segment")))
-        });
-        plain.truncate(damaged.as_ref().map_or(whole.end, |(position, _)| *position) - whole.start);
-        plain.shrink_to_fit();
-        (plain.into(), damaged.map(|(_, damage)| damage))
+        let Some((number, damage)) = damaged else { return (plain, None) };
+        let position = number * chunk_bytes;
+        (plain.slice(..position - whole.start), Some(format!("{damage}, at position {position} of the segment")))
     }
 }
 

@@ -77,7 +77,7 @@ impl Reads {
         let open = self.downloads.segment(&request.segment).await?;
         let cursor = lock(&self.cursors).take(partition, request.offset);
         let start = match cursor.filter(|cursor| cursor.segment == open.id) {
-            Some(cursor) => Start::at(cursor.position),
+            Some(cursor) => Start::at(cursor.position, request.offset),
             None => self.look_up(&request.segment, request.offset).await?,
         };
         let run_bytes = cursor.map_or(0, |cursor| cursor.run_bytes);
@@ -89,30 +89,33 @@ impl Reads {
         let reader = BatchReader::new(&self.downloads, &open, start, max_bytes + LOG_OVERHEAD, true);
         let expected_bytes = max_bytes.min(open.chunks.segment_bytes.saturating_sub(start.position));
         let (batches, position) = collect(reader, request, max_bytes, expected_bytes).await?;
-        let run_bytes = run_bytes.saturating_add(batches.records.len());
-        let cursor = Cursor { segment: open.id, position, run_bytes, used_at: clock::mono() };
-        lock(&self.cursors).put(partition, batches.next_offset, cursor);
+        if !batches.records.is_empty() {
+            let (run_bytes, is_run) = (run_bytes.saturating_add(batches.records.len()), cursor.is_some());
+            let cursor = Cursor { segment: open.id, position, run_bytes, is_run, used_at: clock::mono() };
+            lock(&self.cursors).put(partition, batches.next_offset, cursor);
+        }
         self.downloads.store.counters.update(|stats| stats.served_bytes += batches.records.len() as u64);
         Ok(batches)
     }
 
     /// A position at or before the batch that holds `offset`.
     async fn look_up(&self, segment: &RemoteSegment, offset: Offset) -> Result<Start> {
+        let first = Start::at(0, segment.start_offset);
         if offset <= segment.start_offset {
-            return Ok(Start::at(0));
+            return Ok(first);
         }
         let index = self.downloads.index(segment, IndexType::Offset).await?;
         let entry = |bytes: &[u8; 8]| {
             let entry = u64::from_be_bytes(*bytes);
             let base_offset_max = Offset(segment.start_offset.0.saturating_add((entry >> 32) as i64));
-            Start { position: entry as u32 as usize, base_offset_max }
+            Start { position: entry as u32 as usize, base_offset_max, ..first }
         };
         let entries = index.as_chunks().0;
         let before = entries.partition_point(|bytes| entry(bytes).base_offset_max <= offset);
         // An entry of zeros is padding.
         let floor =
             entries[..before].last().map(entry).filter(|start| start.position > 0 && start.base_offset_max <= offset);
-        Ok(floor.unwrap_or(Start::at(0)))
+        Ok(floor.unwrap_or(first))
     }
 
     pub async fn find_timestamp(

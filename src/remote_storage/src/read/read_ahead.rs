@@ -19,6 +19,8 @@ pub(super) struct Cursor {
     pub position: usize,
     /// How much has been read in order up to here.
     pub run_bytes: usize,
+    /// The read continued another one. A single look at a topic leaves a cursor too.
+    pub is_run: bool,
     pub used_at: Instant,
 }
 
@@ -26,32 +28,37 @@ pub(super) struct Cursor {
 #[derive(Default)]
 pub(super) struct Cursors {
     cursors: BTreeMap<(TopicIdPartition, Offset), Cursor>,
+    /// How many of them are runs.
+    runs: usize,
     swept_at: Instant,
 }
 
 impl Cursors {
     pub fn take(&mut self, partition: TopicIdPartition, offset: Offset) -> Option<Cursor> {
-        self.cursors.remove(&(partition, offset))
+        self.cursors.remove(&(partition, offset)).inspect(|cursor| self.runs -= usize::from(cursor.is_run))
     }
 
     pub fn put(&mut self, partition: TopicIdPartition, offset: Offset, mut cursor: Cursor) {
         let now = cursor.used_at;
         if now.since(self.swept_at) >= Duration::from_secs(1) {
             self.cursors.retain(|_, cursor| now.since(cursor.used_at) < NEEDED_FOR);
+            self.runs = self.cursors.values().filter(|cursor| cursor.is_run).count();
             self.swept_at = now;
         }
         if let Some(other) = self.take(partition, offset) {
             cursor.run_bytes = cursor.run_bytes.max(other.run_bytes);
+            cursor.is_run |= other.is_run;
         }
         if self.cursors.len() < CURSORS_MAX {
+            self.runs += usize::from(cursor.is_run);
             self.cursors.insert((partition, offset), cursor);
         }
     }
 
     /// How far to read ahead. It grows with the run, so that a short look at a topic downloads little, and all
-    /// readers together get half of the cache.
+    /// runs together get half of the cache.
     pub fn window_bytes(&self, run_bytes: usize, bytes_max: usize, cache_bytes: usize) -> usize {
-        run_bytes.saturating_mul(4).min(bytes_max).min(cache_bytes / 2 / (self.cursors.len() + 1))
+        run_bytes.saturating_mul(4).min(bytes_max).min(cache_bytes / 2 / (self.runs + 1))
     }
 }
 

@@ -18,13 +18,15 @@ const UNCHECKED_BATCH_BYTES_MAX: usize = 256 << 20;
 #[derive(Clone, Copy)]
 pub(super) struct Start {
     pub position: usize,
+    /// The batch there starts at or after this offset. No checksum of a Java broker covers a batch's offset.
+    pub base_offset_min: Offset,
     /// What the index says of the batch there. One that starts later means that the index is wrong.
     pub base_offset_max: Offset,
 }
 
 impl Start {
-    pub fn at(position: usize) -> Self {
-        Self { position, base_offset_max: Offset(i64::MAX) }
+    pub fn at(position: usize, base_offset_min: Offset) -> Self {
+        Self { position, base_offset_min, base_offset_max: Offset(i64::MAX) }
     }
 }
 
@@ -62,7 +64,7 @@ impl<'a> BatchReader<'a> {
             available: Bytes::new(),
             block: None,
             memory: None,
-            base_offset_min: Offset::ZERO,
+            base_offset_min: start.base_offset_min,
             base_offset_max: start.base_offset_max,
         }
     }

@@ -1,12 +1,13 @@
 //! The requests to a real store, through `object_store`.
 
-use super::directory::{Directory, read_range};
+use super::directory::{Directory, blocking};
 use super::explain::Explainer;
 use super::s3::UploadLister;
 use super::{Action, Listing};
 use crate::config::{StoreConfig, is_host_label};
 use crate::error::{Result, StorageError};
 use bytes::Bytes;
+use corelog_ring::bulk;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use object_store::path::Path;
@@ -54,7 +55,7 @@ impl Client {
         request.await.map_err(|error| self.explainer.explain(action, key, &error))
     }
 
-    fn path(&self, key: &str) -> Result<Path> {
+    pub fn path(&self, key: &str) -> Result<Path> {
         let path = Path::parse(key).ok().filter(|_| !key.starts_with('/') && key.len() <= 1024);
         path.ok_or_else(|| StorageError::corrupt(format!("{:?} is not a valid key", self.explainer.url(key))))
     }
@@ -69,7 +70,9 @@ impl Client {
             }
             let mut body = match response.payload {
                 GetResultPayload::Stream(body) => body,
-                GetResultPayload::File(file, _) => return read_range(file, response.range).await.map(Some),
+                GetResultPayload::File(file, _) => {
+                    return blocking(move || bulk::read(&file, response.range).map(Some)).await;
+                }
             };
             let mut bytes = Vec::with_capacity(len as usize);
             while let Some(piece) = unless_stalled(body.try_next()).await? {
@@ -97,10 +100,13 @@ impl Client {
 
     pub async fn delete(&self, key: &str) -> Result<()> {
         let path = self.path(key)?;
-        if let Extension::Directory(directory) = &self.extension {
-            directory.remove_staging_file(&path).await;
-        }
-        self.explained(Action::Delete, key, Box::pin(async { self.objects.delete(&path).await })).await
+        let request = async {
+            if let Extension::Directory(directory) = &self.extension {
+                directory.remove_staging_file(&path).await?;
+            }
+            self.objects.delete(&path).await
+        };
+        self.explained(Action::Delete, key, Box::pin(request)).await
     }
 
     pub fn can_abort_uploads(&self) -> bool {

@@ -4,11 +4,11 @@ use super::client::{Client, Extension};
 use super::explain::Explainer;
 use crate::config::StoreConfig;
 use crate::error::{ErrorKind, StorageError};
-use bytes::Bytes;
+use corelog_ring::bulk::BulkWriter;
 use corelog_ring::fs;
+use object_store::PutPayload;
 use object_store::local::LocalFileSystem;
-use std::io::{self, Read, Seek, SeekFrom};
-use std::ops::Range;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -45,28 +45,65 @@ impl Directory {
         }
     }
 
-    /// The library writes to `{name}#1` and renames it, so a killed upload leaves that file.
-    pub async fn remove_staging_file(&self, path: &object_store::path::Path) {
-        let staging = self.root.join(format!("{path}#1"));
-        // What keeps it from being removed also fails the deletion of the object.
-        let _ = spawn_blocking(move || fs::remove_file(&staging)).await;
+    pub async fn stage(&self, path: &object_store::path::Path) -> object_store::Result<Staged> {
+        let (root, path) = (self.root.clone(), self.root.join(path.as_ref()));
+        blocking(move || {
+            let create = || create_parents(&root, &path).and_then(|()| BulkWriter::create(&staging_path(&path)));
+            // A deletion removes the directories that it has emptied.
+            let writer = create()
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { create() } else { Err(error) })?;
+            Ok(Staged { writer, path })
+        })
+        .await
+    }
+
+    /// Removes what a killed or failed upload has left.
+    pub async fn remove_staging_file(&self, path: &object_store::path::Path) -> object_store::Result<()> {
+        let staging = staging_path(&self.root.join(path.as_ref()));
+        blocking(move || fs::remove_file(&staging)).await
     }
 }
 
-/// The library's own read fills its buffer with zeros first, which takes longer than the read.
-pub(super) async fn read_range(
-    mut file: impl Read + Seek + Send + 'static,
-    range: Range<u64>,
-) -> object_store::Result<Bytes> {
-    let read = move || {
-        let len = range.end - range.start;
-        let mut bytes = Vec::with_capacity(len as usize);
-        file.seek(SeekFrom::Start(range.start))?;
-        if file.take(len).read_to_end(&mut bytes)? < len as usize {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(bytes.into())
-    };
-    let read: io::Result<Bytes> = spawn_blocking(read).await.unwrap_or_else(|stopped| Err(stopped.into()));
-    read.map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
+/// A large object that is being written. The library would fill the page cache with it, and flush it all at once.
+pub(super) struct Staged {
+    writer: BulkWriter,
+    path: PathBuf,
+}
+
+impl Staged {
+    pub async fn append(mut self, payload: PutPayload) -> object_store::Result<Self> {
+        blocking(move || payload.iter().try_for_each(|piece| self.writer.write(piece)).map(|()| self)).await
+    }
+
+    /// Makes the object durable under its name.
+    pub async fn publish(self) -> object_store::Result<()> {
+        let Self { writer, path } = self;
+        blocking(move || writer.finish().and_then(|()| fs::rename(&staging_path(&path), &path))).await
+    }
+}
+
+/// Where the library writes an object first, and hides from listings.
+fn staging_path(object: &Path) -> PathBuf {
+    let mut name = object.as_os_str().to_owned();
+    name.push("#1");
+    name.into()
+}
+
+/// Creates the directories between `root` and `object`, but never `root`.
+fn create_parents(root: &Path, object: &Path) -> io::Result<()> {
+    let parents: Vec<_> = object.ancestors().skip(1).take_while(|dir| *dir != root).collect();
+    for dir in parents.into_iter().rev() {
+        fs::create_dir(dir)?;
+        // Also for one that exists: whoever created it may not have flushed its entry yet.
+        fs::sync_dir(dir.parent().unwrap_or(root))?;
+    }
+    Ok(())
+}
+
+/// Runs a job on the files of the directory.
+pub(super) async fn blocking<T: Send + 'static>(
+    job: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> object_store::Result<T> {
+    let result = spawn_blocking(job).await.unwrap_or_else(|stopped| Err(stopped.into()));
+    result.map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
 }

@@ -16,7 +16,8 @@ use crate::error::{ErrorKind, Result, StorageError, found};
 use crate::executor::Executor;
 use crate::stats::Counters;
 use bytes::Bytes;
-use client::Client;
+use client::{Client, Extension};
+use directory::Directory;
 use explain::Explainer;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -29,8 +30,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// With its wait for a turn and its retries. All parts in flight get through in this time at 4 Mbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
-/// For writing less than a MiB, so that a store that hangs is soon reported.
-const SMALL_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// For a deletion, and for writing less than a MiB, so that a store that hangs is soon reported.
+const SMALL_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const READS_MAX: usize = 128;
 /// Of small writes, and again of deletions and listings. Large writes are bounded by their memory.
 const REQUESTS_MAX: usize = 32;
@@ -153,6 +154,9 @@ impl Store {
             let payloads: Vec<PutPayload> = parts.map_ok(|part| part.payload).try_collect().await?;
             return self.put(key, payloads.into_iter().flatten().collect()).await;
         };
+        if let Extension::Directory(directory) = &client.extension {
+            return self.put_in_order(client, directory, key, parts).await;
+        }
         let mut upload = self.request(Action::Write, key, client.begin_upload(key).boxed()).await?;
         let send = |Part { payload, memory }| {
             let (len, request) = (payload.content_length() as u64, upload.put_part(payload));
@@ -172,9 +176,36 @@ impl Store {
         }
         if result.is_err() {
             // If this fails too, the deletion of the segment removes the parts.
-            self.executor.within(SMALL_WRITE_TIMEOUT, upload.abort()).await;
+            self.executor.within(SMALL_REQUEST_TIMEOUT, upload.abort()).await;
         }
         result
+    }
+
+    /// After an error the deletion of the segment removes what was written.
+    async fn put_in_order(
+        &self,
+        client: &Client,
+        directory: &Directory,
+        key: &str,
+        mut parts: BoxStream<'_, Result<Part>>,
+    ) -> Result<()> {
+        let path = client.path(key)?;
+        let request = client.explained(Action::Write, key, directory.stage(&path).boxed());
+        let mut staged = self.request(Action::Write, key, request.boxed()).await?;
+        while let Some(Part { payload, memory }) = parts.try_next().await? {
+            let len = payload.content_length() as u64;
+            let request = client.explained(Action::Write, key, staged.append(payload).boxed());
+            staged = self.request(Action::WriteLarge, key, request.boxed()).await?;
+            self.counters.update(|stats| stats.uploaded_bytes += len);
+            drop(memory);
+        }
+        let request = client.explained(Action::Write, key, staged.publish().boxed());
+        self.request(Action::WriteLarge, key, request.boxed()).await
+    }
+
+    /// The part of the turns for downloads that is free, from 0 to 1.
+    pub fn idle_read_ratio(&self) -> f64 {
+        self.reads.available_permits() as f64 / READS_MAX as f64
     }
 
     /// An object that does not exist is no error.
@@ -189,11 +220,16 @@ impl Store {
     /// Removes what a killed upload of `key` has left, where the store lets us find it.
     pub async fn abort_uploads(&self, key: &str) -> Result<()> {
         let Connection::Client(client) = &self.connection else { return Ok(()) };
-        // An object that exists has no parts left, and a read costs a tenth of a listing.
-        if !client.can_abort_uploads() || self.get_range(key, 0..1).await.is_ok() {
+        if !client.can_abort_uploads() {
             return Ok(());
         }
-        self.request(Action::List, key, client.abort_uploads(key).boxed()).await
+        // An object that exists has no parts left, and a read costs a tenth of a listing.
+        match self.get_range(key, 0..1).await {
+            Err(error) if error.kind != ErrorKind::Unavailable => {
+                self.request(Action::List, key, client.abort_uploads(key).boxed()).await
+            }
+            read => read.map(drop),
+        }
     }
 
     /// `directory` has no slash at its end, and is empty for the top of the bucket.
@@ -212,9 +248,10 @@ impl Store {
     async fn request<T>(&self, action: Action, key: &str, request: BoxFuture<'_, Result<T>>) -> Result<T> {
         let (timeout, turns) = match action {
             Action::Read => (REQUEST_TIMEOUT, Some(&self.reads)),
-            Action::Write => (SMALL_WRITE_TIMEOUT, Some(&self.writes)),
+            Action::Write => (SMALL_REQUEST_TIMEOUT, Some(&self.writes)),
             Action::WriteLarge => (REQUEST_TIMEOUT, None),
-            Action::Delete | Action::List => (REQUEST_TIMEOUT, Some(&self.other_requests)),
+            Action::Delete => (SMALL_REQUEST_TIMEOUT, Some(&self.other_requests)),
+            Action::List => (REQUEST_TIMEOUT, Some(&self.other_requests)),
         };
         // A listing is many calls.
         let timeout = self.call_timeout.filter(|_| action != Action::List).unwrap_or(timeout);

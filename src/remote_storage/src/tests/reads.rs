@@ -117,6 +117,8 @@ fn a_single_read_downloads_one_block_and_a_flood_of_reads_is_refused() {
         bucket.set_faults(Faults { latency_max: Duration::from_secs(1 << 30), ..Faults::default() });
         let error = storage.read_batches(segments[2].request(400, 1)).await.unwrap_err();
         assert!(error.to_string().contains("no answer within 600s"), "{error}");
+        let error = storage.delete_segment(segments[2].segment()).await.unwrap_err();
+        assert!(error.to_string().contains("no answer within 60s"), "{error}");
         assert!(storage.probe().await.unwrap_err().to_string().contains("no answer within 20s"));
     });
 }
@@ -164,4 +166,40 @@ fn a_flipped_bit_stops_a_consumer_there_with_and_without_our_checksums() {
             assert!(consume(&storage, std::slice::from_ref(&local), 5000).await.unwrap() == local.log);
         });
     }
+}
+
+#[test]
+fn a_lowered_offset_in_a_segment_of_the_plugin_is_an_error_and_skips_no_batch() {
+    let local = Local::new(0, 1000, 10, 10);
+    for damaged in [0, 5] {
+        let bucket = uploaded("", std::slice::from_ref(&local));
+        let (log, manifest) = (key_ending(&bucket, ".log"), key_ending(&bucket, "manifest"));
+        let text = String::from_utf8(bucket.get(&manifest).unwrap().into()).unwrap();
+        bucket.insert(&manifest, text.replace("corelogChecksums", "other").into());
+        let mut flipped = local.log.clone();
+        flipped[damaged * local.log.len() / 10 + 6] ^= 1;
+        bucket.insert(&log, flipped.into());
+        let read =
+            block_on_test(async { consume(&in_memory(&bucket, "").await, std::slice::from_ref(&local), 1).await });
+        assert_eq!(read.map(|records| records.len()).map_err(|error| error.kind), Err(ErrorKind::Corrupt));
+    }
+}
+
+#[test]
+fn single_looks_at_a_topic_take_no_read_ahead_from_a_consumer() {
+    let (segments, other) = (partition(0, 4), Local::new(1, 0, 300, 1));
+    let bucket = uploaded("", &[&segments[..], std::slice::from_ref(&other)].concat());
+    sim::run(1, async move {
+        let storage = in_memory(&bucket, ".fetch.chunk.cache.size=16000000").await;
+        for batch in (0..300).rev() {
+            storage.read_batches(other.request(2 * batch, 1)).await.unwrap();
+        }
+        let following: Vec<_> = segments[1..].iter().map(Local::segment).collect();
+        let mut request = ReadRequest { following, ..segments[0].request(0, 400_000) };
+        for _ in 0..2 {
+            request.offset = storage.read_batches(request.clone()).await.unwrap().next_offset;
+        }
+        corelog_ring::runtime::sleep(Duration::from_secs(1)).await;
+        assert!(storage.stats().downloaded_bytes > 1_900_000, "{:?}", storage.stats());
+    });
 }

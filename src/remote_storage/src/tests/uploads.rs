@@ -59,9 +59,12 @@ fn a_directory_takes_a_segment_in_parts_and_keeps_nothing_after_its_deletion() {
     std::fs::create_dir(&root).unwrap();
     let storage = on_directory(&root, ".key.prefix=p/x-").unwrap();
     block_on(storage.probe()).unwrap();
-    let local = Local { log: local.log.repeat(3), ..local };
-    let local = Local { metadata: SegmentMetadata { size_bytes: local.log.len() as u32, ..local.metadata }, ..local };
+    let mut damaged = local.clone();
+    *damaged.log.last_mut().unwrap() ^= 1;
+    assert_eq!(block_on(damaged.copy(&storage)).unwrap_err().kind, ErrorKind::Local);
+    assert_eq!(block_on(storage.list_segments("a-b", local.segment().partition)).unwrap(), []);
     block_on(local.copy(&storage)).unwrap();
+    assert!(block_on(consume(&storage, std::slice::from_ref(&local), 1 << 20)).unwrap() == local.log);
     let segment = local.segment();
     let log = root.join(format!("p/x-a-b-{}/2/{:020}-{}.log", segment.partition.topic_id, 40, segment.id));
     assert!(std::fs::read(&log).unwrap() == local.log);

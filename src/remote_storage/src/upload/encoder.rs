@@ -1,5 +1,6 @@
 //! Turns a local segment into the bytes of its objects. Blocking.
 
+use super::buffers::Buffers;
 use crate::config::{Compression, UploadConfig};
 use crate::error::{ErrorKind, Result, StorageError};
 use crate::format::Damage;
@@ -13,12 +14,13 @@ use bytes::Bytes;
 use corelog_record::header::LOG_OVERHEAD;
 use std::collections::VecDeque;
 
-/// The file is read in pieces of about this size, which the allocator reuses.
+/// The file is read in pieces of about this size.
 const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) struct Encoder {
     metadata: SegmentMetadata,
     data: SegmentData,
+    buffers: Buffers,
     transform: Transform,
     wrapped_key: Option<WrappedKey>,
     chunk_bytes: usize,
@@ -43,7 +45,13 @@ pub(super) struct Description {
 }
 
 impl Encoder {
-    pub fn new(metadata: SegmentMetadata, data: SegmentData, config: &UploadConfig, keys: &KeyRing) -> Result<Self> {
+    pub fn new(
+        metadata: SegmentMetadata,
+        data: SegmentData,
+        config: &UploadConfig,
+        keys: &KeyRing,
+        buffers: Buffers,
+    ) -> Result<Self> {
         let segment_bytes = metadata.size_bytes as usize;
         let is_compressed = match config.compression {
             Compression::Never => false,
@@ -61,6 +69,7 @@ impl Encoder {
             },
             metadata,
             data,
+            buffers,
             transform,
             wrapped_key,
             chunk_bytes,
@@ -99,7 +108,9 @@ impl Encoder {
 
     fn encode_piece(&mut self) -> std::result::Result<(), Damage> {
         let len = PIECE_BYTES.next_multiple_of(self.interval_bytes).min(self.unread_bytes());
-        let piece = read(&self.data, self.position, len)?;
+        let mut buffer = self.buffers.take(len);
+        read(&self.data, self.position, &mut buffer.bytes)?;
+        let piece = Bytes::from_owner(buffer);
         self.position += len;
         self.batches.check(&piece)?;
         if self.unread_bytes() == 0 {
@@ -107,7 +118,7 @@ impl Encoder {
         }
         self.checksums.extend(piece.chunks(self.interval_bytes).map(crc32c::crc32c));
         if self.transform.is_identity() {
-            self.encoded.push_back(piece.into());
+            self.encoded.push_back(piece);
             return Ok(());
         }
         for chunk in piece.chunks(self.chunk_bytes) {
@@ -163,14 +174,17 @@ impl Encoder {
     }
 }
 
-fn read(data: &SegmentData, position: usize, len: usize) -> std::result::Result<Vec<u8>, Damage> {
-    let mut bytes = vec![0; len];
-    let read = data.log.read_at(&mut bytes, position as u64).map_err(|error| error.to_string())?;
-    if read == len { Ok(bytes) } else { Err(format!("its file ends after {} bytes", position + read)) }
+/// An old segment is not brought back into the page cache.
+fn read(data: &SegmentData, position: usize, bytes: &mut [u8]) -> std::result::Result<(), Damage> {
+    let read = data.log.read_at_passing(bytes, position as u64).map_err(|error| error.to_string())?;
+    if read == bytes.len() { Ok(()) } else { Err(format!("its file ends after {} bytes", position + read)) }
 }
 
 /// An error here is found again, and reported, when the file is encoded.
 fn starts_compressed(data: &SegmentData, segment_bytes: usize) -> std::result::Result<bool, Damage> {
-    let size = batch_size(&read(data, 0, LOG_OVERHEAD)?, segment_bytes)?;
-    Ok(summarize(&read(data, 0, size)?, false)?.is_compressed)
+    let mut head = [0; LOG_OVERHEAD];
+    read(data, 0, &mut head)?;
+    let mut batch = vec![0; batch_size(&head, segment_bytes)?];
+    read(data, 0, &mut batch)?;
+    Ok(summarize(&batch, false)?.is_compressed)
 }

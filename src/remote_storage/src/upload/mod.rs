@@ -1,5 +1,6 @@
 //! Copies segments to the store, and deletes them.
 
+mod buffers;
 mod encoder;
 
 use crate::config::{CUSTOM_METADATA_KEY, UploadConfig};
@@ -9,6 +10,7 @@ use crate::format::encryption::KeyRing;
 use crate::format::names::{INDEXES, LOG, MANIFEST, SegmentKey};
 use crate::segment::{RemoteSegment, SegmentData, SegmentMetadata};
 use crate::store::{Part, Store};
+use buffers::Buffers;
 use bytes::Bytes;
 use corelog_base::Uuid;
 use corelog_base::rate_limiter::{Rate, RateLimiter};
@@ -30,6 +32,7 @@ pub(crate) struct Uploads {
     keys: Arc<KeyRing>,
     config: UploadConfig,
     memory: Arc<Semaphore>,
+    buffers: Buffers,
     rate: RateLimiter,
     /// The copies in progress. Each future completes when its copy has ended.
     running: Mutex<BTreeMap<Uuid, Shared<oneshot::Receiver<()>>>>,
@@ -49,7 +52,12 @@ impl Uploads {
     pub fn new(store: Arc<Store>, keys: Arc<KeyRing>, config: UploadConfig, memory_bytes: usize) -> Self {
         let units = (memory_bytes / MEMORY_UNIT).max(2 * store.part_bytes.div_ceil(MEMORY_UNIT));
         let memory = Arc::new(Semaphore::new(units));
-        Self { store, keys, config, memory, rate: RateLimiter::default(), running: Mutex::default() }
+        let (buffers, rate, running) = Default::default();
+        Self { store, keys, config, memory, buffers, rate, running }
+    }
+
+    pub fn free_unused_buffers(&self) {
+        self.buffers.free_unused();
     }
 
     pub fn register(self: &Arc<Self>, id: Uuid) -> Upload {
@@ -100,7 +108,9 @@ impl Upload {
         let segment_bytes = metadata.size_bytes as usize;
         // Fail before the upload if its result could not be recorded.
         uploads.custom_metadata(&key, 0)?;
-        let encoder = store.executor.blocking(move || Encoder::new(metadata, data, &uploads.config, &uploads.keys));
+        let encoder = store
+            .executor
+            .blocking(move || Encoder::new(metadata, data, &uploads.config, &uploads.keys, uploads.buffers.clone()));
         let encoder = Arc::new(Mutex::new(encoder.await?));
         self.upload_log(&key.object(LOG), &encoder, segment_bytes).await?;
         let description = store.executor.blocking(move || lock(&encoder).describe()).await?;
