@@ -3,6 +3,7 @@
 use crate::{MetadataRecord, PartitionSegments, Segment, metadata_partition};
 use corelog_base::{Offset, TopicIdPartition, Uuid};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// How far one partition of the metadata topic has been read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -93,9 +94,17 @@ impl RemoteIndex {
         is_ready.then(|| self.partitions.get(&id).unwrap_or_else(|| PartitionSegments::none()))
     }
 
-    /// The partitions that have segments.
-    pub fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.partitions.values().filter(|known| !known.segments.is_empty()).map(|known| known.id)
+    /// The first known topic id, or the one after `previous`.
+    pub fn topic_after(&self, previous: Option<Uuid>) -> Option<Uuid> {
+        let last_partition = previous.map(|topic_id| TopicIdPartition { topic_id, partition: i32::MAX });
+        let from = last_partition.map_or(Bound::Unbounded, Bound::Excluded);
+        self.partitions.range((from, Bound::Unbounded)).next().map(|(id, _)| id.topic_id)
+    }
+
+    /// The partitions of a topic that have segments.
+    pub fn partitions_of(&self, topic_id: Uuid) -> impl Iterator<Item = TopicIdPartition> {
+        let [first, last] = [i32::MIN, i32::MAX].map(|partition| TopicIdPartition { topic_id, partition });
+        self.partitions.range(first..=last).filter(|(_, known)| !known.segments.is_empty()).map(|(id, _)| *id)
     }
 
     /// Forgets where deletions ended in the partitions that have no segments and whose topic does not `exist`.

@@ -16,7 +16,7 @@ mod tests;
 pub use index::{Position, RemoteIndex};
 pub use lineage::{Lineage, Span};
 pub use record::{MetadataRecord, RecordError, decode_batches, encode_segment, encode_update, metadata_partition};
-pub use retention::RetentionLimits;
+pub use retention::{RetentionLimits, Summary};
 pub use segment::{Segment, SegmentState};
 pub use segments::PartitionSegments;
 pub use snapshot::{SNAPSHOT_FILE, SnapshotError};

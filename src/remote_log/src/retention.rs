@@ -2,6 +2,7 @@
 
 use crate::{Lineage, Segment, SegmentState};
 use corelog_base::{Offset, TimestampMs};
+use corelog_log::epochs::EpochStart;
 use std::ops::Range;
 
 /// The limits for both tiers together.
@@ -11,11 +12,40 @@ pub struct RetentionLimits {
     pub oldest_kept: Option<TimestampMs>,
     /// `retention.bytes`.
     pub bytes_max: Option<u64>,
-    /// The bytes that are only in local segments.
-    pub local_bytes: u64,
+    /// Of the remote segments in the lineage, and of what is only in local segments.
+    pub bytes: u64,
+}
+
+/// What takes a walk over all segments of a partition.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The first offsets before the local log that neither tier has.
+    pub first_gap: Option<Range<Offset>>,
+    /// Of the segments in the lineage, from the log start offset on.
+    pub bytes: u64,
+    inputs: Inputs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Inputs {
+    changes: u64,
+    starts: [Offset; 2],
+    /// The first and the latest. Where an epoch starts, the log before it is settled.
+    epochs: [Option<EpochStart>; 2],
 }
 
 impl<'a> Lineage<'a> {
+    /// Gives `earlier` back, without a walk, if nothing has changed since.
+    pub fn summarize(self, log_start: Offset, local_start: Offset, earlier: Option<Summary>) -> Summary {
+        let epochs = [self.epochs.entries().first().copied(), self.epochs.latest()];
+        let inputs = Inputs { changes: self.segments.changes, starts: [log_start, local_start], epochs };
+        earlier.filter(|earlier| earlier.inputs == inputs).unwrap_or_else(|| Summary {
+            first_gap: self.first_gap(log_start, local_start),
+            bytes: self.spans(log_start).map(|span| u64::from(span.segment.size_bytes)).sum(),
+            inputs,
+        })
+    }
+
     /// Where the log really starts: a former leader may have deleted segments before this replica learned of its log start
     /// offset, or a crash may have taken the checkpoint.
     ///
@@ -27,8 +57,7 @@ impl<'a> Lineage<'a> {
         first.min(self.segments.deleted_end.max(trimmed)).clamp(log_start, local_start)
     }
 
-    /// The first offsets before `local_start` that neither tier has.
-    pub fn first_gap(self, log_start: Offset, local_start: Offset) -> Option<Range<Offset>> {
+    pub(crate) fn first_gap(self, log_start: Offset, local_start: Offset) -> Option<Range<Offset>> {
         let mut end = log_start;
         for span in self.spans(log_start) {
             if end >= local_start || span.from > end {
@@ -41,12 +70,7 @@ impl<'a> Lineage<'a> {
 
     /// The log start offset that `limits` ask for. As in Kafka, a segment goes only if the excess is at least its size.
     pub fn retained_from(self, log_start: Offset, limits: RetentionLimits) -> Offset {
-        let excess_of =
-            |remote: u64| limits.bytes_max.map_or(0, |max| (remote + limits.local_bytes).saturating_sub(max));
-        let mut excess = match excess_of(self.segments.finished_bytes()) {
-            0 => 0,
-            _ => excess_of(self.spans(log_start).map(|span| u64::from(span.segment.size_bytes)).sum()),
-        };
+        let mut excess = limits.bytes_max.map_or(0, |max| limits.bytes.saturating_sub(max));
         let mut start = log_start;
         for span in self.spans(log_start) {
             let size = u64::from(span.segment.size_bytes);

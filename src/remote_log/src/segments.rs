@@ -7,6 +7,9 @@ use corelog_remote_storage::RemoteSegment;
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 
+/// A partition has room for this part of its segments more.
+const SPARE_PART: usize = 8;
+
 /// Replicas roll at different offsets, so segments overlap after a change of the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionSegments {
@@ -20,12 +23,23 @@ pub struct PartitionSegments {
     offsets_max: i64,
     finished_bytes: u64,
     unfinished: usize,
+    /// Grows with every change.
+    pub(crate) changes: u64,
 }
 
 impl PartitionSegments {
     pub(crate) fn new(id: TopicIdPartition, topic: Arc<str>, capacity: usize) -> Self {
         let segments = VecDeque::with_capacity(capacity);
-        Self { id, topic, segments, deleted_end: Offset::ZERO, offsets_max: 0, finished_bytes: 0, unfinished: 0 }
+        Self {
+            id,
+            topic,
+            segments,
+            deleted_end: Offset::ZERO,
+            offsets_max: 0,
+            finished_bytes: 0,
+            unfinished: 0,
+            changes: 0,
+        }
     }
 
     pub(crate) fn none() -> &'static Self {
@@ -45,6 +59,11 @@ impl PartitionSegments {
         self.offsets_max = self.offsets_max.max(segment.end.since(segment.start));
         self.finished_bytes += finished_bytes(&segment);
         self.unfinished += usize::from(!segment.is_finished());
+        self.changes += 1;
+        if self.segments.len() == self.segments.capacity() {
+            // A ring buffer comes to touch all its memory, so it does not double.
+            self.segments.reserve_exact(self.segments.len() / SPARE_PART + 1);
+        }
         self.segments.insert(at, segment);
         true
     }
@@ -52,6 +71,7 @@ impl PartitionSegments {
     /// As in Kafka, an unknown segment or a step that is not allowed changes nothing.
     pub(crate) fn update(&mut self, id: Uuid, state: SegmentState, custom_metadata: Option<&Bytes>) {
         let Some(at) = self.position(id).filter(|at| self.segments[*at].state.may_become(state)) else { return };
+        self.changes += 1;
         let segment = &mut self.segments[at];
         self.finished_bytes -= finished_bytes(segment);
         self.unfinished -= usize::from(!segment.is_finished());
@@ -60,6 +80,10 @@ impl PartitionSegments {
         }
         if state == SegmentState::DeleteFinished {
             self.segments.remove(at);
+            let len = self.segments.len();
+            if len < self.segments.capacity() / 2 {
+                self.segments.shrink_to(len + len / SPARE_PART);
+            }
             return;
         }
         segment.state = state;

@@ -123,9 +123,12 @@ fn damaged_records_and_snapshots_cause_no_panic() {
         }
         MetadataRecord::decode(&value).iter().for_each(|record| push(&mut index, record));
     }
-    for segments in index.partitions().filter_map(|id| index.segments(id)) {
+    let topics = std::iter::successors(index.topic_after(None), |topic| index.topic_after(Some(*topic)));
+    let known = Vec::from_iter(topics.flat_map(|topic| index.partitions_of(topic)).filter_map(|id| index.segments(id)));
+    assert_eq!(known.iter().map(|segments| segments.iter().len()).sum::<usize>(), index.segment_count());
+    for segments in known {
         let lineage = Lineage { segments, epochs: &epochs };
-        let limits = RetentionLimits { oldest_kept: None, bytes_max: Some(1), local_bytes: 0 };
+        let limits = RetentionLimits { oldest_kept: None, bytes_max: Some(1), bytes: 1000 };
         assert!(lineage.retained_from(Offset(0), limits) >= Offset(0) && lineage.covered_end(Offset(5)) >= Offset(5));
         assert!(lineage.deletable(Offset(9)).count() <= segments.iter().len());
     }
@@ -180,7 +183,7 @@ fn only_kafkas_steps_between_states_count_and_no_record_counts_twice() {
     push(&mut index, &update(0, CopyFinished));
     assert_eq!(state(&index), Some(DeleteStarted));
     push(&mut index, &update(0, DeleteFinished));
-    assert_eq!((index.segment_count(), index.partitions().count()), (0, 0));
+    assert_eq!((index.segment_count(), index.partitions_of(ID.topic_id).count()), (0, 0));
 }
 
 #[test]
@@ -214,7 +217,8 @@ fn retention_takes_whole_segments_from_the_start_and_stops_at_a_gap() {
     let index = index_of(&[(&[(0, 0)], 10), (&[(0, 10)], 20), (&[(0, 20)], 30), (&[(0, 40)], 50)]);
     let epochs = history(&[(0, 0)]);
     let start = |log_start, oldest_kept: Option<i64>, bytes_max| {
-        let limits = RetentionLimits { oldest_kept: oldest_kept.map(TimestampMs), bytes_max, local_bytes: 50 };
+        let bytes = lineage(&index, &epochs).summarize(Offset(log_start), Offset(50), None).bytes + 50;
+        let limits = RetentionLimits { oldest_kept: oldest_kept.map(TimestampMs), bytes_max, bytes };
         lineage(&index, &epochs).retained_from(Offset(log_start), limits).0
     };
     assert_eq!([start(0, None, None), start(0, Some(20), None), start(0, Some(99), None)], [0, 10, 30]);
@@ -248,4 +252,33 @@ fn an_unfinished_upload_is_deleted_only_when_other_segments_hold_its_offsets() {
     push(&mut index, &started(3, &[(0, 20)], 35));
     push(&mut index, &update(3, CopyFinished));
     assert_eq!(deletable(&index, &epochs, 0), [id_of(1)]);
+}
+
+#[test]
+fn a_summary_is_kept_until_a_segment_an_epoch_or_a_start_changes() {
+    let (mut index, epochs) = (index_of(&[(&[(0, 0)], 10), (&[(0, 10)], 20)]), history(&[(0, 0)]));
+    let mut marked = lineage(&index, &epochs).summarize(Offset(0), Offset(20), None);
+    marked.bytes = 7;
+    let again = |index: &RemoteIndex, epochs: &Epochs, start, local_start| {
+        let summary = lineage(index, epochs).summarize(Offset(start), Offset(local_start), Some(marked.clone()));
+        (summary.bytes, summary.first_gap.map(|gap| gap.start.0))
+    };
+    assert_eq!(again(&index, &epochs, 0, 20), (7, None));
+    assert_eq!(again(&index, &epochs, 10, 20), (100, None));
+    assert_eq!(again(&index, &epochs, 0, 25), (200, Some(20)));
+    assert_eq!(again(&index, &history(&[(0, 0), (1, 10)]), 0, 20), (100, Some(10)));
+    push(&mut index, &update(0, DeleteStarted));
+    assert_eq!(again(&index, &epochs, 0, 20), (100, Some(0)));
+}
+
+#[test]
+fn the_memory_of_a_partition_follows_its_segments() {
+    let mut index = empty_index();
+    let room = |index: &RemoteIndex| index.segments(ID).unwrap().segments.capacity();
+    (0..1025).for_each(|number| push(&mut index, &started(number, &[(0, number)], number + 1)));
+    assert!(room(&index) < 1200, "{}", room(&index));
+    for number in 0..1000 {
+        [DeleteStarted, DeleteFinished].into_iter().for_each(|state| push(&mut index, &update(number, state)));
+    }
+    assert!(room(&index) <= 51, "{}", room(&index));
 }

@@ -91,6 +91,13 @@ impl LocalNode {
         self.shard.shared.remote_logs.get().map(|logs| logs.storage.clone())
     }
 
+    /// Shows in health why the catalog in the object store is out of date, until it is called with `None`.
+    pub fn set_catalog_error(&self, error: Option<String>) {
+        if let Some(logs) = self.shard.shared.remote_logs.get() {
+            logs.set_catalog_error(error);
+        }
+    }
+
     /// Metrics and health.
     pub fn monitor(&self) -> Monitor<'_> {
         Monitor(&self.shard)

@@ -203,7 +203,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
         groups::write(&snapshot.cores, &mut out);
         coordinators::write(&snapshot.cores, &mut out);
         share::write(snapshot, &mut out);
-        remote::write(snapshot, &mut out);
+        remote::write(snapshot, recent, &mut out);
         mqtt::write(snapshot.mqtt.as_ref(), &mut out);
         cores::write_fetch_sessions(&snapshot.cores, &mut out);
         quotas::write_recent(&snapshot.quotas, recent, &mut out);

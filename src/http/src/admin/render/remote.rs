@@ -1,5 +1,8 @@
 //! Tiered storage. The families are written without samples where it is off.
 
+use super::mbean::MBeanType;
+use super::recent::Recent;
+use super::requests::distribution;
 use super::topics::{BROKER_TOPIC_METRICS, TOPICS_MAX};
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
@@ -31,7 +34,7 @@ const GAUGES: [FamilyOf<RemoteTopicFacts, u64>; 6] = [
     ("RemoteLogMetadataCount", "Remote segments of the partitions that this broker leads", |it| it.sizes.segments),
 ];
 
-const BROKER_GAUGES: [FamilyOf<RemoteFacts, u64>; 7] = [
+const BROKER_GAUGES: [FamilyOf<RemoteFacts, u64>; 6] = [
     ("corelog_remote_storage_failing", "1 while tiered storage has an error; /health names it.", |it| {
         it.error.is_some().into()
     }),
@@ -40,7 +43,6 @@ const BROKER_GAUGES: [FamilyOf<RemoteFacts, u64>; 7] = [
     ("corelog_remote_storage_read_bytes", "Memory for remote records that are being read or sent.", |it| {
         it.read_bytes as u64
     }),
-    ("corelog_remote_storage_pending_reads", "Reads that wait for the object store.", |it| it.storage.pending_reads),
     ("corelog_remote_storage_cache_bytes", "Bytes in the cache of remote data.", |it| it.storage.cache_bytes),
     ("corelog_remote_storage_cache_capacity_bytes", "Size of the cache of remote data.", |it| {
         it.storage.cache_capacity_bytes
@@ -61,8 +63,26 @@ const BROKER_COUNTERS: [FamilyOf<RemoteFacts, u64>; 5] = [
     ("corelog_remote_storage_cache_misses_total", "Reads that needed a download.", |it| it.storage.cache_misses),
 ];
 
-pub fn write(snapshot: &Snapshot, out: &mut Text) {
+/// corelog has no threads that wait for the store, so its turns for downloads stand for Kafka's reader threads.
+fn reader(facts: Option<&RemoteFacts>, recent: &mut Recent, out: &mut Text) {
+    let pool = MBeanType("kafka.log.remote", "RemoteStorageThreadPool");
+    let help = "Reads that wait for the object store.";
+    pool.gauge("RemoteLogReaderTaskQueueSize").write_value(out, help, facts.map(|it| it.storage.pending_reads));
+    let help = "The part of the turns for downloads that is free, from 0 to 1.";
+    pool.gauge("RemoteLogReaderAvgIdlePercent").write_value(out, help, facts.map(|it| it.storage.idle_read_ratio));
+    let mbean = MBeanType("kafka.log.remote", "RemoteLogManager").histogram("RemoteLogReaderFetchRateAndTimeMs");
+    let (help, times) = ("Time of a read from the remote tier or its cache.", facts.map(|it| &it.read_times));
+    mbean.write_own(out, &format!("{help} In seconds."), |family| {
+        times.iter().for_each(|times| distribution(family, &[], times));
+    });
+    if let Some(times) = times {
+        recent.write_percentiles(out, mbean, help, &[(None, times)]);
+    }
+}
+
+pub fn write(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
     let facts = snapshot.remote.as_ref();
+    reader(facts, recent, out);
     let by_topic = |family: &mut Family, value: fn(&RemoteTopicFacts) -> u64| {
         let Some(facts) = facts else { return };
         family.sample(&[], value(&facts.total));

@@ -4,13 +4,43 @@
 use super::read::BUSY_PAUSE;
 use super::{ReadFailure, RemoteLogs, with_lineage};
 use crate::shard::Shard;
-use corelog_base::{Offset, TopicIdPartition};
+use corelog_base::{Offset, TopicIdPartition, Uuid};
 use corelog_log::{AbortedLookup, snapshot, txn_index};
 use corelog_remote_storage::{ErrorKind, IndexType, RemoteSegment};
 use corelog_ring::runtime;
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::ops::Range;
 
 const DECODED_ON_CORE_BYTES_MAX: usize = 64 << 10;
+const REMEMBERED_SEGMENTS_MAX: usize = 256;
+
+/// What a core has learned from the producer snapshots of remote segments, the latest first. A snapshot may have megabytes,
+/// and every fetch from its segment asks the same of it.
+#[derive(Default)]
+pub(super) struct OpenTransactions(RefCell<VecDeque<(Uuid, Offset)>>);
+
+impl OpenTransactions {
+    /// The first offset of the oldest transaction that is open at the end of `segment`.
+    async fn first_after(&self, logs: &RemoteLogs, segment: &RemoteSegment) -> Result<Offset, ReadFailure> {
+        if let Some(first) = self.get(segment.id) {
+            return Ok(first);
+        }
+        let first = decode_index(logs, segment, IndexType::ProducerSnapshot, first_open_transaction).await?;
+        // A snapshot that is malformed may have been damaged in transit.
+        Ok(first.inspect(|first| self.remember(segment.id, *first)).unwrap_or(Offset::ZERO))
+    }
+
+    fn get(&self, segment: Uuid) -> Option<Offset> {
+        self.0.borrow().iter().find(|(id, _)| *id == segment).map(|(_, first)| *first)
+    }
+
+    fn remember(&self, segment: Uuid, first: Offset) {
+        let mut known = self.0.borrow_mut();
+        known.truncate(REMEMBERED_SEGMENTS_MAX - 1);
+        known.push_front((segment, first));
+    }
+}
 
 /// Where the markers from some offset on are.
 enum Markers {
@@ -50,8 +80,8 @@ pub(super) async fn aborted_transactions(
             let malformed = || ReadFailure::TransactionIndex(format!("that of segment {base} is malformed"));
             found.extend(aborted.await?.ok_or_else(malformed)?);
         }
-        let is_open = move |snapshot: &[u8]| has_open_transaction(snapshot, upto);
-        if is_whole && !decode_index(logs, &segment, IndexType::ProducerSnapshot, is_open).await? {
+        // Without an open transaction from the range, no later marker matters.
+        if is_whole && shard.remote.open_transactions.first_after(logs, &segment).await? >= upto {
             return Ok(found);
         }
         from = end;
@@ -97,9 +127,20 @@ fn locate(
     })?
 }
 
-/// Whether a transaction that began before `upto` is open at the end of a segment. If none is, no later marker matters,
-/// and the search ends without a look at all later segments.
-fn has_open_transaction(producer_snapshot: &[u8], upto: Offset) -> bool {
-    let producers = snapshot::entries(producer_snapshot);
-    producers.is_none_or(|all| all.iter().any(|(_, entry)| entry.txn_first_offset.is_some_and(|first| first < upto)))
+/// The highest offset if none is open, and `None` for a malformed snapshot.
+fn first_open_transaction(producer_snapshot: &[u8]) -> Option<Offset> {
+    let producers = snapshot::entries(producer_snapshot)?;
+    Some(producers.iter().filter_map(|(_, entry)| entry.txn_first_offset).min().unwrap_or(Offset(i64::MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_core_remembers_the_latest_segments() {
+        let (known, id) = (OpenTransactions::default(), |number: usize| Uuid((number as u128).to_be_bytes()));
+        (0..=REMEMBERED_SEGMENTS_MAX).for_each(|number| known.remember(id(number), Offset(number as i64)));
+        assert_eq!([0, 1].map(|number| known.get(id(number))), [None, Some(Offset(1))]);
+    }
 }

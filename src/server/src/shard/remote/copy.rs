@@ -22,12 +22,16 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// No further upload starts while so many failed ones of a partition cannot be deleted. Otherwise a long outage would fill
 /// the metadata topic.
 const FAILED_UPLOADS_MAX: usize = 4;
+/// With a lower `segment.bytes`, a GiB takes more than four times the writes that it needs.
+const SMALL_SEGMENT_BYTES: u32 = 16 << 20;
 
 /// A segment that its leader has chosen.
 struct Upload {
     id: TopicIdPartition,
     topic: Arc<str>,
     source: UploadSource,
+    /// The topic's `segment.bytes`.
+    segment_bytes: u32,
     /// The leader epoch, and the log's generation.
     chosen_in: (LeaderEpoch, u64),
 }
@@ -45,7 +49,18 @@ fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
         refresh(log, segments);
         log.next_upload(last_stable)
     })?;
-    Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, chosen_in })
+    let segment_bytes = partition.with_log(|log| log.config().segment_bytes);
+    Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, segment_bytes, chosen_in })
+}
+
+fn warn_of_small_segments(Upload { topic, segment_bytes, .. }: &Upload) {
+    if *segment_bytes < SMALL_SEGMENT_BYTES {
+        let writes = 3 * (1u64 << 30).div_ceil(u64::from(*segment_bytes).max(1));
+        tracing::warn!(
+            %topic,
+            "with segment.bytes={segment_bytes}, each GiB takes {writes} writes to the object store; use 100 MB or more"
+        );
+    }
 }
 
 impl Manager {
@@ -76,6 +91,9 @@ impl Manager {
         self.uploading.borrow_mut().insert(segment_id);
         let outcome = self.upload(&upload, metadata, data).await;
         self.uploading.borrow_mut().remove(&segment_id);
+        if logs.status.counts_of(id.topic_id).copies == 0 {
+            warn_of_small_segments(&upload);
+        }
         logs.status.count(id.topic_id, |counts| {
             counts.copies += 1;
             counts.copy_errors += u64::from(outcome.is_err());
@@ -185,13 +203,15 @@ impl Manager {
         };
         match or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await {
             Some(Ok(custom_metadata)) if self.is_wanted(upload).await => segment.custom_metadata = custom_metadata,
-            Some(Err(error)) if error.kind == ErrorKind::Local => {
-                self.discard(segment).await;
-                return Err(self.report_unreadable(upload, error).await);
+            Some(Err(error)) => {
+                // A later job deletes the objects. With a store that hangs, that would delay the error by minutes.
+                drop(self.metadata.update(&[&segment], SegmentState::DeleteStarted).await);
+                let is_local = error.kind == ErrorKind::Local;
+                return Err(if is_local { self.report_unreadable(upload, error).await } else { error.to_string() });
             }
-            ended => {
+            _ => {
                 self.discard(segment).await;
-                return ended.transpose().map(|_| false).map_err(|error| error.to_string());
+                return Ok(false);
             }
         }
         // After an error here the record may still arrive, so the objects have to stay.

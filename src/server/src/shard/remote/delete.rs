@@ -20,7 +20,8 @@ use std::future::ready;
 /// One job takes so many segments, and deletes the next number at once.
 const SEGMENTS_PER_JOB: usize = 1024;
 const SEGMENTS_AT_ONCE: usize = 32;
-const PARTITIONS_PER_TURN: usize = 512;
+/// A topic is one step, and so is each partition of one that is gone or no longer tiered.
+const STEPS_PER_TURN: usize = 512;
 /// The segments of a deleted topic are for the broker that uploaded the last one. After so many scans without progress the
 /// leader of their metadata partition joins in, and after the next number every broker.
 const SCANS_BEFORE_LEADER: u32 = 3;
@@ -39,13 +40,23 @@ pub(super) struct Purges {
 
 impl Purges {
     pub(super) async fn due(&self, Metadata { shard, logs }: &Metadata) -> Vec<TopicIdPartition> {
-        let ids: Vec<_> = logs.index().partitions().collect();
         let (node, before, mut due) = (shard.shared.identity.node_id, self.unknown.take(), Vec::new());
-        for ids in ids.chunks(PARTITIONS_PER_TURN) {
-            runtime::yield_now().await;
+        let (mut previous, mut steps) = (None, 0);
+        loop {
+            if steps >= STEPS_PER_TURN {
+                runtime::yield_now().await;
+                steps = 0;
+            }
             let (image, index) = (shard.image(), logs.index());
-            for (id, segments) in ids.iter().filter_map(|id| Some((*id, index.segments(*id)?))) {
-                if image.topic_by_id(&id.topic_id).is_some() {
+            let Some(topic_id) = index.topic_after(previous) else { break };
+            (previous, steps) = (Some(topic_id), steps + 1);
+            let topic = image.topic_by_id(&topic_id);
+            if topic.is_some_and(|topic| is_tiered(&image, &topic.name)) {
+                continue;
+            }
+            for (id, segments) in index.partitions_of(topic_id).filter_map(|id| Some((id, index.segments(id)?))) {
+                steps += 1;
+                if topic.is_some() {
                     due.extend(leads_disabled(&image, id, node).then_some(id));
                     continue;
                 }

@@ -2,8 +2,8 @@
 
 use super::delete::Purges;
 use super::metadata::Metadata;
+use super::metadata_topic;
 use super::scan::{Scanned, scan_core};
-use super::{RemoteSizes, metadata_topic};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
@@ -91,8 +91,8 @@ impl Manager {
             let read = self.read_metadata().await;
             let scanned = self.scan().await;
             // Brokers that start one after the other cannot create the topic at once, and nothing needs it yet.
-            let error = read.err().filter(|_| !scanned.is_empty());
-            self.report(error.or_else(|| scanned.into_iter().find_map(|replica| replica.gap)));
+            let error = read.err().filter(|_| !scanned.sizes.is_empty());
+            self.report(error.or(scanned.gap));
             self.metadata.save_when_due().await;
             let is_ready = self.metadata.logs.index().is_ready();
             runtime::sleep(if is_ready { self.config.task_interval } else { pause.min(self.config.task_interval) })
@@ -109,16 +109,12 @@ impl Manager {
         self.metadata.catch_up_all().await
     }
 
-    /// Submits the jobs that are due, and returns the tiered replicas of this broker.
-    async fn scan(self: &Rc<Self>) -> Vec<Scanned> {
+    /// Submits the jobs that are due, and returns what the cores have found.
+    async fn scan(self: &Rc<Self>) -> Scanned {
         let scanned = self.scan_cores().await;
-        let (mut sizes, mut due) = (BTreeMap::<Uuid, RemoteSizes>::new(), BTreeSet::new());
-        for one in &scanned {
-            sizes.entry(one.id.topic_id).or_default().add(one.sizes);
-            due.extend(one.has_upload.then_some((one.id, Work::Copy)));
-            due.extend((one.sizes.delete_lag_segments > 0).then_some((one.id, Work::Expire)));
-        }
-        self.metadata.logs.status.set_sizes(&sizes);
+        let mut due: BTreeSet<_> = scanned.with_uploads.iter().map(|id| (*id, Work::Copy)).collect();
+        due.extend(scanned.with_deletions.iter().map(|id| (*id, Work::Expire)));
+        self.metadata.logs.status.set_sizes(&scanned.sizes);
         let purges = self.purges.due(&self.metadata).await.into_iter();
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
         self.failures.borrow_mut().retain(|job, _| due.contains(job));
@@ -134,17 +130,23 @@ impl Manager {
         scanned
     }
 
-    async fn scan_cores(&self) -> Vec<Scanned> {
+    async fn scan_cores(&self) -> Scanned {
         let Metadata { shard, logs } = &self.metadata;
         let purged = self.active.borrow().iter().filter(|(_, work)| *work == Work::Purge).map(|(id, _)| *id).collect();
         let purged: Arc<BTreeSet<_>> = Arc::new(purged);
         // A partition that changes its core meanwhile would be missed, or seen twice.
-        let _held = shard.placement.locations.hold().await;
+        let held = shard.placement.locations.hold().await;
         let scans = (0..shard.shard_count()).map(|core| {
             let (logs, purged) = (logs.clone(), purged.clone());
             shard.call(ShardIndex(core), move |owner| scan_core(owner, logs, purged))
         });
-        join_all(scans.collect()).await.into_iter().flatten().flatten().collect()
+        let (of_cores, mut all) = (join_all(scans.collect()).await, Scanned::default());
+        drop(held);
+        for scanned in of_cores.into_iter().flatten() {
+            all.add(scanned);
+            runtime::yield_now().await;
+        }
+        all
     }
 
     fn report(&self, scan_error: Option<String>) {

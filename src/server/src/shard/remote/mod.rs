@@ -53,6 +53,8 @@ pub struct RemoteLogs {
 #[derive(Default)]
 pub struct Remote {
     reads: read::Reads,
+    open_transactions: aborted::OpenTransactions,
+    summaries: RefCell<scan::Summaries>,
     /// The followers that look for their start in the remote tier.
     pub(super) restarting: RefCell<BTreeSet<TopicIdPartition>>,
     /// On the first core: held while the index is changed or saved. A writer that waited for the end of a snapshot would

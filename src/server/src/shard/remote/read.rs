@@ -181,8 +181,9 @@ impl Read {
 
     async fn outcome(&self) -> Outcome {
         let (status, id) = (&self.logs.status, self.key.id);
-        let read =
-            before(clock::mono().plus(READ_TIMEOUT), self.download()).await.unwrap_or(Err(ReadFailure::TimedOut));
+        let (began, place) = (clock::mono(), (id, self.key.offset));
+        let read = before(began.plus(READ_TIMEOUT), self.download()).await.unwrap_or(Err(ReadFailure::TimedOut));
+        status.note_read(place, clock::mono().since(began), read.is_ok());
         let bytes = if let Ok(Outcome::Records(records, _)) = &read { records.len() as u64 } else { 0 };
         self.logs.fetch_quota.charge(bytes, self.shard.live().remote_log.fetch_rate);
         status.count(id.topic_id, |counts| {
@@ -191,10 +192,7 @@ impl Read {
             counts.fetched_bytes += bytes;
         });
         let failure = match read {
-            Ok(outcome) => {
-                status.set_read_error(None);
-                return outcome;
-            }
+            Ok(outcome) => return outcome,
             Err(failure) => failure,
         };
         // Retention may have deleted the segment meanwhile.
@@ -203,7 +201,7 @@ impl Read {
             partition.map(|it| it.name.clone()).filter(|_| failure.code() == ErrorCode::KafkaStorageError)
         {
             tracing::warn!(topic = %name.topic, partition = %name, error = %failure, "cannot read from the remote tier");
-            status.set_read_error(Some(format!("cannot read offset {} of {name}: {failure}", self.key.offset)));
+            status.set_read_error(place, format!("cannot read offset {} of {name}: {failure}", self.key.offset));
         }
         runtime::sleep(FAILURE_PAUSE).await;
         Outcome::Failed(failure.code())

@@ -3,24 +3,47 @@
 use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
 use crate::shard::Shard;
-use corelog_base::{Offset, TimestampMs, TopicIdPartition};
+use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_log::Log;
-use corelog_remote_log::{Lineage, PartitionSegments, RetentionLimits};
+use corelog_remote_log::{Lineage, PartitionSegments, RetentionLimits, Summary};
 use corelog_ring::runtime;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-const LOGS_PER_TURN: usize = 64;
+/// A log is one step, and so are so many of its remote segments. With fewer than that its summary is not kept.
+const SEGMENTS_PER_STEP: usize = 64;
+const STEPS_PER_TURN: usize = 64;
 
-/// One replica. A follower has nothing to do.
+/// What one scan of a core leaves for the next.
+pub(super) type Summaries = BTreeMap<TopicIdPartition, Summary>;
+
+/// What a scan has found. A follower has nothing to do.
+#[derive(Default)]
 pub(super) struct Scanned {
-    pub id: TopicIdPartition,
-    pub sizes: RemoteSizes,
-    pub has_upload: bool,
-    /// Names the records that neither tier has.
+    /// For every tiered topic that has a replica.
+    pub sizes: BTreeMap<Uuid, RemoteSizes>,
+    pub with_uploads: Vec<TopicIdPartition>,
+    pub with_deletions: Vec<TopicIdPartition>,
+    /// Names some records that neither tier has.
     pub gap: Option<String>,
+}
+
+impl Scanned {
+    pub fn add(&mut self, other: Self) {
+        other.sizes.into_iter().for_each(|(topic, sizes)| self.sizes.entry(topic).or_default().add(sizes));
+        self.with_uploads.extend(other.with_uploads);
+        self.with_deletions.extend(other.with_deletions);
+        self.gap = self.gap.take().or(other.gap);
+    }
+}
+
+struct Scan {
+    shard: Rc<Shard>,
+    earlier: Summaries,
+    summaries: Summaries,
+    found: Scanned,
 }
 
 /// The segments of `purged` partitions are being deleted, so no log may count on them.
@@ -28,55 +51,83 @@ pub(super) async fn scan_core(
     shard: Rc<Shard>,
     logs: Arc<RemoteLogs>,
     purged: Arc<BTreeSet<TopicIdPartition>>,
-) -> Vec<Scanned> {
+) -> Scanned {
     // By id: a partition that is deleted meanwhile must not be held.
-    let mut ids: Vec<_> = shard.partitions.borrow().values().filter(|it| it.is_tiered()).map(|it| it.id).collect();
-    ids.retain(|id| !purged.contains(id));
-    let mut scanned = Vec::with_capacity(ids.len());
-    for ids in ids.chunks(LOGS_PER_TURN) {
-        scanned.extend(ids.iter().filter_map(|id| Some(scan(&shard, &logs, &shard.partition(id)?))));
+    let ids: Vec<_> = shard.partitions.borrow().keys().copied().filter(|id| !purged.contains(id)).collect();
+    let (earlier, summaries, found) = (shard.remote.summaries.take(), Summaries::new(), Scanned::default());
+    let (mut scan, mut ids) = (Scan { shard, earlier, summaries, found }, ids.into_iter());
+    while ids.len() > 0 {
+        scan.take_turn(&logs, &mut ids);
         runtime::yield_now().await;
     }
-    scanned
+    scan.shard.remote.summaries.replace(scan.summaries);
+    scan.found
 }
 
-fn scan(shard: &Rc<Shard>, logs: &RemoteLogs, partition: &Rc<Partition>) -> Scanned {
-    let mut scanned = Scanned { id: partition.id, sizes: RemoteSizes::default(), has_upload: false, gap: None };
-    let index = logs.index();
-    let segments = index.segments(partition.id);
-    if let Some(segments) = segments {
-        partition.with_log(|log| refresh(log, segments));
+impl Scan {
+    fn take_turn(&mut self, logs: &RemoteLogs, ids: &mut impl Iterator<Item = TopicIdPartition>) {
+        let (index, mut steps) = (logs.index(), 0);
+        while steps < STEPS_PER_TURN
+            && let Some(id) = ids.next()
+        {
+            steps += 1;
+            let Some(partition) = self.shard.partition(&id).filter(|it| it.is_tiered()) else { continue };
+            let segments = index.segments(id);
+            steps += segments.map_or(0, |it| it.iter().len() / SEGMENTS_PER_STEP);
+            if let Some(segments) = segments {
+                partition.with_log(|log| refresh(log, segments));
+            }
+            let sizes = partition.leads().map(|_| self.scan_leader(&partition, segments));
+            self.found.sizes.entry(id.topic_id).or_default().add(sizes.unwrap_or_default());
+        }
     }
-    if partition.leads().is_none() {
-        return scanned;
+
+    fn scan_leader(&mut self, partition: &Rc<Partition>, segments: Option<&PartitionSegments>) -> RemoteSizes {
+        let mut sizes = segments.map(|segments| self.scan_segments(partition, segments)).unwrap_or_default();
+        let last_stable = partition.last_stable_offset();
+        let ((segments, bytes), has_upload) = partition.with_log(|log| (log.copy_lag(), log.has_upload(last_stable)));
+        (sizes.copy_lag_segments, sizes.copy_lag_bytes) = (segments as u64, bytes);
+        self.found.with_uploads.extend(has_upload.then_some(partition.id));
+        self.found.with_deletions.extend((sizes.delete_lag_segments > 0).then_some(partition.id));
+        sizes
     }
-    let sizes = &mut scanned.sizes;
-    if let Some(segments) = segments {
-        raise_log_start(shard, partition, segments);
-        (sizes.bytes, sizes.segments) = (segments.finished_bytes(), segments.iter().len() as u64);
+
+    fn scan_segments(&mut self, partition: &Rc<Partition>, segments: &PartitionSegments) -> RemoteSizes {
+        let summarize = |earlier| {
+            partition.with_log(|log| {
+                Lineage { segments, epochs: log.epochs() }.summarize(
+                    log.start_offset(),
+                    log.local_start_offset(),
+                    earlier,
+                )
+            })
+        };
+        let summary = summarize(self.earlier.remove(&partition.id));
+        raise_log_start(&self.shard, partition, segments, summary.bytes);
+        let (summary, count) = (summarize(Some(summary)), segments.iter().len());
+        if let Some(gap) = summary.first_gap.clone() {
+            self.found.gap.get_or_insert_with(|| describe_gap(partition, gap));
+        }
+        if count >= SEGMENTS_PER_STEP {
+            self.summaries.insert(partition.id, summary);
+        }
+        let mut sizes = RemoteSizes { bytes: segments.finished_bytes(), segments: count as u64, ..Default::default() };
         partition.with_log(|log| {
             for segment in (Lineage { segments, epochs: log.epochs() }).deletable(log.start_offset()) {
                 sizes.delete_lag_segments += 1;
                 sizes.delete_lag_bytes += u64::from(segment.size_bytes);
             }
         });
+        sizes
     }
-    scanned.gap = segments.and_then(|segments| describe_gap(partition, segments));
-    let last_stable = partition.last_stable_offset();
-    let ((segments, bytes), has_upload) = partition.with_log(|log| (log.copy_lag(), log.has_upload(last_stable)));
-    (sizes.copy_lag_segments, sizes.copy_lag_bytes, scanned.has_upload) = (segments as u64, bytes, has_upload);
-    scanned
 }
 
-fn describe_gap(partition: &Partition, segments: &PartitionSegments) -> Option<String> {
-    let find = |log: &mut Log| {
-        Lineage { segments, epochs: log.epochs() }.first_gap(log.start_offset(), log.local_start_offset())
-    };
-    let (Range { start, end }, name) = (partition.with_log(find)?, &partition.name);
-    Some(format!(
-        "the records of {name} from offset {start} to {end} are neither on this broker nor in __remote_log_metadata. \
-         Let a replica lead that has them, or give them up with DeleteRecords up to offset {end}"
-    ))
+fn describe_gap(partition: &Partition, Range { start, end }: Range<Offset>) -> String {
+    format!(
+        "the records of {} from offset {start} to {end} are neither on this broker nor in __remote_log_metadata. \
+         Let a replica lead that has them, or give them up with DeleteRecords up to offset {end}",
+        partition.name
+    )
 }
 
 /// Tells the log how far its local records are in finished segments. This alone lets retention delete them.
@@ -91,9 +142,11 @@ pub(super) fn refresh(log: &mut Log, segments: &PartitionSegments) {
 }
 
 /// Applies `retention.ms` and `retention.bytes`. The segments are deleted afterwards.
-fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &PartitionSegments) {
+fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &PartitionSegments, remote_bytes: u64) {
     let (name, now, start) = (&partition.name, shard.now().wall, partition.start_offset());
-    let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, now)) else { return };
+    let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, remote_bytes, now)) else {
+        return;
+    };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }
@@ -113,12 +166,17 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
 }
 
 /// The first offset that exists, and the first that retention keeps.
-fn wanted_starts(log: &Log, segments: &PartitionSegments, now: TimestampMs) -> Option<(Offset, Offset)> {
+fn wanted_starts(
+    log: &Log,
+    segments: &PartitionSegments,
+    remote_bytes: u64,
+    now: TimestampMs,
+) -> Option<(Offset, Offset)> {
     let (config, lineage) = (log.config().tiered?, Lineage { segments, epochs: log.epochs() });
     let limits = RetentionLimits {
         oldest_kept: (config.retention_ms >= 0).then(|| TimestampMs(now.0.saturating_sub(config.retention_ms))),
         bytes_max: config.retention_bytes.try_into().ok(),
-        local_bytes: log.bytes_not_tiered(),
+        bytes: remote_bytes + log.bytes_not_tiered(),
     };
     let existing = lineage.first_existing(log.start_offset(), log.local_start_offset());
     Some((existing, lineage.retained_from(existing, limits)))

@@ -1,7 +1,8 @@
 //! What metrics and health tell of tiered storage.
 
 use super::RemoteLogs;
-use corelog_base::{Instant, Uuid};
+use corelog_base::histogram::{Distribution, Histogram};
+use corelog_base::{Instant, Offset, TopicIdPartition, Uuid};
 use corelog_remote_storage::StorageStats;
 use corelog_ring::clock;
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A failed read counts as a problem this long, unless a later read succeeds.
+/// A failed read counts as a problem this long, unless a read of the same offset succeeds.
 const READ_ERROR_SHOWN_FOR: Duration = Duration::from_secs(60);
 
 /// Counters since the start. Bytes are those of the segments, before compression.
@@ -75,6 +76,8 @@ pub struct RemoteFacts {
     pub error: Option<String>,
     /// The memory for remote records that are being read or sent.
     pub read_bytes: usize,
+    /// Of each remote read, from the cache or the store.
+    pub read_times: Distribution,
     pub storage: StorageStats,
 }
 
@@ -87,8 +90,13 @@ struct State {
     topics: BTreeMap<Uuid, RemoteTopicFacts>,
     failing_partitions: usize,
     task_error: Option<String>,
-    read_error: Option<(Instant, String)>,
+    read_error: Option<(Instant, Place, String)>,
+    catalog_error: Option<String>,
+    read_times: Histogram,
 }
+
+/// Where a read starts.
+type Place = (TopicIdPartition, Offset);
 
 impl Status {
     fn state(&self) -> MutexGuard<'_, State> {
@@ -99,6 +107,10 @@ impl Status {
         let mut state = self.state();
         change(&mut state.total.counts);
         change(&mut state.topics.entry(topic).or_default().counts);
+    }
+
+    pub(super) fn counts_of(&self, topic: Uuid) -> RemoteCounts {
+        self.state().topics.get(&topic).map(|facts| facts.counts).unwrap_or_default()
     }
 
     /// The result of a scan. Other topics are forgotten.
@@ -117,12 +129,24 @@ impl Status {
         (state.failing_partitions, state.task_error) = (failing_partitions, error);
     }
 
-    pub(super) fn set_read_error(&self, error: Option<String>) {
-        self.state().read_error = error.map(|error| (clock::mono(), error));
+    /// Other consumers may read well while one is stuck at a damaged object, so their reads leave its error.
+    pub(super) fn note_read(&self, place: Place, took: Duration, has_succeeded: bool) {
+        let mut state = self.state();
+        state.read_times.record(took);
+        state.read_error.take_if(|(_, failed, _)| has_succeeded && *failed == place);
+    }
+
+    pub(super) fn set_read_error(&self, place: Place, error: String) {
+        self.state().read_error = Some((clock::mono(), place, error));
     }
 }
 
 impl RemoteLogs {
+    /// Why the catalog for a restore is out of date, if it is.
+    pub fn set_catalog_error(&self, error: Option<String>) {
+        self.status.state().catalog_error = error;
+    }
+
     /// For metrics and health.
     pub fn facts(&self) -> RemoteFacts {
         let (is_ready, known_segments) = {
@@ -130,7 +154,8 @@ impl RemoteLogs {
             (index.is_ready(), index.segment_count())
         };
         let (location, storage, state) = (self.storage.location(), self.storage.stats(), self.status.state());
-        let read_error = state.read_error.as_ref().filter(|(at, _)| clock::mono().since(*at) < READ_ERROR_SHOWN_FOR);
+        let read_error = state.read_error.as_ref().filter(|(at, ..)| clock::mono().since(*at) < READ_ERROR_SHOWN_FOR);
+        let error = state.task_error.as_ref().or(read_error.map(|(.., error)| error)).or(state.catalog_error.as_ref());
         RemoteFacts {
             location,
             is_ready,
@@ -138,7 +163,8 @@ impl RemoteLogs {
             total: state.total,
             topics: state.topics.clone(),
             failing_partitions: state.failing_partitions,
-            error: state.task_error.clone().or_else(|| read_error.map(|(_, error)| error.clone())),
+            error: error.cloned(),
+            read_times: state.read_times.snapshot(),
             read_bytes: self.read_bytes.load(Ordering::Relaxed),
             storage,
         }
