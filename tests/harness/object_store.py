@@ -11,6 +11,7 @@ import http.server
 import itertools
 import os
 import re
+import signal
 import subprocess
 import threading
 import time
@@ -42,6 +43,13 @@ class _Server:
             environment = {"PATH": os.environ["PATH"], "HOME": str(directory), **variables}
             self.process = subprocess.Popen(die_with_us(argv), stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=environment)
         until_listens(self.port, self.process, log.read_text, within=120, pause=0.05)
+
+    def pause(self):
+        """It takes connections, and answers nothing."""
+        self.process.send_signal(signal.SIGSTOP)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
 
     def close(self):
         self.process.kill()

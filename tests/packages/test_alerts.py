@@ -1,4 +1,4 @@
-"""The alert rules about a cluster's redundancy and balance, evaluated by Prometheus on made-up series."""
+"""The alert rules about a cluster's redundancy and balance and about tiered storage, evaluated by Prometheus on made-up series."""
 
 import json
 import re
@@ -22,6 +22,19 @@ ALERTS = {
 }
 
 
+def check_firing(series, alert, count, minutes, tmp_path):
+    firing = [{"labels": f'{{alertname="{alert}",job="c"}}', "value": count}]
+    query = 'count by (alertname, job) (ALERTS{alertstate="firing",job="c"})'
+    expected = {minutes: [], minutes + 1: firing, minutes + 2: []}
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [{"expr": query, "eval_time": f"{at}m", "exp_samples": samples} for at, samples in expected.items()],
+    }
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
+    run([TOOLS / "promtool", "test", "rules", tmp_path / "test.yml"])
+
+
 def test_every_problem_has_an_alert():
     assert set(re.findall(r'Self::\w+ => "(\w+)"', (ROOT / "src/cluster/src/health/mod.rs").read_text())) == set(ALERTS)
 
@@ -34,13 +47,14 @@ def test_an_alert_fires_once_for_a_cluster_after_its_delay_and_ends_with_the_pro
     if problem == "leaders_not_preferred":
         series |= {f'kafka_controller_kafkacontroller_preferredreplicaimbalancecount{{job="c",instance="{node}"}}': lasting for node in nodes}
     # Each node may be a cluster of its own.
-    firing = [{"labels": f'{{alertname="{alert}",job="c"}}', "value": len(nodes) if problem == "other_cluster" else 1}]
-    query = 'count by (alertname, job) (ALERTS{alertstate="firing",job="c"})'
-    expected = {minutes: [], minutes + 1: firing, minutes + 2: []}
-    test = {
-        "interval": "1m",
-        "input_series": [{"series": name, "values": values} for name, values in series.items()],
-        "promql_expr_test": [{"expr": query, "eval_time": f"{at}m", "exp_samples": samples} for at, samples in expected.items()],
-    }
-    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
-    run([TOOLS / "promtool", "test", "rules", tmp_path / "test.yml"])
+    check_firing(series, alert, len(nodes) if problem == "other_cluster" else 1, minutes, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("alert", "name", "minutes"),
+    [("TieredStorageFailing", "corelog_remote_storage_failing", 10), ("TieredUploadsBehind", "kafka_server_brokertopicmetrics_remotecopylagsegments", 30)],
+)
+def test_an_alert_of_tiered_storage_fires_once_for_a_broker(alert, name, minutes, tmp_path):
+    lasting = f"0 {1 if alert == 'TieredStorageFailing' else 11}x{minutes} 0x5"
+    labels = ['job="c"', *(['job="c",topic="t"'] if alert == "TieredUploadsBehind" else [])]
+    check_firing({f"{name}{{{it}}}": lasting for it in labels}, alert, 1, minutes, tmp_path)

@@ -6,6 +6,7 @@ from harness.console import THEN, Console, ask, commit, create_topics, produce
 from harness.observe import ADMIN, eventually
 from harness.process import Running, free_port
 from harness.sasl import PLAIN_USERS, add_listener
+from harness.tiered import QUICK, Standalone, Topic
 
 pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300)]
 MARKUP = "<img src=x> & \"q\" #?/%+ü"
@@ -42,6 +43,15 @@ def test_the_first_page_is_small_and_cannot_parse_text_as_html(page, console):
     assert 0 < page.evaluate("performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)") < 300_000
     assert page.evaluate("try { document.body.innerHTML = 'x' } catch (error) { error.name }") == "TypeError"
     page.errors.clear()
+
+
+def test_the_overview_shows_the_lag_and_the_error_of_tiered_storage(page, make_broker, tmp_path):
+    broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
+    tmp_path.rmdir()
+    Topic(Standalone(broker), "events").write(15)
+    page.open(f"http://127.0.0.1:{Console(broker).port}/").sees("Degraded", "Tiered storage fails: cannot upload a segment of events-0")
+    page.sees("Waiting for upload")
+    page.open("about:blank")
 
 
 def test_topics_are_paged_sorted_filtered_and_show_rates(page, console, node):

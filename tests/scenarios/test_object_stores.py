@@ -19,6 +19,7 @@ from harness.object_store import KEY_ID, SECRET, Azurite, Minio, Proxy
 from harness.observe import ADMIN, eventually, get, metric
 from harness.paths import CORELOG, KAFKA_JARS, LONG, ROOT, SCRATCH, TOOLS
 from harness.process import run
+from harness.registry import REGISTRY, Registry, record, send
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 pytestmark = pytest.mark.corelog
@@ -181,6 +182,25 @@ def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_br
     assert not any(secret in error + broker.log.read_text() for secret in (SECRET, KEY_ID))
 
 
+def test_a_refused_upload_is_reported_while_its_deletion_hangs(minio, make_broker):
+    bucket, healed = minio.bucket(), threading.Event()
+
+    def refuse_writes_and_hold_deletions(method, _):
+        if method == "DELETE":
+            healed.wait(WITHIN)
+        return method != "GET" and not healed.is_set() and (403, "AccessDenied")
+
+    with Proxy(minio) as proxy:
+        proxy.fault = refuse_writes_and_hold_deletions
+        broker = make_broker(**QUICK, **ADMIN, **bucket.properties(proxy.port)).start()
+        create_topic(broker, "t", **TIERED)
+        produce(broker, values(3))
+        eventually(lambda: "cannot upload a segment of t-0" in get(broker, "/health")[1], "the error", 50)
+        healed.set()
+        until_only_the_active_segment_is_local(broker)
+        assert broker.log.read_text().count("each GiB takes 3072 writes") == 1
+
+
 def doctor(file, env=None):
     done = run([CORELOG, "doctor", "--json", "--config", file], check=False, timeout=WITHIN, env=env)
     assert SECRET not in done.out + done.err and KEY_ID not in done.out + done.err
@@ -321,6 +341,56 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
         assert f"t-0: offsets 0 to {ends[expected] - 1}\n" in restore(new, url, "--source-cluster", first, *flags).out
     assert "retention.ms=-1" in tool(new.start(), "topics", "--describe", "--topic", "t")
     assert consume(new) == values(2)[: ends[first]]
+
+
+def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_path):
+    properties, url = {**QUICK, **REGISTRY, "corelog.remote.url": tmp_path.as_uri()}, tmp_path.as_uri()
+    written = lambda pattern: b"".join(file.read_bytes() for file in tmp_path.glob(f"corelog/catalog/{pattern}"))
+    old = make_broker(**properties).start(until="ready")
+    create_topic(old, "t", **TIERED)
+    produce(old, values(2))
+    until_only_the_active_segment_is_local(old)
+    registry = Registry(old)
+    registry.register("deleted", record("gone"))
+    for query in ("", "?permanent=true"):
+        registry(f"DELETE /subjects/deleted{query}")
+    for offset, field in [(11, "first"), (22, "second")]:
+        last_id = registry.register("t-value", record(field))
+        commit(old, "readers", offset)
+        eventually(lambda: field.encode() in written("schemas/*.log") and b"[%d," % offset in written("*/*.json"), "the catalog", WITHIN)
+    eventually(lambda: b'"_schemas"' in written("*.json"), "the topics in the catalog", WITHIN)
+    versions = registry.versions(deleted=True)
+    old.kill()
+    new = make_broker(**properties)
+    [copy] = tmp_path.glob("corelog/catalog/schemas/*.log")
+    intact = copy.read_bytes()
+    copy.write_bytes(intact[:-1])
+    assert "Skipped _schemas" in restore(new, url, "--dry-run").out
+    copy.write_bytes(intact)
+    assert re.search("_schemas: [1-9][0-9]* record", restore(new, url).out)
+    registry = Registry(new.start(until="ready"))
+    assert registry.versions(deleted=True) == versions and registry.register("other", record("third")) == last_id + 1
+    assert committed(new, "readers") == (22, "note")
+
+
+def test_a_catalog_that_cannot_be_written_is_reported(make_broker, tmp_path):
+    (tmp_path / "corelog").write_text("a file in the place of the directory")
+    broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start()
+    error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
+    create_topic(broker, "t", **TIERED)
+    eventually(lambda: "cannot update the catalog" in error(), "the error", WITHIN)
+    (tmp_path / "corelog").unlink()
+    eventually(lambda: not error(), "no error", WITHIN)
+
+
+@pytest.mark.long
+def test_schemas_beyond_the_size_of_an_object_are_reported(make_broker, tmp_path):
+    broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start()
+    create_topic(broker, "_schemas")
+    for _ in range(68):
+        assert send(broker, "_schemas", [(b"key", bytes(1_000_000))])["ErrorCode"] == 0
+    create_topic(broker, "t", **TIERED)
+    eventually(lambda: "_schemas is larger than 64 MiB" in get(broker, "/health")[1], "the error", WITHIN)
 
 
 def test_a_restore_aborts_a_transaction_whose_marker_was_not_uploaded(make_broker, tmp_path):

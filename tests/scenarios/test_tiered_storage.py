@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import json
 import shutil
 import struct
 
@@ -62,8 +63,14 @@ def outage(root):
 
 
 def properties_file(broker):
-    (file := broker.directory / "server.properties").write_text("".join(f"{key}={text}\n" for key, text in broker.properties.items()))
+    properties = {"listeners": f"PLAINTEXT://{broker.address}", **broker.properties}
+    (file := broker.directory / "server.properties").write_text("".join(f"{key}={text}\n" for key, text in properties.items()))
     return file
+
+
+def doctor(broker):
+    findings = json.loads(run([CORELOG, "doctor", "--json", "--config", properties_file(broker)], check=False, timeout=90).out)["findings"]
+    return {it["what"]: f"{it['verdict']}: {it['now']}" for it in findings if it["area"] == "tiered storage"}
 
 
 def configure_broker(node, key, text):
@@ -78,6 +85,8 @@ def test_clients_read_records_that_are_no_longer_on_the_disk(node, history, root
         assert [record.value for record in got] == wanted
     wait_for(lambda: metric(node.broker, "kafka_server_brokertopicmetrics_remotelogmetadatacount", topic="history") == 6, "the metric is 6")
     assert metric(node.broker, "kafka_server_brokertopicmetrics_remotefetchbytes_total", topic="history") > 18000
+    assert metric(node.broker, "kafka_log_remote_remotelogmanager_remotelogreaderfetchrateandtime_seconds_count") >= 18
+    wait_for(lambda: metric(node.broker, "kafka_log_remote_remotestoragethreadpool_remotelogreaderavgidlepercent") == 1, "no download runs")
 
 
 def test_a_fetch_gets_whole_batches_within_its_limit_even_if_it_does_not_wait(history):
@@ -174,6 +183,9 @@ def test_an_outage_loses_nothing_blocks_no_local_read_and_leaves_no_object(node,
         report = health(node.broker)
         assert report["status"] == "degraded" and report["remote_storage"]["copy_lag_segments"] == 2
         assert metric(node.broker, "corelog_remote_storage_failing") == 1
+        assert metric(node.broker, "kafka_server_brokertopicmetrics_remotecopylagsegments", topic="waiting") == 2
+        found = doctor(node.broker)
+        assert "2 segment(s)" in found["waiting for upload"] and found["the broker's last error"].startswith("deviates: cannot "), found
         both = node.ask(1, 12, MaxWaitMs=30000, MinBytes=1, Topics=[unread.fetch_part(0), waiting.fetch_part(0)])["Responses"]
         assert [len(records_of(topic["Partitions"][0])) for topic in both] == [0, 10]
         assert unread.fetch(0)["ErrorCode"] == unread.list_offset(0)["ErrorCode"] == KAFKA_STORAGE_ERROR
@@ -182,6 +194,19 @@ def test_an_outage_loses_nothing_blocks_no_local_read_and_leaves_no_object(node,
     unread.check_records()
     wait_for(lambda: not doomed.objects(root) and len(waiting.objects(root)) == 9, "only the finished segments are left")
     wait_for(lambda: health(node.broker)["status"] == "ok", "the node is healthy again")
+
+
+def test_a_damaged_object_is_reported_while_other_consumers_read_well(node, history, root):
+    topic = Topic(node, "damaged").write(10).wait_until_remote()
+    [log] = root.glob("damaged-*/0/*.log")
+    intact = log.read_bytes()
+    log.write_bytes(bytes(len(intact)))
+    assert topic.fetch(0)["ErrorCode"] == KAFKA_STORAGE_ERROR
+    history.check_records(50)
+    assert f"{log.name} is damaged" in health(node.broker)["remote_storage"]["error"]
+    log.write_bytes(intact)
+    topic.check_records()
+    assert health(node.broker)["status"] == "ok"
 
 
 def test_quotas_hold_back_uploads_and_remote_reads_until_they_are_lifted(node, history):

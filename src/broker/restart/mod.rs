@@ -9,7 +9,7 @@ pub use trial::try_start;
 
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
-use corelog_cli::control::{READY, RESTART, RESTARTING, STATUS, STEP_TIMEOUT};
+use corelog_cli::control::{READY, REMOTE_STORAGE, RESTART, RESTARTING, STATUS, STEP_TIMEOUT};
 use corelog_ring::process::{self, control, exec};
 use corelog_server::node::{Failure, Handle, Session};
 use std::ops::ControlFlow;
@@ -24,6 +24,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
         ControlFlow::Continue(match request {
             _ if !node.is_ready() => "the broker is still starting".into(),
             STATUS => status(&node, session),
+            REMOTE_STORAGE => remote_storage(&node),
             _ if request.starts_with(STAGE) => super::backup::stage(&node, &request[STAGE.len()..]),
             RESTART => match prepare(&node, &ports) {
                 Ok(()) => return ControlFlow::Break(RESTARTING.into()),
@@ -52,6 +53,17 @@ fn status(node: &Handle, session: Option<Session>) -> String {
         None => String::new(),
     };
     format!("{READY}node {} runs corelog {}{registration}", identity.node_id, env!("CARGO_PKG_VERSION"))
+}
+
+fn remote_storage(node: &Handle) -> String {
+    let Some(facts) = node.shared().remote_logs.get().map(|logs| logs.facts()) else { return "it is off".into() };
+    let sizes = facts.total.sizes;
+    let answer = serde_json::json!({
+        "copy_lag_bytes": sizes.copy_lag_bytes,
+        "copy_lag_segments": sizes.copy_lag_segments,
+        "error": facts.error,
+    });
+    answer.to_string()
 }
 
 /// Everything that can be done while clients are still served.

@@ -1,11 +1,18 @@
 //! Reads the catalog and all manifests.
 
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
+use corelog_cluster::controller::SCHEMAS_TOPIC;
+use corelog_record::{BatchView, Records};
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Stored};
-use corelog_remote_storage::{ErrorKind, Pending, RemoteStorage, SegmentMetadata, StorageError, block_on};
+use corelog_remote_storage::{
+    ErrorKind, OBJECT_BYTES_MAX, Pending, RemoteStorage, SegmentMetadata, StorageError, block_on,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const REQUESTS_AT_ONCE: usize = 64;
+
+/// A key and a value.
+pub(super) type Record = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 /// The complete segments of one topic id, by partition.
 pub(super) type TopicSegments = BTreeMap<i32, Vec<SegmentMetadata>>;
@@ -16,6 +23,8 @@ pub(super) struct Content {
     /// What all brokers have written, merged.
     pub brokers: BrokerCatalog,
     pub topics: BTreeMap<(String, Uuid), TopicSegments>,
+    /// The records of `_schemas`.
+    pub schemas: Vec<Record>,
     /// The topic ids in the catalogs of other clusters.
     pub topics_of_others: BTreeSet<Uuid>,
     pub notes: Vec<String>,
@@ -39,6 +48,7 @@ pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>) -> Res
     let ids = others.iter().flat_map(|other| other.content.topics.values()).filter_map(|topic| Uuid::parse(&topic.id));
     let mut content = Content { cluster, topics_of_others: ids.collect(), ..Content::default() };
     read_brokers(storage, &mut content)
+        .and_then(|()| read_schemas(storage, &mut content))
         .and_then(|()| read_segments(storage, &mut content))
         .map_err(|e| e.to_string())?;
     if content.cluster.is_none() && content.topics.is_empty() {
@@ -107,6 +117,32 @@ fn read_brokers(storage: &RemoteStorage, content: &mut Content) -> Result<(), St
         }
     }
     Ok(())
+}
+
+/// A damaged copy does not keep the records from coming back.
+fn read_schemas(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
+    let entry = content.cluster.as_ref().and_then(|cluster| cluster.content.topics.get(SCHEMAS_TOPIC));
+    let Some(name) = entry.and_then(|entry| Uuid::parse(&entry.id)).map(catalog::schemas_object) else { return Ok(()) };
+    match records_of(&block_on(storage.get_object(&name))?.unwrap_or_default()) {
+        Ok(records) => content.schemas = records,
+        Err(error) => {
+            content.notes.push(format!("Skipped {SCHEMAS_TOPIC}: the object corelog/{name} is damaged: {error}"))
+        }
+    }
+    Ok(())
+}
+
+fn records_of(mut batches: &[u8]) -> Result<Vec<Record>, Box<dyn std::error::Error>> {
+    let mut records = Vec::new();
+    while !batches.is_empty() {
+        let batch = BatchView::parse_checked(batches)?;
+        let (header, body) = (batch.header(), batch.unpacked(OBJECT_BYTES_MAX)?);
+        for record in Records::new(&body, header.count()).filter(|_| !header.is_control()) {
+            records.push(record.map(|record| (record.key.map(Vec::from), record.value.map(Vec::from)))?);
+        }
+        batches = batches.get(batch.size()..).unwrap_or_default();
+    }
+    Ok(records)
 }
 
 fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {

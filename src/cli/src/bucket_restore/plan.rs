@@ -1,6 +1,6 @@
 //! The new cluster: its topics, where their replicas are, and the offsets of its groups.
 
-use super::bucket::{Content, TopicSegments, for_each};
+use super::bucket::{Content, Record, TopicSegments, for_each};
 use super::partition::{RemoteLog, last_segment};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -44,6 +44,8 @@ pub(super) struct Plan {
     pub brokers: Vec<i32>,
     pub topics: BTreeMap<String, Topic>,
     pub groups: BTreeMap<String, Vec<CommittedOffset>>,
+    /// The records of `_schemas`.
+    pub schemas: Vec<Record>,
     pub broker_configs: Configs,
     pub metadata_records: Vec<MetadataRecord>,
     pub next_producer_id: i64,
@@ -85,7 +87,7 @@ impl Plan {
         brokers: Vec<i32>,
         include_unlisted: bool,
     ) -> Result<Self, String> {
-        let mut plan = Self { brokers, notes: content.notes, ..Self::default() };
+        let mut plan = Self { brokers, schemas: content.schemas, notes: content.notes, ..Self::default() };
         if let Some(stored) = content.cluster {
             let cluster = stored.content;
             for (name, entry) in cluster.topics {

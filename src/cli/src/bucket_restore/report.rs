@@ -3,6 +3,7 @@
 use super::plan::Plan;
 use corelog_base::TimestampMs;
 use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
+use corelog_cluster::controller::SCHEMAS_TOPIC;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::URL_KEY;
 
@@ -13,6 +14,10 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
     }];
     for (name, topic) in plan.topics.iter().filter(|(name, _)| !is_internal(name) && *name != REMOTE_LOG_METADATA_TOPIC)
     {
+        if name == SCHEMAS_TOPIC && !topic.is_tiered() {
+            lines.push(format!("{name}: {} record(s) from the catalog", plan.schemas.len()));
+            continue;
+        }
         if !topic.is_tiered() {
             lines.push(format!("{name}: empty, because it was not tiered"));
             continue;

@@ -1,10 +1,12 @@
 //! Writes one node's part of the plan into its log directories.
 
+use super::bucket::Record;
 use super::partition::RemoteLog;
 use super::plan::{CommittedOffset, Plan};
 use corelog_base::java_hash::partition_for;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, REMOTE_LOG_METADATA_TOPIC};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs, TopicPartition, Uuid};
+use corelog_cluster::controller::SCHEMAS_TOPIC;
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};
 use corelog_log::checkpoint::{HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint};
@@ -31,8 +33,6 @@ use std::path::Path;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
-/// A key, if any, and a value.
-type Record = (Option<Vec<u8>>, Vec<u8>);
 
 /// The directories must be formatted and never started. A standalone node's may also be empty.
 pub(super) fn check_unused(config: &Config) -> Result<(), String> {
@@ -198,7 +198,7 @@ impl LocalLog {
         while records.peek().is_some() {
             let mut batch = BatchBuilder::new(log.end).leader_epoch(epoch);
             while let Some((key, value)) = records.next_if(|_| batch.size() < BATCH_BYTES_MAX) {
-                batch.append(now, key.as_deref(), Some(value), &[]);
+                batch.append(now, key.as_deref(), value.as_deref(), &[]);
             }
             log.end = log.end.plus(batch.count() as i64);
             log.batches.extend(batch.build());
@@ -252,14 +252,14 @@ fn write_logs(config: &Config, plan: &Plan, now: TimestampMs) -> Outcome<()> {
     Ok(())
 }
 
-/// The records of `__remote_log_metadata` and `__consumer_offsets`, by partition.
+/// The records of `__remote_log_metadata`, `__consumer_offsets` and `_schemas`, by partition.
 fn internal_records(plan: &Plan, now: TimestampMs) -> Result<BTreeMap<(&str, i32), Vec<Record>>, EncodeError> {
     let partitions = |name: &str| plan.topics.get(name).map_or(1, |topic| topic.partitions);
-    let mut records = BTreeMap::<_, Vec<Record>>::new();
+    let mut records = BTreeMap::from([((SCHEMAS_TOPIC, 0), plan.schemas.clone())]);
     for metadata in plan.topics.values().flat_map(|topic| topic.logs.values()).flat_map(|log| &log.segments) {
         let index = metadata_partition(metadata.segment.partition, partitions(REMOTE_LOG_METADATA_TOPIC));
         let finished = encode_update(&metadata.segment, SegmentState::CopyFinished, metadata.broker_id, now)?;
-        let values = [encode_segment(metadata)?, finished].map(|value| (None, value.into()));
+        let values = [encode_segment(metadata)?, finished].map(|value| (None, Some(value.into())));
         records.entry((REMOTE_LOG_METADATA_TOPIC, index)).or_default().extend(values);
     }
     for (group, offsets) in &plan.groups {
@@ -282,5 +282,6 @@ fn offset_commit(group: &str, committed: &CommittedOffset, now: TimestampMs) -> 
         commit_timestamp: now.0,
         ..Default::default()
     };
-    Ok((Some([&[0, 1], &encode_to_bytes(&key, 0)?[..]].concat()), [&[0, 3], &encode_to_bytes(&value, 3)?[..]].concat()))
+    let (key, value) = (encode_to_bytes(&key, 0)?, encode_to_bytes(&value, 3)?);
+    Ok((Some([&[0, 1], &key[..]].concat()), Some([&[0, 3], &value[..]].concat())))
 }

@@ -1,26 +1,26 @@
 //! Keeps the catalog in the object store up to date, from which `corelog restore --from` builds a new cluster.
 
+mod groups;
+mod offsets;
+mod schemas;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corelog_base::ErrorCode;
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::{MetadataImage, MetadataRecord, ResourceType, TopicImage};
-use corelog_protocol::messages::ListGroupsRequest;
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use corelog_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use corelog_remote_storage::RemoteStorage;
-use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, GroupOffsets, TopicEntry};
+use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, TopicEntry};
 use corelog_ring::runtime;
 use corelog_server::local::{LocalNode, NodeClient, SharedServices};
-use std::collections::BTreeMap;
+use groups::Groups;
+use offsets::{EARLIEST, Leader, Listed};
+use schemas::Schemas;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-const EARLIEST: i64 = -2;
-const GROUPS_PER_REQUEST: usize = 16;
-const TOPICS_PER_REQUEST: usize = 64;
-/// Warn only after this many consecutive failures: the first ones usually come from a coordinator that is loading.
+/// Report only so many consecutive failures: the first ones usually come from a coordinator that is loading.
 const FAILURES_BEFORE_WARNING: u32 = 3;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -30,7 +30,8 @@ pub fn start(node: &LocalNode) {
     let config = &node.shared().config;
     let interval = Duration::from_millis(config.settings.number("corelog.remote.catalog.interval.ms"));
     if config.remote_log.is_some() && !node.is_controller() && !interval.is_zero() {
-        let writer = Writer { node: node.clone(), image: None, cluster: None, broker: None };
+        let (image, cluster, log_starts, groups, schemas) = Default::default();
+        let writer = Writer { node: node.clone(), image, cluster, log_starts, groups, schemas };
         runtime::spawn_background(writer.run(interval)).detach();
     }
 }
@@ -40,7 +41,10 @@ struct Writer {
     node: LocalNode,
     image: Option<Arc<MetadataImage>>,
     cluster: Option<Arc<ClusterCatalog>>,
-    broker: Option<Arc<BrokerCatalog>>,
+    /// `None` while this broker's object has to be written.
+    log_starts: Option<Vec<Listed>>,
+    groups: Groups,
+    schemas: Schemas,
 }
 
 impl Writer {
@@ -52,16 +56,29 @@ impl Writer {
                 return;
             }
             let Some(storage) = self.node.remote_storage().filter(|_| self.node.is_ready()) else { continue };
-            let cluster = self.write_cluster(&storage).await;
-            let Err(error) = cluster.and(self.write_broker(&storage).await) else {
+            let Err(error) = self.write(&storage).await else {
                 failures = 0;
+                self.node.set_catalog_error(None);
                 continue;
             };
             failures += 1;
             if failures >= FAILURES_BEFORE_WARNING && !self.node.is_stopping() {
-                tracing::warn!(%error, "cannot update the catalog in the object store: a restore would use an older one");
+                let message = format!("cannot update the catalog, so a restore would use an older one: {error}");
+                tracing::warn!("{message}");
+                self.node.set_catalog_error(Some(message));
             }
         }
+    }
+
+    /// An object that fails does not hold up the others.
+    async fn write(&mut self, storage: &RemoteStorage) -> Result<()> {
+        let (cluster, image) = (self.write_cluster(storage).await, self.node.image());
+        if tiered_topics(&image).next().is_none() {
+            return cluster;
+        }
+        let client = NodeClient::new(&self.node, "corelog-catalog");
+        let leader = Leader { client: &client, image: &image, id: self.node.shared().identity.node_id };
+        cluster.and(self.write_broker(&leader, storage).await).and(self.schemas.write(&leader, storage).await)
     }
 
     /// The live corelog broker with the lowest id does this.
@@ -94,92 +111,33 @@ impl Writer {
         Ok(())
     }
 
-    async fn write_broker(&mut self, storage: &RemoteStorage) -> Result<()> {
-        let (image, shared) = (self.node.image(), self.node.shared().clone());
-        if tiered_topics(&image).next().is_none() {
+    /// A restore takes the highest log start offset that any broker has written.
+    async fn write_broker(&mut self, leader: &Leader<'_>, storage: &RemoteStorage) -> Result<()> {
+        let mut log_starts = leader.list(tiered_topics(leader.image), EARLIEST).await?;
+        log_starts.retain(|start| start.error == ErrorCode::None && start.offset > 0);
+        if !self.groups.update(leader).await? && self.log_starts.as_ref() == Some(&log_starts) {
             return Ok(());
         }
-        let client = NodeClient::new(&self.node, "corelog-catalog");
-        let log_starts = self.log_starts(&client, &image).await?;
-        let catalog = Arc::new(BrokerCatalog { log_starts, groups: group_offsets(&client).await? });
-        let (current, written, now) = (catalog.clone(), self.broker.take(), self.node.now().wall);
-        let encode = move || (written.as_ref() != Some(&current)).then(|| catalog::encode(&*current, now.0));
-        if let Some(content) = runtime::blocking_in_background(encode).await {
-            let name = catalog::broker_object(&shared.identity.cluster_id, shared.identity.node_id.0);
-            storage.put_object(&name, content).await?;
-        }
-        self.broker = Some(catalog);
-        Ok(())
-    }
-
-    /// Of the tiered partitions that this broker leads. A restore takes the highest that any broker has written.
-    async fn log_starts(
-        &self,
-        client: &NodeClient,
-        image: &MetadataImage,
-    ) -> Result<BTreeMap<String, BTreeMap<i32, i64>>> {
-        let node_id = self.node.shared().identity.node_id;
-        let led = |topic: &TopicImage| {
-            let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == node_id);
-            let earliest = |(index, _): (&i32, _)| ListOffsetsPartition {
-                partition_index: *index,
-                timestamp: EARLIEST,
-                ..Default::default()
-            };
-            ListOffsetsTopic { name: (*topic.name).into(), partitions: led.map(earliest).collect() }
-        };
-        let topics: Vec<_> = tiered_topics(image).map(led).filter(|topic| !topic.partitions.is_empty()).collect();
-        let mut starts = BTreeMap::new();
-        for topics in topics.chunks(TOPICS_PER_REQUEST) {
-            let request = ListOffsetsRequest { replica_id: -1, topics: topics.to_vec(), ..Default::default() };
-            for topic in client.send_locally(&request).await?.topics {
-                let Some(id) = image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
-                let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-                starts.insert(
-                    id.to_string(),
-                    known.map(|partition| (partition.partition_index, partition.offset)).collect(),
-                );
+        self.log_starts = None;
+        let (groups, now) = (self.groups.clone(), self.node.now().wall);
+        let (content, log_starts) = runtime::blocking_in_background(move || {
+            let mut catalog = BrokerCatalog { groups: groups.all(), ..Default::default() };
+            for Listed { id, offset, .. } in &log_starts {
+                catalog.log_starts.entry(id.topic_id.to_string()).or_default().insert(id.partition, *offset);
             }
-        }
-        Ok(starts)
+            (catalog::encode(&catalog, now.0), log_starts)
+        })
+        .await;
+        let name = catalog::broker_object(&self.node.shared().identity.cluster_id, leader.id.0);
+        storage.put_object(&name, content).await?;
+        self.log_starts = Some(log_starts);
+        Ok(())
     }
 }
 
 fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
     let names = image.configured(ResourceType::Topic).filter(|name| is_tiered(image, name));
     names.filter_map(|name| Some(&**image.topic_by_name(name)?))
-}
-
-/// Of the groups that this broker coordinates. It fails rather than leave a group out.
-async fn group_offsets(client: &NodeClient) -> Result<BTreeMap<String, GroupOffsets>> {
-    let refused = |code: i16| format!("the group coordinator answered with error code {code}");
-    let listed = client.send_locally(&ListGroupsRequest::default()).await?;
-    if listed.error_code != 0 {
-        return Err(refused(listed.error_code).into());
-    }
-    let mut groups = BTreeMap::<String, GroupOffsets>::new();
-    for some in listed.groups.chunks(GROUPS_PER_REQUEST) {
-        let all_topics = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
-        let asked = some.iter().map(|group| all_topics(group.group_id.clone())).collect();
-        for group in client.send_locally(&OffsetFetchRequest { groups: asked, ..Default::default() }).await?.groups {
-            // A share group has no such offsets.
-            if group.error_code != 0 && group.error_code != ErrorCode::GroupIdNotFound.code() {
-                return Err(refused(group.error_code).into());
-            }
-            for topic in group.topics {
-                let committed = topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0);
-                let offsets = committed.map(|it| {
-                    (it.partition_index, (it.committed_offset, it.metadata.as_deref().unwrap_or_default().to_owned()))
-                });
-                groups
-                    .entry(group.group_id.to_string())
-                    .or_default()
-                    .insert(topic.topic_id.to_string(), offsets.collect());
-            }
-        }
-        runtime::yield_now().await;
-    }
-    Ok(groups)
 }
 
 /// It leaves out credentials, and the brokers' configuration that may hold secrets.
