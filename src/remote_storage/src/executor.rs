@@ -41,8 +41,11 @@ impl Executor {
             .worker_threads((corelog_ring::process::cores::available().len() / 4).clamp(2, 8))
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_name("remote-storage")
-            // The libraries log every retry, in lines that are not checked for secrets. Callers log the final error.
-            .on_thread_start(|| std::mem::forget(tracing::dispatcher::set_default(&tracing::Dispatch::none())))
+            .on_thread_start(|| {
+                // The libraries log every retry, in lines that are not checked for secrets. Callers log the final error.
+                std::mem::forget(tracing::dispatcher::set_default(&tracing::Dispatch::none()));
+                crate::yielding::enable_on_this_thread();
+            })
             .enable_all()
             .build()?;
         Ok((Self::Threads(runtime.handle().clone()), Threads(Some(runtime))))

@@ -17,6 +17,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod yielding;
 
 pub use config::{StorageConfig, URL_KEY};
 pub use error::{ErrorKind, StorageError};

@@ -1,6 +1,7 @@
 //! Finds and checks the batches in a segment's bytes, in any message format.
 
 use super::Damage;
+use crate::yielding::yield_if_due;
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::BatchView;
 use corelog_record::header::LOG_OVERHEAD;
@@ -69,6 +70,7 @@ impl BatchChecker {
 
     pub fn check(&mut self, mut piece: &[u8]) -> Result<(), Damage> {
         while !piece.is_empty() {
+            yield_if_due();
             let head = if self.partial.is_empty() { piece } else { &self.partial };
             let size = if head.len() < LOG_OVERHEAD { None } else { Some(batch_size(head, self.remaining)?) };
             let missing = size.unwrap_or(LOG_OVERHEAD) - self.partial.len();

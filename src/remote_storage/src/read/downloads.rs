@@ -10,6 +10,7 @@ use crate::format::names::{INDEXES, LOG, MANIFEST, SegmentKey};
 use crate::format::transform::Transform;
 use crate::segment::{IndexType, RemoteSegment};
 use crate::store::Store;
+use crate::yielding::checksum;
 use bytes::Bytes;
 use corelog_base::{Offset, Uuid};
 use std::ops::Range;
@@ -53,17 +54,17 @@ impl OpenSegment {
     /// The segment's bytes from the first of `chunks` up to the first one that is damaged, and that damage.
     fn decode(&self, chunks: Range<usize>, stored: Bytes) -> (Bytes, Option<Damage>) {
         let (whole, chunk_bytes) = (self.chunks.segment_range(&chunks), self.chunks.chunk_bytes);
-        let checksum = |number: usize| self.checksums.as_ref().map(|all| all.log[number]);
+        let expected = |number: usize| self.checksums.as_ref().map(|all| all.log[number]);
         let (plain, damaged) = if self.transform.is_identity() {
             let mut numbered = chunks.zip(stored.chunks(chunk_bytes));
-            let damaged = numbered.find_map(|(number, chunk)| Some((number, verify(chunk, checksum(number)).err()?)));
+            let damaged = numbered.find_map(|(number, chunk)| Some((number, verify(chunk, expected(number)).err()?)));
             (stored, damaged)
         } else {
             let (mut plain, mut stored) = (vec![0; whole.len()], Vec::from(stored));
             let mut stored = &mut stored[..];
             let damaged = chunks.zip(plain.chunks_mut(chunk_bytes)).find_map(|(number, chunk)| {
                 let encoded = stored.split_off_mut(..self.chunks.stored_size(number)).unwrap_or_default();
-                let checked = self.transform.decode(encoded, chunk).and_then(|()| verify(chunk, checksum(number)));
+                let checked = self.transform.decode(encoded, chunk).and_then(|()| verify(chunk, expected(number)));
                 Some((number, checked.err()?))
             });
             (plain.into(), damaged)
@@ -75,11 +76,7 @@ impl OpenSegment {
 }
 
 fn verify(bytes: &[u8], expected: Option<u32>) -> std::result::Result<(), Damage> {
-    if expected.is_none_or(|crc| crc == crc32c::crc32c(bytes)) {
-        Ok(())
-    } else {
-        Err("a checksum does not match".into())
-    }
+    if expected.is_none_or(|crc| crc == checksum(bytes)) { Ok(()) } else { Err("a checksum does not match".into()) }
 }
 
 pub(crate) struct Downloads {
@@ -201,8 +198,8 @@ impl Downloads {
         if let Some(data_key) = &open.transform.key {
             bytes = data_key.decrypt(&mut bytes).map_err(|damage| self.store.damaged(&key, &damage))?.to_vec();
         }
-        let checksum = open.checksums.as_ref().map(|checksums| checksums.indexes[index as usize]);
-        verify(&bytes, checksum).map_err(|damage| self.store.damaged(&key, &damage))?;
+        let expected = open.checksums.as_ref().map(|checksums| checksums.indexes[index as usize]);
+        verify(&bytes, expected).map_err(|damage| self.store.damaged(&key, &damage))?;
         Ok(bytes.into())
     }
 

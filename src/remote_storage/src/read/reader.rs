@@ -5,6 +5,7 @@ use crate::cache::{Found, Purpose};
 use crate::error::{ErrorKind, Result, StorageError};
 use crate::format::batch::{BatchSummary, batch_size, summarize};
 use crate::format::names::LOG;
+use crate::yielding::in_steps;
 use bytes::{Buf, Bytes};
 use corelog_base::Offset;
 use corelog_record::header::LOG_OVERHEAD;
@@ -113,7 +114,7 @@ impl<'a> BatchReader<'a> {
                 self.fetch(len).await?;
             }
             let taken = len.min(self.available.len());
-            out.extend_from_slice(&self.available[..taken]);
+            in_steps(&self.available[..taken]).for_each(|step| out.extend_from_slice(step));
             self.available.advance(taken);
             self.position += taken;
             len -= taken;

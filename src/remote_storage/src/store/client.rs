@@ -6,6 +6,7 @@ use super::s3::UploadLister;
 use super::{Action, Listing};
 use crate::config::{StoreConfig, is_host_label};
 use crate::error::{Result, StorageError};
+use crate::yielding::in_steps;
 use bytes::Bytes;
 use corelog_ring::bulk;
 use futures_util::TryStreamExt;
@@ -79,7 +80,7 @@ impl Client {
                 if bytes.len() + piece.len() > len as usize {
                     return Ok(None);
                 }
-                bytes.extend_from_slice(&piece);
+                in_steps(&piece).for_each(|step| bytes.extend_from_slice(step));
             }
             Ok(Some(bytes.into()))
         };

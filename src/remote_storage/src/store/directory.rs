@@ -4,6 +4,7 @@ use super::client::{Client, Extension};
 use super::explain::Explainer;
 use crate::config::StoreConfig;
 use crate::error::{ErrorKind, StorageError};
+use crate::yielding::in_steps;
 use corelog_ring::bulk::BulkWriter;
 use corelog_ring::fs;
 use object_store::PutPayload;
@@ -72,7 +73,11 @@ pub(super) struct Staged {
 
 impl Staged {
     pub async fn append(mut self, payload: PutPayload) -> object_store::Result<Self> {
-        blocking(move || payload.iter().try_for_each(|piece| self.writer.write(piece)).map(|()| self)).await
+        blocking(move || {
+            payload.iter().flat_map(|piece| in_steps(piece)).try_for_each(|step| self.writer.write(step))?;
+            Ok(self)
+        })
+        .await
     }
 
     /// Makes the object durable under its name.

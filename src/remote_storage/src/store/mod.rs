@@ -8,6 +8,7 @@ mod explain;
 mod gcs;
 mod memory;
 mod s3;
+mod signing;
 
 pub use memory::{Faults, MemoryStore};
 

@@ -3,6 +3,7 @@
 use super::aws_credentials::CredentialsFile;
 use super::client::{Client, Extension, http_options, is_header_value, parse_endpoint, retries};
 use super::explain::{Explainer, xml_values};
+use super::signing::Hashes;
 use crate::config::{S3Config, StoreConfig, is_host_label};
 use futures_util::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, Checksum};
@@ -37,6 +38,7 @@ pub(super) fn connect(config: &StoreConfig, s3: &S3Config, explainer: Arc<Explai
     let address = bucket_host.as_ref().unwrap_or(&endpoint).as_str().trim_end_matches('/');
     builder = with_credentials(builder, config, s3)?
         .with_region(region)
+        .with_crypto_provider(Arc::new(Hashes))
         .with_config(Key::S3Endpoint, address)
         .with_virtual_hosted_style_request(bucket_host.is_some())
         // DeleteObjects is missing from some stores, and a plain DELETE is free on AWS.

@@ -10,12 +10,15 @@ use crate::format::encryption::{KeyRing, OVERHEAD_BYTES, WrappedKey};
 use crate::format::manifest::{CHECKSUM_INTERVAL_BYTES, Checksums, IndexRange, Manifest};
 use crate::format::transform::Transform;
 use crate::segment::{SegmentData, SegmentMetadata};
+use crate::yielding::{checksum, yield_if_due};
 use bytes::Bytes;
 use corelog_record::header::LOG_OVERHEAD;
 use std::collections::VecDeque;
 
 /// The file is read in pieces of about this size.
 const PIECE_BYTES: usize = 1 << 20;
+/// One system call reads so much.
+const READ_BYTES: usize = 256 << 10;
 
 pub(super) struct Encoder {
     metadata: SegmentMetadata,
@@ -109,14 +112,17 @@ impl Encoder {
     fn encode_piece(&mut self) -> std::result::Result<(), Damage> {
         let len = PIECE_BYTES.next_multiple_of(self.interval_bytes).min(self.unread_bytes());
         let mut buffer = self.buffers.take(len);
-        read(&self.data, self.position, &mut buffer.bytes)?;
+        for (position, bytes) in (self.position..).step_by(READ_BYTES).zip(buffer.bytes.chunks_mut(READ_BYTES)) {
+            yield_if_due();
+            read(&self.data, position, bytes)?;
+        }
         let piece = Bytes::from_owner(buffer);
         self.position += len;
         self.batches.check(&piece)?;
         if self.unread_bytes() == 0 {
             self.batches.finish()?;
         }
-        self.checksums.extend(piece.chunks(self.interval_bytes).map(crc32c::crc32c));
+        self.checksums.extend(piece.chunks(self.interval_bytes).map(checksum));
         if self.transform.is_identity() {
             self.encoded.push_back(piece);
             return Ok(());
