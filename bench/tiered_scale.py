@@ -60,7 +60,11 @@ def start(node: Standalone) -> None:
 
 def measure(broker: Broker) -> None:
     node = Standalone(broker.start())
-    node.create_topic("t", [[1]] * PARTITIONS, remote_storage_enable="true", retention_ms=-1)
+    node.create_topic("t", [[1]], remote_storage_enable="true", retention_ms=-1)
+    # The controller takes at most 10,000 records at once.
+    for count in [*range(5000, PARTITIONS, 5000), PARTITIONS]:
+        response = node.ask(37, 3, Topics=[{"Name": "t", "Count": count, "Assignments": None}], TimeoutMs=60_000)
+        assert response["Results"][0]["ErrorCode"] == 0, response
     eventually(lambda: health(broker)["remote_storage"]["ready"], "the metadata topic is read", 120)
     ids = [node.metadata(name)["Topics"][0]["TopicId"].bytes for name in ("__remote_log_metadata", "t")]
     broker.stop(600)

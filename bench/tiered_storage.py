@@ -54,7 +54,6 @@ COMMON = {
     "rsm.config.fetch.chunk.cache.class": "io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache",
     "rsm.config.fetch.chunk.cache.size": 256 * MIB,
     "rsm.config.fetch.chunk.cache.prefetch.max.size": 64 * MIB,
-    "rsm.config.fetch.chunk.cache.thread.pool.size": 32,
 }
 processes = multiprocessing.get_context("fork")
 
@@ -62,8 +61,7 @@ processes = multiprocessing.get_context("fork")
 class MeasuredBroker(Broker):
     def command(self) -> list[str]:
         """Kafka gets the JVM's usual compiler and collector, not those with which the tests start it sooner."""
-        heap = ["-Xms2g", "-Xmx2g", "-XX:+AlwaysPreTouch"]
-        return [it for word in super().command() if word not in QUICK for it in (heap if word.startswith("-Xmx") else [word])]
+        return [word for word in super().command() if word not in QUICK]
 
 
 class DistantStore(http.server.ThreadingHTTPServer):
