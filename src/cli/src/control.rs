@@ -6,12 +6,12 @@ use corelog_ring::process::control;
 use std::io::ErrorKind;
 use std::time::Duration;
 
+pub use crate::doctor::REMOTE_STORAGE;
+
 /// Requests a restart in place.
 pub const RESTART: &str = "restart";
 /// Asks whether the node serves.
 pub const STATUS: &str = "status";
-/// Asks for the lag and the error of tiered storage. The answer is a JSON object, as in `/health`.
-pub const REMOTE_STORAGE: &str = "remote-storage";
 /// The answer to [`RESTART`] on success.
 pub const RESTARTING: &str = "restarting";
 /// Begins the answer to [`STATUS`] once the node serves.

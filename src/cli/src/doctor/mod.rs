@@ -10,7 +10,7 @@ mod report;
 mod settings;
 
 pub use metadata_disk::examine_metadata_disk;
-pub use remote_storage::examine_remote_storage;
+pub use remote_storage::{REMOTE_STORAGE, examine_remote_storage};
 pub use report::{Finding, Report, Verdict};
 
 use corelog_config::Config;

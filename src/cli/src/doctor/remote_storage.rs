@@ -1,12 +1,13 @@
 //! Tries the object store of tiered storage, and asks a running broker how it fares with it.
 
 use super::Report;
-use crate::control::REMOTE_STORAGE;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, block_on};
 use corelog_ring::process::control;
 use std::time::Duration;
 
+/// Asks on the control socket for the lag and the error of tiered storage. The answer is a JSON object, as in `/health`.
+pub const REMOTE_STORAGE: &str = "remote-storage";
 const AREA: &str = "tiered storage";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
