@@ -6,6 +6,7 @@ server's processes. Latency is by the kernel's receive timestamps, so the speed 
 """
 
 import argparse
+import itertools
 import os
 import resource
 import select
@@ -176,18 +177,19 @@ def fan_out(target: Server, options: argparse.Namespace) -> str:
 
 
 def idle(target: Server, options: argparse.Namespace) -> str:
-    """Each device has a subscription of its own, and pings once per keep-alive period."""
-    connect = lambda: Devices(target.port, options.devices, lambda number: f"commands/{number}")
+    """Each device has a subscription of its own, and they ping at the rate that `--devices` have with a keep-alive of a minute."""
+    connect = lambda: Devices(target.port, options.connected, lambda number: f"commands/{number}")
     with Devices(target.port, 1, lambda _: "warm-up"):
         memory = target.resident_bytes()
     with connect() as devices:
         time.sleep(2)
-        pinging, cpu, began = list(devices.sockets), target.cpu_seconds(), time.monotonic()
+        pinging, pings, cpu, began = itertools.cycle(devices.sockets), 0, target.cpu_seconds(), time.monotonic()
         while (elapsed := time.monotonic() - began) < options.seconds:
-            while len(pinging) > options.devices * max(0, 1 - elapsed / KEEP_ALIVE_SECONDS):
-                os.write(pinging.pop(), packet(0xC0))
+            while pings < options.devices * elapsed / KEEP_ALIVE_SECONDS:
+                os.write(next(pinging), packet(0xC0))
+                pings += 1
             time.sleep(0.001)
-        load, each = (target.cpu_seconds() - cpu) / elapsed, (target.resident_bytes() - memory) / options.devices
+        load, each = (target.cpu_seconds() - cpu) / elapsed, (target.resident_bytes() - memory) / options.connected
     began = time.monotonic()
     with connect():
         return f"{each:,.0f} bytes each, {load:.1%} of a core; all reconnect in {time.monotonic() - began:.1f} s"
@@ -204,15 +206,15 @@ def main() -> None:
     options = parser.parse_args()
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    if options.devices > files * 0.7:
-        options.devices = int(files * 0.7)
-        print(f"The limit on open files is {files:,}: raise it with ulimit -n for more devices.")
+    options.connected = min(options.devices, int(files * 0.7))
+    if options.connected < options.devices:
+        print(f"The limit on open files is {files:,}: raise it with ulimit -n for more than {options.connected:,} devices.")
     both = ["corelog", "mosquitto"]
     workloads = {
         "publish": (f"QoS 1, 100 bytes, {options.publishers:,} publishers", both, publish),
         "bridge": ("the same through mosquitto_sub and kcat into Apache Kafka", ["bridge"], lambda *given: publish(*given, options.warm_up)),
         "fan-out": (f"one message to {options.subscribers:,} subscribers", both, fan_out),
-        "idle": (f"{options.devices:,} idle devices", both, idle),
+        "idle": (f"{options.connected:,} idle devices, with the pings of {options.devices:,}", both, idle),
     }
     for name in options.only or workloads:
         title, kinds, measure = workloads[name]
