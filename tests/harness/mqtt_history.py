@@ -9,7 +9,7 @@ from .mqtt import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Client
 from .process import free_port
 
 WINDOW = 5
-#: seconds without an answer, after which a device tries another broker
+#: seconds without an answer, after which a device tries another broker. Each CONNECT that times out adds as many.
 PATIENCE = 5
 
 
@@ -70,15 +70,23 @@ class Device(threading.Thread):
         return self.is_finishing
 
     def run(self):
+        patience = PATIENCE
         while not self.is_finished():
+            client = None
             try:
-                with Client(self.broker, self.name, expiry=3600, timeout=PATIENCE) as client:
+                with Client(self.broker, self.name, expiry=3600, timeout=patience) as client:
+                    client.socket.settimeout(patience := PATIENCE)
                     if self.has_session and not client.session_present:
                         self.errors.append(f"{self.name} lost its session")
                     return self.work(client)
-            except OSError:
+            except OSError as error:
+                print(f"{time.strftime('%X')} {self.name} leaves broker {self.broker.id}{'' if client else ' before CONNACK'}: {error!r}")
+                patience += PATIENCE if isinstance(error, TimeoutError) and not client else 0
                 self.turn += 1
                 time.sleep(0.05)
+            except Exception as error:
+                self.errors.append(f"{self.name}: {error!r}")
+                raise
 
 
 class Publisher(Device):

@@ -84,11 +84,11 @@ def send(broker, topic, records, codec=0):
     return ask(broker, 0, 9, TransactionalId=None, Acks=-1, TimeoutMs=30000, TopicData=data)["Responses"][0]["PartitionResponses"][0]
 
 
-def fetch(broker, topic=TOPIC):
-    """`(key, value)` of all records of partition 0."""
+def fetch(broker, topic=TOPIC, partition=0):
+    """`(key, value)` of all records of a partition."""
     records, offset = [], 0
     while True:
-        wanted = [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 50 << 20}]}]
+        wanted = [{"Topic": topic, "Partitions": [{"Partition": partition, "FetchOffset": offset, "PartitionMaxBytes": 50 << 20}]}]
         response = ask(broker, 1, 11, ReplicaId=-1, MaxBytes=50 << 20, Topics=wanted)["Responses"][0]["Partitions"][0]
         assert response["ErrorCode"] == 0, response
         for batch in iter(MemoryRecords(response["Records"] or b"").next_batch, None):

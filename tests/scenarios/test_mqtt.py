@@ -18,6 +18,7 @@ from harness.mqtt import PUBACK, PUBCOMP, PUBREC, PUBREL, Client, packet, refusa
 from harness.observe import ADMIN, eventually, get, metric
 from harness.paths import ROOT, TOOLS
 from harness.process import Running, run
+from harness.registry import REGISTRY, Registry, fetch, record
 
 pytestmark = pytest.mark.corelog
 NO_LOCAL, AS_PUBLISHED, RETAINED_IF_NEW, NO_RETAINED = 4, 8, 16, 32
@@ -30,11 +31,13 @@ def ca(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def node(_module_brokers, ca):
-    node = _module_brokers(corelog_shards=5, corelog_mqtt_topic_rules="sensors/# -> sensors, small/# -> small", corelog_mqtt_max_subscriptions=5,
+    node = _module_brokers(corelog_shards=5, corelog_mqtt_max_subscriptions=5,
+                           corelog_mqtt_topic_rules="sensors/# -> sensors, small/# -> small, typed/# -> typed",
                            corelog_mqtt_topic_regex_list="alarms:.*/alarm", corelog_mqtt_subscriber_queue_max_bytes=16384,
                            corelog_mqtt_receive_maximum=10, corelog_mqtt_websocket_origins="https://app.example",
-                           **ca.issue("broker").key_store(), **ADMIN)
+                           **ca.issue("broker").key_store(), **ADMIN, **REGISTRY)
     create_topics(mqtt.listen(node, "mqtt", "mqtts", "ws", "wss").start(until="ready"), "small", max_message_bytes=1000)
+    create_topics(node, "typed", confluent_value_schema_validation="true")
     return node
 
 
@@ -119,6 +122,68 @@ def test_overlapping_filters_share_a_message_and_no_local_leaves_out_ones_own(no
         assert client.receive().payload == b"other"
 
 
+def test_a_subscription_gets_what_is_published_between_its_subscribe_and_its_suback(make_broker):
+    node = mqtt.listen(make_broker(corelog_mqtt_topic_rules="late/# -> late.topic, sensors/# -> sensors")).start(until="ready")
+    # While this topic exists, the first filter's cannot be created.
+    create_topics(node, "late_topic")
+    with Client(node) as client, Client(node) as publisher:
+        publisher.publish("sensors/race", b"history")
+        client.send(packet(0x82, b"\0\1\0", text("late/a"), b"\1", text("sensors/race"), b"\1"))
+        eventually(lambda: "MQTT cannot create its topic yet" in node.log.read_text(), "a SUBSCRIBE that waits")
+        publisher.publish_all([("sensors/race", b"1"), ("sensors/other", b"no match"), ("sensors/race", b"2")])
+        ask(node, 20, 4, TopicNames=["late_topic"], TimeoutMs=30000)
+        client.expect(mqtt.SUBACK)
+        publisher.publish("sensors/race", b"3")
+        assert client.payloads(3) == [b"1", b"2", b"3"]
+
+
+def test_a_retained_message_follows_the_backlog_of_a_session_that_subscribes_again(node):
+    session, backlog = {"client_id": "again", "expiry": 600, "properties": {mqtt.RECEIVE_MAXIMUM: 1}}, [b"%d" % n for n in range(300)]
+    with Client(node, **session) as client, Client(node) as publisher:
+        client.subscribe("again")
+        client.disconnect()
+        publisher.publish_all([("again", payload) for payload in backlog])
+        publisher.publish("again", b"last", retain=True)
+        with Client(node, **session) as client:
+            client.subscribe("again")
+            client.disconnect()
+        with Client(node, **session) as client:
+            assert client.payloads(len(backlog)) == backlog
+            assert {client.receive()[1:4] for _ in range(2)} == {(b"last", 1, False), (b"last", 1, True)}
+
+
+def test_no_older_message_follows_a_retained_one_while_its_topic_is_written(node):
+    with Client(node) as publisher:
+        for first in range(0, 400, 20):
+            with Client(node) as client:
+                publisher.send(b"".join(publisher.publish_packet("rising", b"%d" % (first + n), retain=n % 4 == 3) for n in range(20)))
+                client.subscribe("rising")
+                assert all(len(publisher.expect(PUBACK)) == 2 for _ in range(20))
+                publisher.publish("rising", b"end")
+                seen = [int(payload) for payload in iter(lambda: client.receive().payload, b"end")]
+                assert seen == sorted(seen) and seen[-1] == first + 19
+
+
+def test_the_record_of_an_expired_retained_message_gets_a_tombstone(node):
+    with Client(node) as client:
+        for topic, seconds in [("expiring/kept", 3600), ("expiring/renewed", 1), ("expiring/now", 0), ("expiring/soon", 1)]:
+            client.publish(topic, retain=True, properties={mqtt.EXPIRY: seconds})
+        client.publish("expiring/renewed", retain=True)
+    removed = lambda: {key for key, value in fetch(node, "__mqtt_retained") if value is None and key.startswith(b"expiring/")}
+    eventually(lambda: removed() >= {b"expiring/now", b"expiring/soon"}, "the tombstones")
+    last = dict(fetch(node, "__mqtt_retained"))
+    assert last[b"expiring/kept"] == last[b"expiring/renewed"] == b"x"
+
+
+def test_a_message_that_fails_schema_validation_is_not_retained(node):
+    valid = b"\0" + Registry(node).register("typed-value", record()).to_bytes(4, "big")
+    with Client(node) as client:
+        messages = [("typed/a", valid), ("typed/a", b"text"), ("typed/0", b"text")]
+        assert [client.publish(*message, retain=True) for message in messages] == [0, 0x97, 0x97]
+        client.subscribe("typed/#")
+        assert client.receive()[:2] == ("typed/a", valid)
+
+
 def test_retained_messages_follow_the_options_of_a_subscription(node):
     with Client(node) as client, Client(node, version=4) as old:
         for topic, payload in [("r/a", b"old"), ("r/a", b"new"), ("r/b", b"gone"), ("r/b", b"")]:
@@ -171,6 +236,20 @@ def test_a_slow_subscriber_reads_the_log_in_order_and_a_new_filter_gets_no_histo
         assert metric(node, "corelog_mqtt_catch_up_bytes_total") > before
 
 
+def test_a_batch_of_many_records_is_matched_live_and_from_the_log(node):
+    sent, session = [b"%d" % n for n in range(300)], {"client_id": "batch", "expiry": 600}
+    with Client(node, **session) as away, Client(node) as live:
+        away.subscribe("batch")
+        away.disconnect()
+        live.subscribe("batch")
+        invalid = dropped(node, "invalid_record")
+        produce(node, "mqtt", [b""] * 25_000, b"#", codec=4)
+        produce(node, "mqtt", sent, b"batch", codec=4)
+        assert live.payloads(len(sent)) == sent and dropped(node, "invalid_record") == invalid + 25_000
+    with Client(node, **session) as away:
+        assert away.payloads(len(sent)) == sent
+
+
 def test_what_retention_removed_from_an_offline_session_is_counted(node):
     with Client(node, "away", expiry=600) as away:
         away.subscribe("sensors/away")
@@ -208,7 +287,7 @@ def test_a_shared_subscription_deals_each_message_once_and_again_after_a_member_
     group = "$share/g/jobs/+"
     with Client(node) as publisher, Client(node, version=4) as lost, Client(node, "worker", expiry=600) as worker:
         publisher.publish("jobs/a", b"retained", retain=True)
-        assert lost.subscribe(group, options=2) == worker.subscribe(group) == [1]
+        assert (lost.subscribe(group, options=2), worker.subscribe(group)) == ([2], [1])
         publisher.publish_all([("jobs/a", b"%d" % n) for n in range(10)])
         unacked = [lost.receive(ack=False).payload for _ in range(5)]
         assert sorted(worker.payloads(5) + unacked) == [b"%d" % n for n in range(10)]
@@ -223,6 +302,40 @@ def test_a_shared_subscription_deals_each_message_once_and_again_after_a_member_
             worker.subscribe(group)
             publisher.publish("jobs/a", b"new group")
             assert worker.receive().payload == b"new group"
+
+
+def receive_exactly_once(client, count):
+    """The payloads of QoS 2 messages, after all their steps."""
+    payloads, completed = [], 0
+    while completed < count:
+        kind, got = (mqtt.PUBLISH, client.messages.popleft()) if client.messages else client.read()
+        if kind == PUBREL:
+            client.ack(PUBCOMP, int.from_bytes(got[:2], "big"))
+            completed += 1
+        else:
+            assert got.qos == 2
+            payloads.append(got.payload)
+            client.ack(PUBREC, got.id)
+    return payloads
+
+
+def test_a_shared_qos_2_message_stays_with_the_session_that_was_sent_it(node):
+    group, session = "$share/g/once/+", {"client_id": "first", "expiry": 600, "properties": {mqtt.RECEIVE_MAXIMUM: 1}}
+    with Client(node, **session) as first, Client(node) as second, Client(node) as publisher:
+        first.subscribe(group, options=2)
+        for n in range(5):
+            publisher.publish(f"once/{n}", b"%d" % n, qos=2)
+        sent = first.receive(ack=False)
+        second.subscribe(group, options=2)
+        first.close()
+        assert sorted([sent.payload, *receive_exactly_once(second, 4)]) == [b"%d" % n for n in range(5)]
+        second.disconnect()
+        with Client(node, **session) as first:
+            assert first.receive(ack=False) == sent._replace(dup=True)
+            first.ack(PUBREC, sent.id)
+            receive_exactly_once(first, 1)
+            publisher.publish(sent.topic, b"next", qos=2)
+            assert first.receive().payload == b"next"
 
 
 def test_a_shared_subscription_keeps_all_that_its_members_left_unacknowledged(node):
@@ -324,6 +437,23 @@ def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_b
         assert silent.recv(1) == b""
 
 
+def test_a_session_has_few_messages_in_flight_while_the_memory_for_sessions_is_used_up(make_broker):
+    node = mqtt.listen(make_broker(corelog_mqtt_sessions_max_bytes=4000, **ADMIN)).start(until="ready")
+    with Client(node) as publisher:
+        for name in ("first", "second"):
+            with Client(node, name, expiry=600) as client:
+                client.subscribe("a")
+                client.disconnect()
+        publisher.publish_all([("a", b"x")] * 200)
+        for name, in_flight in [("first", 200), ("second", 16)]:
+            with Client(node, name, expiry=600) as client:
+                assert len({client.receive(ack=False).id for _ in range(in_flight)}) == in_flight
+                client.ping()
+                assert not client.messages
+                client.disconnect()
+            eventually(lambda: metric(node, "corelog_mqtt_sessions_used_bytes") > 4000, "the stored messages")
+
+
 def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly_once(make_broker):
     node = mqtt.listen(make_broker(num_partitions=3, **ADMIN)).start(until="ready")
     watcher, device = Client(node, "watcher", expiry=600), Client(node, "device", expiry=600)
@@ -331,6 +461,12 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
     device.publish("state", b"on", retain=True)
     device.publish("expired", retain=True, properties={mqtt.EXPIRY: 0})
     doomed = Client(node, will=("will", "crashed", 0))
+    member, jobs = Client(node, "member", expiry=600, properties={mqtt.RECEIVE_MAXIMUM: 1}), [b"%d" % n for n in range(8)]
+    member.subscribe("$share/g/jobs/+", options=2)
+    for job in jobs:
+        device.publish(b"jobs/" + job, job, qos=2)
+    # The others are assigned to it, and wait.
+    member.receive(ack=False)
     # The session has only the intent to append it.
     device.send(device.publish_packet("once", b"first", qos=2, packet_id=9))
     device.expect(PUBREC)
@@ -340,10 +476,12 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
         device.publish("once", b"first", qos=2, packet_id=9, dup=True)
         device.publish("once", b"second", qos=2, packet_id=9)
         assert watcher.receive().payload == b"crashed" and doomed.closed() is None
+        with Client(node, "member", expiry=600) as member:
+            assert sorted(receive_exactly_once(member, len(jobs))) == jobs
         watcher.ping()
         node.restart(until="ready")
         assert watcher.closed() == 0x8B
-    assert [line for line in records(node, "mqtt") if line.startswith("once")] == ["once first", "once second"]
+    assert [value for n in range(3) for key, value in fetch(node, "mqtt", n) if key == b"once"] == [b"first", b"second"]
     with Client(node, "watcher", expiry=600) as watcher:
         watcher.subscribe("state")
         # A will is published at least once, and the stop may have come before it was marked as done.

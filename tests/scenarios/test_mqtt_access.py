@@ -112,6 +112,23 @@ def test_quotas_throttle_publishers_and_subscribers(node):
         assert metric(node, "corelog_quota_throttled_total", user="dave") >= 2
 
 
+def test_request_percentage_throttles_a_client_that_only_pings(node):
+    entity = [{"EntityType": "user", "EntityName": "bob"}, {"EntityType": "client-id", "EntityName": "greedy"}]
+    ask(node, 49, 1, Entries=[{"Entity": entity, "Ops": [{"Key": "request_percentage", "Value": 0.0001}]}])
+    with Client(node, "greedy", user="bob") as bob:
+        eventually(lambda: bob.ping() or metric(node, "corelog_quota_throttled_total", user="bob"), "a pause")
+
+
+def test_one_user_cannot_take_all_memory_for_sessions(make_broker):
+    node = make_broker(corelog_mqtt_sessions_max_bytes=16000, corelog_mqtt_sessions_max_percent_per_user=25)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start(until="ready")
+    codes = [refusal(node, f"c{n}", user="alice", expiry=600) for n in range(12)]
+    assert (codes[0], codes[-1], refusal(node, user="bob", expiry=600)) == (0, 0x97, 0)
+    with Client(node, "c0", user="alice", expiry=600) as alice, Client(node, user="bob") as bob:
+        assert (alice.subscribe("/" * 8), bob.subscribe("/" * 8)) == ([0x97], [1])
+
+
 def test_an_authorizer_alone_closes_the_listener_and_says_so(make_broker):
     node = mqtt.listen(make_broker(allow_everyone_if_no_acl_found="true", **AUTHORIZER)).start(until="no MQTT client can log in")
     assert [refusal(node), refusal(node, user="alice")] == [DENIED, DENIED]

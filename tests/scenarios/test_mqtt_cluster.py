@@ -3,15 +3,17 @@
 import itertools
 import os
 import threading
+import time
 from contextlib import suppress
 
 import pytest
 
-from harness import clients, mqtt
+from harness import mqtt
 from harness.cluster import CORELOG, wait_for
 from harness.mqtt import Client
 from harness.mqtt_history import Publisher, Relay, Subscriber, anomalies
-from harness.process import free_port, run
+from harness.process import free_port
+from harness.registry import fetch
 
 pytestmark = pytest.mark.corelog
 FAULTS = int(os.environ.get("MQTT_FAULTS", 2))
@@ -82,7 +84,7 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     def wait_for_progress():
         before = [len(device.done) for device in devices]
         stuck = lambda: [device.name for device, count in zip(devices, before) if len(device.done) < count + 20]
-        wait_for(lambda: not stuck(), lambda: f"progress of {stuck()}")
+        wait_for(lambda: not stuck(), lambda: f"progress of {stuck()}; {[device.errors for device in devices]}")
 
     def connect_with_will(broker, number):
         """A broker that was cut off refuses clients for a moment."""
@@ -94,7 +96,7 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
             cluster.wait_for_isr(topic, partition=partition)
         wait_for_progress()
         victim = seed.choice([cluster.wait_for_leader(SESSIONS), seed.choice(cluster.brokers)])
-        print(kind, victim.id)
+        print(time.strftime("%X"), kind, victim.id)
         with wait_for(lambda: connect_with_will(victim, number), "a connection"):
             {"cut": victim.is_linked.clear, "kill": victim.kill, "stop": victim.stop, "freeze": victim.freeze}[kind]()
             wait_for(lambda: ("wills/a", number) in watcher.done or watcher.errors, "the will")
@@ -107,8 +109,8 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     wait_for(lambda: not any(publisher.is_alive() for publisher in publishers), "the last acknowledgements")
     last = {(f"history/{publisher.name}", publisher.count - 1) for publisher in publishers}
     wait_for(lambda: all(last <= set(reader.done) for reader in [*subscribers, member]), "the last messages")
-    lines = run(clients.kcat(cluster, "-C", "-t", "mqtt", "-e", "-X", "fetch.wait.max.ms=10", "-f", "%k %s\\n")).out.splitlines()
-    histories = {"log": [(key, int(value)) for key, value in map(str.split, lines) if key.startswith("history/")]}
+    log = [record for n in range(3) for record in fetch(cluster.wait_for_leader("mqtt", partition=n), "mqtt", n)]
+    histories = {"log": [(key.decode(), int(value)) for key, value in log if key.startswith(b"history/")]}
     histories |= {reader.name: reader.done for reader in [*subscribers, member]}
     for device in [watcher, *devices]:
         device.is_finishing = True
@@ -116,7 +118,7 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     for (name, history), publisher in itertools.product(histories.items(), publishers):
         assert publisher.done == list(range(publisher.count))
         seen = [number for topic, number in history if topic == f"history/{publisher.name}"]
-        assert not anomalies(publisher.done, seen, exactly_once=publisher.qos == 2 and name != "member"), (name, publisher.name)
+        assert not anomalies(publisher.done, seen, exactly_once=publisher.qos == 2), (name, publisher.name)
 
 
 def test_the_checker_finds_each_anomaly():

@@ -43,6 +43,8 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "topics",
             "message",
             "stats",
+            "usage",
+            "subscribing",
             "context",
             "log",
             "retained",

@@ -77,6 +77,8 @@ pub struct MqttConfig {
     pub session_expiry_seconds_max: u32,
     /// The memory for sessions and subscriptions; 0 where it follows the node's memory.
     pub session_bytes_max: usize,
+    /// The part of that which one user may take.
+    pub user_session_percent_max: u8,
     /// The memory for retained messages; 0 where it follows the node's memory.
     pub retained_bytes_max: usize,
     /// The memory for messages that wait for one subscriber.
@@ -137,6 +139,7 @@ impl MqttConfig {
             subscriptions_max: settings.number("corelog.mqtt.max.subscriptions"),
             session_expiry_seconds_max: settings.number("corelog.mqtt.session.expiry.max.seconds"),
             session_bytes_max: settings.number("corelog.mqtt.sessions.max.bytes"),
+            user_session_percent_max: settings.number("corelog.mqtt.sessions.max.percent.per.user"),
             retained_bytes_max: settings.number("corelog.mqtt.retained.max.bytes"),
             queue_bytes_max: settings.number("corelog.mqtt.subscriber.queue.max.bytes"),
         };

@@ -7,7 +7,7 @@ use corelog_base::Instant;
 use corelog_protocol::ApiKey;
 use corelog_ring::clock;
 use corelog_security::acl::{Operation, Requester, ResourceType};
-use corelog_security::quota::{ClientBuckets, QuotaType};
+use corelog_security::quota::{Bucket, ClientBuckets, QuotaType};
 use corelog_security::sasl::SaslListener;
 use corelog_security::{Principal, scram};
 use corelog_server::local::{Authenticated, Service};
@@ -44,9 +44,7 @@ pub struct User {
 
 /// Whether clients may connect without a password or certificate.
 pub fn allows_anonymous(context: &Context) -> bool {
-    let (node, config) = (&context.node, context.config());
-    let is_secured = || node.has_access_control() || config.asks_for_certificates(&node.shared().config.settings);
-    config.allows_anonymous.unwrap_or_else(|| !is_secured())
+    context.config().allows_anonymous.unwrap_or(!context.shared.is_secured)
 }
 
 impl Access {
@@ -148,16 +146,31 @@ impl Access {
     }
 
     /// Charges the user's quota, and returns the end of the pause that it demands.
-    pub fn throttle(&self, user: &User, quota_type: QuotaType, bytes: usize) -> Option<Instant> {
+    pub fn throttle(&self, user: &User, quota_type: QuotaType, units: usize) -> Option<Instant> {
+        self.with_bucket(user, quota_type, |bucket| {
+            let now = clock::mono();
+            let pause = Some(bucket.charge(units as u64, now)).filter(|pause| !pause.is_zero())?;
+            bucket.count_throttle(pause);
+            Some(now.plus(pause))
+        })?
+    }
+
+    /// Charges the time that `step` takes to the user's `request_percentage`.
+    pub fn timed<T>(&self, user: &User, step: impl FnOnce() -> T) -> T {
+        let began = self.with_bucket(user, QuotaType::Request, |_| clock::mono());
+        let outcome = step();
+        if let Some((began, now)) = began.map(|began| (began, clock::mono())) {
+            self.with_bucket(user, QuotaType::Request, |bucket| bucket.charge(now.since(began).as_nanos() as u64, now));
+        }
+        outcome
+    }
+
+    fn with_bucket<T>(&self, user: &User, quota_type: QuotaType, apply: impl FnOnce(&Bucket) -> T) -> Option<T> {
         let quotas = &self.context.node.shared().quotas;
-        let (version, now) = (quotas.version()?, clock::mono());
-        let mut known = user.buckets.borrow_mut();
+        let (version, mut known) = (quotas.version()?, user.buckets.borrow_mut());
         known.take_if(|known| known.0 != version);
-        let look_up = || Box::new((version, quotas.of_client(user.principal.name(), &user.client_id, now)));
-        let bucket = known.get_or_insert_with(look_up).1.get(quota_type)?;
-        let pause = Some(bucket.charge(bytes as u64, now)).filter(|pause| !pause.is_zero())?;
-        bucket.count_throttle(pause);
-        Some(now.plus(pause))
+        let look_up = || Box::new((version, quotas.of_client(user.principal.name(), &user.client_id, clock::mono())));
+        Some(apply(known.get_or_insert_with(look_up).1.get(quota_type)?))
     }
 
     fn allows(&self, user: &User, operation: Operation, kind: ResourceType, name: &str) -> bool {

@@ -2,7 +2,9 @@
 
 use crate::buffers::Budget;
 use crate::stats::{Counts, DropReason};
+use crate::subscribing::Subscribing;
 use crate::topics::Routing;
+use crate::usage::{SessionUsage, Usage};
 use corelog_base::BrokerId;
 use corelog_config::mqtt::MqttConfig;
 use corelog_ring::process::{self, limits};
@@ -12,7 +14,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -20,8 +22,6 @@ use std::time::Duration;
 pub const LISTENER: &str = "corelog.mqtt";
 /// How long a client waits for partitions. It spans the failover after a broker's death.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long messages wait for a SUBSCRIBE that looks up where its subscriptions begin.
-pub const SUBSCRIBE_PRECEDENCE_MAX: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The default limits for sessions and for retained messages are each one such part of the node's memory, and
 /// the budgets for messages that wait are half of one.
@@ -31,15 +31,6 @@ const MEMORY_PARTS: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unavailable;
 
-/// Memory with a limit, charged by all cores.
-pub struct Usage {
-    used: AtomicUsize,
-    limit: usize,
-}
-
-/// Bytes of a [`Usage`], which are given back on drop.
-pub struct Reservation<'a>(&'a Usage, usize);
-
 /// What all cores share.
 pub struct Shared {
     pub config: Arc<MqttConfig>,
@@ -48,11 +39,11 @@ pub struct Shared {
     pub process_id: u64,
     /// The core that holds the sessions and the retained messages. The first one has the metadata and HTTP.
     pub home_core: usize,
-    pub sessions: Usage,
+    pub sessions: SessionUsage,
     pub retained: Usage,
-    /// How many SUBSCRIBE packets have been given precedence over messages, and how many of them no longer have it.
-    pub subscribes_begun: AtomicUsize,
-    pub subscribes_ended: AtomicUsize,
+    pub subscribing: Subscribing,
+    /// The node has logins or ACLs.
+    pub is_secured: bool,
     /// All cores have their parts.
     pub is_started: AtomicBool,
     /// This broker has lost the controller, and either is fenced or cannot store sessions.
@@ -74,54 +65,28 @@ pub struct Context {
     pub outbound: Rc<Budget>,
     /// For retained messages that wait for new subscriptions.
     pub outbound_retained: Rc<Budget>,
+    /// For fetched records while they are matched. Subscribers that catch up wait for it.
+    pub fetched: Rc<Budget>,
     counts: RefCell<Counts>,
     next_id: Cell<u64>,
 }
 
-impl Usage {
-    fn new(configured: usize) -> Self {
-        Self { used: 0.into(), limit: if configured == 0 { limits::part_of_memory(MEMORY_PARTS) } else { configured } }
-    }
-
-    pub fn has_room(&self, bytes: usize) -> bool {
-        self.used.load(Ordering::Relaxed).saturating_add(bytes) <= self.limit
-    }
-
-    /// Counts `bytes` for a while, whatever the limit.
-    pub fn reserve(&self, bytes: usize) -> Reservation<'_> {
-        self.replace(0, bytes);
-        Reservation(self, bytes)
-    }
-
-    /// Something of `old` bytes now has `new` bytes, whatever the limit.
-    pub fn replace(&self, old: usize, new: usize) {
-        // Wraps around to a subtraction where it shrinks.
-        self.used.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
-    }
-
-    pub fn used_and_limit(&self) -> (usize, usize) {
-        (self.used.load(Ordering::Relaxed), self.limit)
-    }
-}
-
-impl Drop for Reservation<'_> {
-    fn drop(&mut self) {
-        self.0.replace(self.1, 0);
-    }
-}
-
 impl Shared {
-    pub fn new(config: Arc<MqttConfig>, core_count: usize) -> Self {
+    pub fn new(config: Arc<MqttConfig>, node: &LocalNode) -> Self {
         let mut random = [0; 8];
         process::random_bytes(&mut random);
+        let process_id = u64::from_be_bytes(random);
+        let limit = |configured| if configured == 0 { limits::part_of_memory(MEMORY_PARTS) } else { configured };
+        let is_secured = node.has_access_control() || config.asks_for_certificates(&node.shared().config.settings);
+        let share_percent = if is_secured { config.user_session_percent_max } else { 100 };
         Self {
             routing: Routing::new(&config.default_topic, &config.rules),
-            process_id: u64::from_be_bytes(random),
-            home_core: core_count - 1,
-            sessions: Usage::new(config.session_bytes_max),
-            retained: Usage::new(config.retained_bytes_max),
-            subscribes_begun: 0.into(),
-            subscribes_ended: 0.into(),
+            process_id,
+            home_core: node.core_count() - 1,
+            sessions: SessionUsage::new(limit(config.session_bytes_max), share_percent, process_id),
+            retained: Usage::new(limit(config.retained_bytes_max)),
+            subscribing: Subscribing::default(),
+            is_secured,
             is_started: false.into(),
             is_isolated: false.into(),
             config,
@@ -143,6 +108,7 @@ impl Context {
             inbound: Budget::new(bytes),
             outbound: Budget::new(bytes),
             outbound_retained: Budget::new(bytes),
+            fetched: Budget::new(bytes),
             counts: RefCell::default(),
             next_id,
         })

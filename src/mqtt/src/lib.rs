@@ -17,7 +17,9 @@ mod service;
 mod sessions;
 mod shared;
 mod stats;
+mod subscribing;
 mod topics;
+mod usage;
 pub mod websocket;
 
 pub use connection::{ClientInfo, ClientPage, SubscriptionInfo};

@@ -4,7 +4,7 @@ use crate::codec::properties::{self as property, Value};
 use crate::codec::{Publish, Qos, Reader, is_text};
 use crate::topics::{TopicIndex, is_name};
 use bytes::Bytes;
-use corelog_base::TimestampMs;
+use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_record::Record;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -21,6 +21,8 @@ const RESPONSE_TOPIC: &str = "mqtt.response.topic";
 const CORRELATION_DATA: &str = "mqtt.correlation.data";
 /// Marks a QoS 2 message of a persistent session, so that it can be found after a failover.
 pub const SEQUENCE: &str = "mqtt.sequence";
+/// Of a retained copy: [`Message::follows`], as a topic id, a partition and an offset.
+const FOLLOWS: &str = "mqtt.follows";
 /// Precedes a user property whose name begins with [`PREFIX`], so that no client can set the broker's headers.
 const ESCAPE: &str = "mqtt.property.";
 const DIGITS: [&[u8]; 3] = [b"0", b"1", b"2"];
@@ -37,6 +39,8 @@ pub struct Message {
     pub qos: Qos,
     pub retain: bool,
     pub expires_at: Option<TimestampMs>,
+    /// Of a retained copy: its publisher's earlier messages are before this offset, and its own record is not.
+    pub follows: Option<Box<(TopicIdPartition, Offset)>>,
 }
 
 /// Who published a message.
@@ -64,7 +68,7 @@ impl Message {
     pub fn new(publish: Publish, route: TopicIndex, now: impl FnOnce() -> TimestampMs) -> Self {
         let Publish { topic, payload, qos, retain, properties, expiry_seconds, .. } = publish;
         let expires_at = expiry_seconds.map(|seconds| TimestampMs(now().0 + i64::from(seconds) * 1000));
-        Self { topic, route, payload, properties, qos, retain, expires_at }
+        Self { topic, route, payload, properties, qos, retain, expires_at, follows: None }
     }
 
     /// Copies a record, so that a waiting message does not keep its batch. Headers that MQTT cannot carry are left out.
@@ -78,6 +82,7 @@ impl Message {
             qos: Qos::AtLeastOnce,
             retain: false,
             expires_at: None,
+            follows: None,
         };
         let (mut properties, mut seen) = (Vec::new(), 0_u64);
         for (name, value) in record.headers.iter() {
@@ -86,6 +91,7 @@ impl Message {
                 (QOS, [digit]) => message.qos = Qos::from_number(digit.wrapping_sub(b'0')).unwrap_or(message.qos),
                 (RETAIN, _) => message.retain = value == b"true",
                 (EXPIRES_AT, _) => message.expires_at = text(value).and_then(|it| it.parse().ok()).map(TimestampMs),
+                (FOLLOWS, _) => message.follows = read_follows(value),
                 _ => {
                     let is_new = |(id, _): &(u8, Value<'_>)| *id == property::USER_PROPERTY || seen & 1 << id == 0;
                     if let Some((id, value)) = property_of(name, value).filter(is_new) {
@@ -106,6 +112,10 @@ impl Message {
         write: impl FnOnce(&[(&str, Option<&[u8]>)]) -> T,
     ) -> T {
         let (expires_at, sequence) = (self.expires_at.map(|it| it.to_string()), sequence.map(|it| it.to_string()));
+        let follows = self
+            .follows
+            .as_deref()
+            .map(|(id, at)| [&id.topic_id.0[..], &id.partition.to_be_bytes(), &at.0.to_be_bytes()].concat());
         let own = [
             (QOS, Some(DIGITS[self.qos as usize])),
             (CLIENT_ID, Some(publisher.client_id)),
@@ -113,6 +123,7 @@ impl Message {
             (RETAIN, self.retain.then_some(b"true")),
             (EXPIRES_AT, expires_at.as_deref().map(str::as_bytes)),
             (SEQUENCE, sequence.as_deref().map(str::as_bytes)),
+            (FOLLOWS, follows.as_deref()),
         ];
         let mut reader = Reader(&self.properties);
         let properties: Vec<_> =
@@ -124,7 +135,8 @@ impl Message {
 
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        size_of::<Self>() + self.topic.len() + self.payload.len() + self.properties.len()
+        let follows = self.follows.as_deref().map_or(0, size_of_val);
+        size_of::<Self>() + self.topic.len() + self.payload.len() + self.properties.len() + follows
     }
 
     pub fn is_expired(&self, now: TimestampMs) -> bool {
@@ -136,6 +148,12 @@ impl Message {
         let left_ms = self.expires_at?.0.saturating_sub(now.0).max(0).unsigned_abs();
         Some(u32::try_from(left_ms.div_ceil(1000)).unwrap_or(u32::MAX))
     }
+}
+
+fn read_follows(bytes: &[u8]) -> Option<Box<(TopicIdPartition, Offset)>> {
+    let reader = &mut Reader(bytes);
+    let partition = TopicIdPartition { topic_id: Uuid(reader.array().ok()?), partition: reader.u32().ok()? as i32 };
+    Some(Box::new((partition, Offset(i64::from_be_bytes(reader.array().ok()?)))))
 }
 
 fn text(bytes: &[u8]) -> Option<&str> {
@@ -171,7 +189,6 @@ fn property_of<'a>(name: &'a str, value: &'a [u8]) -> Option<(u8, Value<'a>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corelog_base::Offset;
     use corelog_record::{BatchBuilder, BatchView};
 
     fn batch(headers: &[(&str, Option<&[u8]>)]) -> Bytes {
@@ -206,6 +223,7 @@ mod tests {
             qos: Qos::ExactlyOnce,
             retain: true,
             expires_at: Some(TimestampMs(7)),
+            follows: Some(Box::new((TopicIdPartition { topic_id: Uuid::ONE, partition: 2 }, Offset(9)))),
         };
         let publisher = Publisher { user: None, client_id: b"c" };
         let batch = message.with_headers(publisher, Some(3), batch);

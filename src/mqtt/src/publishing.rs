@@ -10,8 +10,11 @@ use crate::message::{Message, Publisher};
 use crate::retained::{Retained, charge_of};
 use crate::stats::DropReason;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
-use corelog_base::{ProducerId, TopicIdPartition};
+use corelog_base::{Offset, ProducerId, TopicIdPartition};
+use corelog_record::schema_id::SchemaId;
+use corelog_record::{BatchBuilder, BatchView};
 use corelog_ring::clock;
+use corelog_server::local::ValidationError;
 use std::rc::Rc;
 
 /// One core's means to write.
@@ -35,18 +38,25 @@ impl Publishing {
         publisher: Publisher<'_>,
         binding: Option<(ProducerId, u64)>,
     ) -> Receipt {
-        let bytes_max = self.topics.batch_bytes_max(message.route);
+        let bytes_max = self.topics.limits(message.route).batch_bytes_max;
         with_record(message, publisher, binding, |record| match record.fits(bytes_max) {
             true => self.producer.append(partition, &record, bytes_max),
             false => Receipt::failed(AppendError::Refused),
         })
     }
 
-    /// Whether the message fits its Kafka topic and the memory for retained messages. One that replaces a larger one
-    /// does.
+    /// Whether its Kafka topic takes the message, and it fits the memory for retained messages. One that replaces a
+    /// larger one does.
     pub async fn may_retain(&self, message: &Message, publisher: Publisher<'_>) -> Result<bool, Unavailable> {
-        let bytes_max = self.topics.batch_bytes_max(message.route);
-        if !with_record(message, publisher, None, |record| record.fits(bytes_max)) {
+        let limits = self.topics.limits(message.route);
+        if !with_record(message, publisher, None, |record| record.fits(limits.batch_bytes_max)) {
+            return Ok(false);
+        }
+        // An empty message has no schema, and must still remove the retained one.
+        if limits.validates_schemas
+            && !message.payload.is_empty()
+            && !self.has_valid_schemas(message, publisher).await?
+        {
             return Ok(false);
         }
         let (shared, bytes) = (&self.context.shared, charge_of(message));
@@ -63,12 +73,28 @@ impl Publishing {
         Ok(fits)
     }
 
-    /// Makes it the retained message of its topic. One without a payload removes that.
-    pub fn retain(&self, message: &Message, publisher: Publisher<'_>) -> Receipt {
+    async fn has_valid_schemas(&self, message: &Message, publisher: Publisher<'_>) -> Result<bool, Unavailable> {
+        let ids = with_record(message, publisher, None, |record| {
+            let mut batch = BatchBuilder::new(Offset::ZERO);
+            batch.append(record.timestamp, Some(record.key), record.value, record.headers);
+            Some(SchemaId::of(&BatchView::parse(&batch.build()).ok()?.records().next()?.ok()?))
+        });
+        let topic = self.context.shared.routing.name(message.route);
+        match self.context.node.validate_schemas(topic, ids.ok_or(Unavailable)?).await {
+            Ok(()) => Ok(true),
+            Err(ValidationError::Invalid(_)) => Ok(false),
+            Err(ValidationError::Unavailable(_)) => Err(Unavailable),
+        }
+    }
+
+    /// Makes it the retained message of its topic. One without a payload removes that. The publisher's earlier messages
+    /// to this topic must be committed, and the message must not be appended to `target` yet.
+    pub fn retain(&self, target: TopicIdPartition, message: &Message, publisher: Publisher<'_>) -> Receipt {
         let Ok(partition) = state_partition(&self.context, MQTT_RETAINED_TOPIC) else {
             return Receipt::failed(AppendError::Unavailable);
         };
-        with_record(message, publisher, None, |record| {
+        let follows = Some(Box::new((target, self.producer.committed_end(target).unwrap_or_default())));
+        with_record(&Message { follows, ..message.clone() }, publisher, None, |record| {
             let value = record.value.filter(|value| !value.is_empty());
             self.producer.append(partition, &NewRecord { value, ..record }, usize::MAX)
         })
@@ -81,7 +107,7 @@ impl Publishing {
         let partition = self.topics.create_partition_of(message).await?;
         if message.retain && self.may_retain(message, publisher).await? {
             self.topics.create(MQTT_RETAINED_TOPIC).await?;
-            self.retain(message, publisher).await.map_err(|_| Unavailable)?;
+            self.retain(partition, message, publisher).await.map_err(|_| Unavailable)?;
         }
         match self.append(partition, message, publisher, None).await {
             Ok(_) => self.context.counts().wills += 1,

@@ -1,16 +1,18 @@
 //! The cluster's retained messages, in the memory of the home core.
 
-use crate::context::{Context, Unavailable};
-use crate::log::{Chunk, Feed, Position, Sink, Start};
+use crate::context::{Context, Unavailable, within};
+use crate::log::{Chunk, Feed, Position, Sink, Start, own_leader_epoch};
 use crate::message::Message;
 use crate::topics::{covers, is_name, literal_prefix};
-use corelog_base::Uuid;
 use corelog_base::local::Lock;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
+use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
+use corelog_record::BatchBuilder;
 use corelog_ring::{clock, runtime};
+use corelog_server::local::{FencedAppend, FencedAppendError};
 use futures_lite::future::{or, ready};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,7 +22,14 @@ use std::time::Duration;
 const ENTRY_BYTES: usize = 160;
 /// So many entries are looked at before others have their turn on the core.
 const SCANNED_AT_ONCE: usize = 1000;
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A search for expired messages is followed by a pause of so many times its duration.
+const PAUSE_FACTOR: u32 = 100;
+/// What the name of an expired message takes beside its bytes.
+const NAME_BYTES: usize = 48;
+const TOMBSTONE_BATCH_BYTES: usize = 128 << 10;
+/// In one interval, so many batches of tombstones are tried.
+const TOMBSTONE_BATCHES_MAX: usize = 50;
 
 /// A retained message, and where its record is.
 pub type Entry = (Arc<Message>, Position);
@@ -33,6 +42,40 @@ pub struct Retained {
     /// One search with wildcards at a time, since its result may be as long as the index.
     searching: Lock,
     messages: RefCell<BTreeMap<Box<str>, Entry>>,
+    /// No message expires before this time.
+    next_expiry: Cell<Option<TimestampMs>>,
+    expired: RefCell<Expired>,
+}
+
+/// The MQTT topics whose last record is an expired message.
+#[derive(Default)]
+struct Expired {
+    names: BTreeSet<Box<str>>,
+    bytes: usize,
+}
+
+impl Expired {
+    /// A name that does not fit is found again at the next start.
+    fn insert(&mut self, name: &str, bytes_max: usize) {
+        if self.bytes + NAME_BYTES + name.len() <= bytes_max && self.names.insert(name.into()) {
+            self.bytes += NAME_BYTES + name.len();
+        }
+    }
+
+    fn remove(&mut self, name: &str) {
+        if self.names.remove(name) {
+            self.bytes -= NAME_BYTES + name.len();
+        }
+    }
+
+    /// For the first names.
+    fn tombstones(&self, now: TimestampMs) -> BatchBuilder {
+        let (mut batch, mut names) = (BatchBuilder::new(Offset::ZERO), self.names.iter());
+        while let Some(name) = names.next().filter(|_| batch.size() < TOMBSTONE_BATCH_BYTES) {
+            batch.append(now, Some(name.as_bytes()), None, &[]);
+        }
+        batch
+    }
 }
 
 /// What a retained message is charged.
@@ -49,6 +92,8 @@ impl Retained {
             topic_id: Cell::default(),
             searching: Lock::default(),
             messages: RefCell::default(),
+            next_expiry: Cell::default(),
+            expired: RefCell::default(),
         })
     }
 
@@ -59,7 +104,7 @@ impl Retained {
             chunks.iter().for_each(|chunk| this.apply(chunk));
             Box::pin(ready(()))
         });
-        or(self.feed.clone().run(sink), self.forget_expired()).await;
+        or(self.feed.clone().run(sink), self.expire()).await;
     }
 
     pub fn count(&self) -> usize {
@@ -120,6 +165,7 @@ impl Retained {
         if self.topic_id.replace(chunk.partition.topic_id) != chunk.partition.topic_id || chunk.next < chunk.from {
             self.context.shared.retained.replace(self.context.shared.retained.used_and_limit().0, 0);
             self.messages.take();
+            self.expired.take();
         }
         let now = clock::now().wall;
         for (offset, _, record) in chunk.records() {
@@ -129,34 +175,93 @@ impl Retained {
             let route = self.context.shared.routing.route(name).filter(|_| record.value.is_some());
             let position = Position { partition: chunk.partition, offset };
             let message = route.map(|route| Message::from_record(name, route, &record));
-            self.set(name, message.filter(|it| !it.is_expired(now)).map(|it| (Arc::new(it), position)));
+            self.set(name, message.map(|it| (Arc::new(it), position)), now);
         }
     }
 
-    fn set(&self, name: &str, entry: Option<Entry>) {
-        let new_bytes = entry.as_ref().map_or(0, |(message, _)| charge_of(message));
-        self.context.shared.retained.replace(self.charge_for(name), new_bytes);
+    fn set(&self, name: &str, mut entry: Option<Entry>, now: TimestampMs) {
+        let usage = &self.context.shared.retained;
+        match entry.take_if(|(message, _)| message.is_expired(now)) {
+            Some(_) => self.expired.borrow_mut().insert(name, usage.used_and_limit().1 / 2),
+            None => self.expired.borrow_mut().remove(name),
+        }
+        usage.replace(self.charge_for(name), entry.as_ref().map_or(0, |(message, _)| charge_of(message)));
+        entry.iter().for_each(|(message, _)| self.note_expiry(message));
         match entry {
             Some(entry) => self.messages.borrow_mut().insert(name.into(), entry),
             None => self.messages.borrow_mut().remove(name),
         };
     }
 
-    /// Their records stay: a tombstone could overtake a new message of the same topic.
-    async fn forget_expired(&self) {
+    fn note_expiry(&self, message: &Message) {
+        self.next_expiry.set(self.next_expiry.get().into_iter().chain(message.expires_at).min());
+    }
+
+    async fn expire(&self) {
+        let mut search_after = clock::mono();
         loop {
             runtime::sleep(EXPIRY_INTERVAL).await;
-            let (now, mut expired) = (clock::now().wall, Vec::new());
-            let take = |entry: &Entry| {
-                expired.extend(entry.0.is_expired(now).then(|| entry.clone()));
-                true
-            };
-            self.scan("", take).await;
-            for (message, position) in expired {
-                if self.messages.borrow().get(&*message.topic).is_some_and(|(_, current)| *current == position) {
-                    self.set(&message.topic, None);
-                }
+            let began = clock::now();
+            if began.mono >= search_after && self.next_expiry.get().is_some_and(|at| at < began.wall) {
+                self.forget_expired(began.wall).await;
+                search_after = began.mono.plus(clock::mono().since(began.mono) * PAUSE_FACTOR);
+            }
+            self.write_tombstones().await;
+        }
+    }
+
+    async fn forget_expired(&self, now: TimestampMs) {
+        let mut expired = Vec::new();
+        self.next_expiry.set(None);
+        let take = |entry: &Entry| {
+            if entry.0.is_expired(now) {
+                expired.push(entry.clone())
+            } else {
+                self.note_expiry(&entry.0)
+            }
+            true
+        };
+        self.scan("", take).await;
+        for (index, (message, position)) in expired.into_iter().enumerate() {
+            if self.messages.borrow().get(&*message.topic).is_some_and(|(_, current)| *current == position) {
+                self.set(&message.topic, Some((message.clone(), position)), now);
+            }
+            if index % SCANNED_AT_ONCE == 0 {
+                runtime::yield_now().await;
             }
         }
+    }
+
+    /// The partition's leader does this, because only it can append on the condition that it has seen all records. A
+    /// tombstone would otherwise remove a new message of the same MQTT topic.
+    async fn write_tombstones(&self) {
+        for _ in 0..TOMBSTONE_BATCHES_MAX {
+            let id = TopicIdPartition { topic_id: self.topic_id.get(), partition: 0 };
+            let epoch = own_leader_epoch(&self.context, &id).filter(|_| !self.expired.borrow().names.is_empty());
+            let Some(epoch) = epoch else { return };
+            let (now, end) = (clock::now(), self.feed.position(&id));
+            let batches = self.expired.borrow().tombstones(now.wall).build();
+            let append = FencedAppend { id, epoch, end, batches, deadline: now.mono.plus(EXPIRY_INTERVAL) };
+            let appended = self.context.node.append_fenced(append).await;
+            let advanced = within(EXPIRY_INTERVAL, self.feed.reach(Position { partition: id, offset: end.plus(1) }));
+            if !matches!(appended, Ok(()) | Err(FencedAppendError::Fenced)) || advanced.await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_expired_messages_and_their_batches_are_bounded() {
+        let mut expired = Expired::default();
+        (0..2000).for_each(|number| expired.insert(&format!("{number:0200}"), 1000 * (NAME_BYTES + 200)));
+        assert_eq!(expired.names.len(), 1000);
+        assert!(expired.tombstones(TimestampMs(1)).size() < TOMBSTONE_BATCH_BYTES + 300);
+        (0..2000).for_each(|number| expired.remove(&format!("{number:0200}")));
+        assert_eq!(expired.bytes, 0);
     }
 }

@@ -39,8 +39,7 @@ impl Mqtt {
         let tls = config.tls(&node.shared().config.settings);
         // Loaded, checked and renewed with the certificates of the other listeners.
         node.shared().tls.configure(tls.into_iter().map(|tls| (LISTENER.to_owned(), tls)).collect());
-        let this =
-            Rc::new(Self { context: Context::new(node.clone(), Arc::new(Shared::new(config, node.core_count()))) });
+        let this = Rc::new(Self { context: Context::new(node.clone(), Arc::new(Shared::new(config, node))) });
         node.register(&this);
         node.before_stop(this.clone().stop());
         let listen = async move {
@@ -64,7 +63,8 @@ impl Mqtt {
     /// The sums of all cores.
     pub async fn metrics(&self) -> Metrics {
         let (context, shared) = (&self.context, &self.context.shared);
-        let (session_bytes, retained_bytes) = (shared.sessions.used_and_limit(), shared.retained.used_and_limit());
+        let (session_bytes, retained_bytes) =
+            (shared.sessions.total.used_and_limit(), shared.retained.used_and_limit());
         let mut metrics = Metrics { session_bytes, retained_bytes, ..Metrics::default() };
         on_all_cores(context, |it| async move { it.counts() })
             .await

@@ -8,17 +8,22 @@ use crate::delivery::Fanout;
 use crate::publishing::Publishing;
 use crate::stats::Counts;
 use corelog_base::Instant;
+use corelog_base::local::Event;
 use corelog_config::mqtt::MqttListener;
 use corelog_ring::{allocator, clock, runtime};
 use corelog_server::local::ServiceListener;
+use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// One timer serves all connections, so that a packet costs none.
-const DEADLINE_INTERVAL: Duration = Duration::from_millis(100);
+/// One timer serves all connections, so that a packet costs none. Deadlines are rounded up to these, so that it handles
+/// many at once.
+const NEAR_DEADLINE_STEP: Duration = Duration::from_millis(100);
+const FAR_DEADLINE_STEP: Duration = Duration::from_secs(1);
+const NEAR_DEADLINE_MAX: Duration = Duration::from_secs(20);
 
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A wave has ended when fewer clients than this connect in an interval. It had at least ten times as many.
@@ -32,13 +37,15 @@ pub struct Clients {
     pub(super) fanout: Rc<Fanout>,
     pub(super) connections: RefCell<BTreeMap<u64, Rc<Connection>>>,
     /// When to look at a connection again.
-    deadlines: RefCell<BTreeSet<(Instant, u64)>>,
+    deadlines: RefCell<BTreeMap<(Instant, u64), Rc<Connection>>>,
+    has_earlier_deadline: Event,
     pub(super) is_stopping: Cell<bool>,
 }
 
 impl Clients {
     pub fn new(publishing: Rc<Publishing>, fanout: Rc<Fanout>) -> Rc<Self> {
-        let (context, (connections, deadlines, is_stopping)) = (publishing.context.clone(), Default::default());
+        let (context, (connections, deadlines, has_earlier_deadline, is_stopping)) =
+            (publishing.context.clone(), Default::default());
         Rc::new(Self {
             access: Access::new(&context),
             context,
@@ -46,6 +53,7 @@ impl Clients {
             fanout,
             connections,
             deadlines,
+            has_earlier_deadline,
             is_stopping,
         })
     }
@@ -73,7 +81,11 @@ impl Clients {
     /// Closes the connections whose clients are silent or whose credentials have expired, until it is dropped.
     pub async fn watch_deadlines(self: Rc<Self>) {
         loop {
-            runtime::sleep(DEADLINE_INTERVAL).await;
+            let first = self.deadlines.borrow().first_key_value().map(|((at, _), _)| *at);
+            match first {
+                Some(at) => or(runtime::sleep_until(at), self.has_earlier_deadline.listen()).await,
+                None => self.has_earlier_deadline.listen().await,
+            }
             let now = clock::mono();
             while let Some(connection) = self.pop_due(now) {
                 match connection.next_deadline(now) {
@@ -123,15 +135,20 @@ impl Clients {
         }
     }
 
-    fn watch(&self, connection: &Connection, now: Instant) {
-        connection.deadline.set(connection.next_deadline(now).map(|(at, _)| at));
-        self.deadlines.borrow_mut().extend(connection.deadline.get().map(|at| (at, connection.id)));
+    fn watch(&self, connection: &Rc<Connection>, now: Instant) {
+        connection.deadline.set(connection.next_deadline(now).map(|(at, _)| {
+            let step = if at.since(now) <= NEAR_DEADLINE_MAX { NEAR_DEADLINE_STEP } else { FAR_DEADLINE_STEP };
+            Instant(at.0.checked_next_multiple_of(step.as_nanos() as u64).unwrap_or(at.0))
+        }));
+        let (Some(at), mut deadlines) = (connection.deadline.get(), self.deadlines.borrow_mut()) else { return };
+        if deadlines.first_key_value().is_none_or(|((first, _), _)| at < *first) {
+            self.has_earlier_deadline.notify();
+        }
+        deadlines.insert((at, connection.id), connection.clone());
     }
 
     fn pop_due(&self, now: Instant) -> Option<Rc<Connection>> {
-        let mut deadlines = self.deadlines.borrow_mut();
-        deadlines.first().filter(|(at, _)| *at <= now)?;
-        self.connections.borrow().get(&deadlines.pop_first()?.1).cloned()
+        Some(self.deadlines.borrow_mut().first_entry().filter(|first| first.key().0 <= now)?.remove())
     }
 }
 

@@ -83,7 +83,7 @@ async fn refuse(clients: &Clients, socket: &Socket, peer: SocketAddr, version: V
             tracing::warn!(%peer, "MQTT connection closed: no login within corelog.mqtt.connect.timeout.ms");
         }
         End::ByServer(Reason::QuotaExceeded) => {
-            tracing::warn!(%peer, "MQTT connection refused: corelog.mqtt.sessions.max.bytes is reached");
+            tracing::warn!(%peer, "MQTT connection refused: corelog.mqtt.sessions.max.bytes or the user's share of it is reached");
             encode::refusal(&mut refusal, version, Reason::QuotaExceeded);
         }
         End::ByServer(reason) => {
@@ -175,7 +175,7 @@ impl Connection {
             packet_bytes_max: connect.packet_bytes_max,
             connected_at: clock::now().wall,
             subscriber: Subscriber::new(&clients.fanout, Key::Client { client_id: user.client_id.clone(), user: name }),
-            shared_subscriptions: RefCell::default(),
+            shares: RefCell::default(),
             session: Session::new(expiry_seconds),
             inbound: RefCell::new(Inbound::new(&context.inbound)),
             outbound: RefCell::new(Outbound::new(context)),

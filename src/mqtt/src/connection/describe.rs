@@ -119,7 +119,7 @@ impl Connection {
             connected_at: self.connected_at,
 
             session_expiry_seconds: self.session.expiry_seconds.get(),
-            queued: self.subscriber.queue_len(),
+            queued: self.subscriber.waiting_count(),
             in_flight: self.outbound.borrow().count(),
             is_behind: self.subscriber.is_behind(),
             subscription_count: self.subscription_count(),

@@ -165,6 +165,11 @@ impl Connection {
     /// Waits until no message of the client is on its way to the log.
     pub(super) async fn await_appends(&self) {
         self.inbound.borrow_mut().replies.retain(|reply| matches!(reply.gate, Gate::Append(_)));
+        self.await_replies().await;
+    }
+
+    /// Waits until all replies are settled, also while the writer is held up by the client.
+    pub(super) async fn await_replies(&self) {
         std::future::poll_fn(|cx| {
             self.settle(Some(cx));
             if self.inbound.borrow().is_settled() { Poll::Ready(()) } else { Poll::Pending }

@@ -9,6 +9,7 @@ mod inbound;
 mod outbound;
 mod publish;
 mod read;
+mod rounds;
 mod session;
 mod socket;
 mod subscribe;
@@ -18,10 +19,10 @@ pub use clients::Clients;
 pub use describe::{ClientInfo, ClientPage, SubscriptionInfo};
 
 use crate::access::User;
-use crate::codec::{Assembler, ProtocolError, Reason, SubscriptionOptions, Version};
+use crate::codec::{Assembler, ProtocolError, Reason, Version};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, until, within};
 use crate::delivery::Subscriber;
-use crate::sessions::SessionError;
+use crate::sessions::{SessionError, Share};
 use corelog_base::{Instant, TimestampMs};
 use corelog_ring::runtime;
 use futures_lite::future::or;
@@ -30,8 +31,9 @@ use outbound::Outbound;
 use session::Session;
 use socket::Socket;
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a connection that ends may take to handle what it has received, and then to send its last packets.
@@ -60,7 +62,7 @@ struct Connection {
     connected_at: TimestampMs,
     /// Its wakeup is that of the connection's task.
     subscriber: Rc<Subscriber>,
-    shared_subscriptions: RefCell<Vec<(Arc<str>, SubscriptionOptions)>>,
+    shares: RefCell<Vec<Share>>,
     session: Session,
     inbound: RefCell<Inbound>,
     outbound: RefCell<Outbound>,
@@ -127,21 +129,25 @@ impl Connection {
     /// Serves the client after CONNACK. `assembler` has what followed CONNECT. Here and below, what an idle connection
     /// does not wait for is boxed.
     async fn serve(self: &Rc<Self>, mut assembler: Box<Assembler>) {
-        let read = async {
-            let interrupted = async {
-                let end = until(|| self.closing.get()).await;
-                Box::pin(runtime::sleep(LINGER)).await;
-                end
-            };
-            self.ended.set(Some(or(self.read(&mut assembler), interrupted).await));
-            runtime::sleep(LINGER).await;
-        };
-        or(read, self.write()).await;
+        {
+            let mut both = pin!(or(self.read_to_end(&mut assembler), self.write()));
+            poll_fn(|cx| self.clients.access.timed(&self.user, || both.as_mut().poll(cx))).await;
+        }
         if self.version == Version::V5 && matches!(self.ended.get(), Some(End::Violation(_))) {
             // A client that is still sending would get a reset, and never read the reason code.
             let discard = async { while self.socket.recv().await.is_ok() {} };
             let _ = Box::pin(within(LINGER, discard)).await;
         }
+    }
+
+    async fn read_to_end(self: &Rc<Self>, assembler: &mut Assembler) {
+        let interrupted = async {
+            let end = until(|| self.closing.get()).await;
+            Box::pin(runtime::sleep(LINGER)).await;
+            end
+        };
+        self.ended.set(Some(or(self.read(assembler), interrupted).await));
+        runtime::sleep(LINGER).await;
     }
 
     /// Closes the socket, and gives up the session after the client's last messages, which its will must not overtake.

@@ -7,7 +7,7 @@ use crate::codec::encode::{self, PublishHead};
 use crate::codec::{AckKind, Qos, Reason};
 use crate::context::Context;
 use crate::delivery::{Delivery, Origin, Ticket};
-use crate::sessions::SavedDelivery;
+use crate::sessions::{SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::shared::Groups;
 use crate::stats::DropReason;
 use corelog_ring::clock;
@@ -55,12 +55,16 @@ impl Outbound {
         self.in_flight.len()
     }
 
+    /// A shared subscription deals its QoS 1 messages again by itself.
     pub fn saved(&self) -> Vec<(u16, Option<SavedDelivery>)> {
-        let own = self
-            .in_flight
-            .iter()
-            .filter(|it| !it.delivery.as_ref().is_some_and(|it| matches!(it.origin, Origin::Shared(_))));
+        let is_own = |it: &Delivery| !matches!(it.origin, Origin::Shared(_)) || it.qos == Qos::ExactlyOnce;
+        let own = self.in_flight.iter().filter(|it| it.delivery.as_ref().is_none_or(is_own));
         own.map(|it| (it.packet_id, it.delivery.as_ref().map(Delivery::saved))).collect()
+    }
+
+    /// Of the shared subscriptions' QoS 2 messages in flight.
+    pub fn begun_tickets(&self) -> Vec<Ticket> {
+        self.in_flight.iter().filter_map(|it| exactly_once_ticket(it.delivery.as_ref()?)).collect()
     }
 
     fn push(&mut self, entry: InFlight) {
@@ -87,6 +91,13 @@ impl Outbound {
     }
 }
 
+fn exactly_once_ticket(delivery: &Delivery) -> Option<Ticket> {
+    match delivery.origin {
+        Origin::Shared(ticket) if delivery.qos == Qos::ExactlyOnce => Some(ticket),
+        _ => None,
+    }
+}
+
 fn head_of(delivery: &Delivery, packet_id: u16, is_duplicate: bool) -> PublishHead<'_> {
     let message = &delivery.message;
     PublishHead {
@@ -105,9 +116,10 @@ fn head_of(delivery: &Delivery, packet_id: u16, is_duplicate: bool) -> PublishHe
 impl Connection {
     /// Takes up what a stored session had in flight. For a message that can no longer be sent, PUBREL frees its id.
     pub(super) fn resume_deliveries(&self, stored: Vec<(u16, Option<Delivery>)>) {
+        let mut listed = Vec::new();
         for (packet_id, delivery) in stored {
             if packet_id == 0 {
-                delivery.into_iter().for_each(|delivery| self.subscriber.push(delivery));
+                listed.extend(delivery.map(Delivery::placed));
             } else {
                 let delivery = delivery.filter(|delivery| self.obstacle(delivery).is_none());
                 self.outbound.borrow_mut().push(InFlight {
@@ -118,6 +130,7 @@ impl Connection {
                 });
             }
         }
+        self.subscriber.merge(0, listed);
     }
 
     /// PUBACK, PUBREC or PUBCOMP. One that fits no message in flight is ignored.
@@ -163,10 +176,16 @@ impl Connection {
         let (outbound, window) = (&mut *self.outbound.borrow_mut(), IN_FLIGHT_MAX.min(self.receive_maximum.into()));
         self.write_unsent(outbound, out, window);
         while out.len() < OUTPUT_BYTES_MAX {
-            let has_room =
-                outbound.count() < window && outbound.charge.has_room(self.context().config().queue_bytes_max);
+            let has_room = || {
+                let count = outbound.count();
+                count < window
+                    && outbound.charge.has_room(self.context().config().queue_bytes_max)
+                    && (count < SAVED_MESSAGES_GUARANTEED
+                        || !self.session.is_persistent()
+                        || self.subscriber.may_save_more())
+            };
             // QoS 0 cannot wait among the messages in flight, and must not overtake them.
-            let is_ready = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room };
+            let is_ready = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room() };
             let Some(delivery) = self.subscriber.pop_if(is_ready) else { return };
             let is_expired = delivery.message.expires_at.is_some() && delivery.message.is_expired(clock::now().wall);
             match self.obstacle(&delivery).or(is_expired.then_some(DropReason::Expired)) {
@@ -174,6 +193,7 @@ impl Connection {
                 Some(DropReason::ReadDenied) if matches!(delivery.origin, Origin::Shared(_)) => {
                     return self.close(End::ByServer(Reason::NotAuthorized));
                 }
+                _ if exactly_once_ticket(&delivery).is_some_and(|ticket| !self.take_ticket(ticket)) => {}
                 Some(reason) => {
                     self.context().count_dropped(reason, 1);
                     outbound.finish(&delivery);
@@ -185,6 +205,20 @@ impl Connection {
                 None => self.begin_delivery(outbound, out, delivery),
             }
         }
+    }
+
+    /// Notes that the session has a QoS 2 message of a shared subscription. False if it has had it before.
+    fn take_ticket(self: &Rc<Self>, ticket: Ticket) -> bool {
+        if ticket.is_orphaned {
+            // Its slice learns of this only from the stored session.
+            self.request_save();
+        }
+        let mut shares = self.shares.borrow_mut();
+        let Some(share) = shares.iter_mut().find(|it| it.id == ticket.share_id) else { return !ticket.is_orphaned };
+        let taken = &mut share.taken[usize::from(ticket.index)];
+        let is_new = !ticket.is_orphaned || ticket.number >= *taken;
+        *taken = if is_new { ticket.number + 1 } else { *taken };
+        is_new
     }
 
     fn begin_delivery(self: &Rc<Self>, outbound: &mut Outbound, out: &mut Output, delivery: Delivery) {

@@ -6,17 +6,19 @@
 //! fences that producer id, and then knows from the log whether the message is there.
 
 use super::inbound::{Ack, Gate, PENDING_BYTES_MAX};
+use super::rounds::{self, Round};
 use super::{Connection, End};
 use crate::buffers::Charge;
 use crate::codec::{AckKind, ProtocolError, Publish, Qos, Reason, Version};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off};
 use crate::log::{self, AppendError, Bound, Position};
 use crate::message::{Message, Publisher, SEQUENCE, header};
-use crate::sessions::Intent;
+use crate::sessions::{Intent, SAVED_MESSAGES_GUARANTEED};
 use crate::stats::DropReason;
 use crate::topics::is_name;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use corelog_base::{Offset, ProducerId, TopicIdPartition};
+use corelog_record::Record;
 use corelog_ring::{clock, runtime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -44,13 +46,14 @@ impl Batch {
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
-
-    pub fn has_room(&self) -> bool {
-        self.charge.has_room(PENDING_BYTES_MAX)
-    }
 }
 
 impl Connection {
+    pub(super) fn has_room_in(&self, batch: &Batch) -> bool {
+        batch.charge.has_room(PENDING_BYTES_MAX)
+            && (batch.exactly_once.len() < SAVED_MESSAGES_GUARANTEED || self.subscriber.may_save_more())
+    }
+
     pub(super) fn publish(&self, mut publish: Publish, batch: &mut Batch) -> Result<(), End> {
         let (context, publishing, mut inbound) = (self.context(), &self.clients.publishing, self.inbound.borrow_mut());
         inbound.apply_alias(&mut publish)?;
@@ -74,7 +77,7 @@ impl Connection {
         };
         let is_new = is_exactly_once && message.is_ok();
         // Version 3.1.1 cannot tell the client of a limit, so it has one only while memory is short.
-        let is_limited = || self.version == Version::V5 || !context.shared.sessions.has_room(0);
+        let is_limited = || self.version == Version::V5 || !self.subscriber.may_save_more();
         let unreleased = inbound.received.len() + batch.exactly_once.len();
         if is_new && unreleased >= context.config().receive_maximum.into() && is_limited() {
             return Err(
@@ -108,9 +111,16 @@ impl Connection {
     /// Empties the batch.
     pub(super) async fn publish_batch(self: &Rc<Self>, batch: &mut Batch) -> Result<(), End> {
         batch.exactly_once.clear();
-        let mut routed = self.retain_all(std::mem::take(&mut batch.entries)).await?;
-        if self.session.is_persistent() {
-            self.append_exactly_once(&mut routed).await?;
+        let mut routed = self.route_all(std::mem::take(&mut batch.entries)).await?;
+        let retained = routed.iter().map(|(_, entry)| entry.as_ref().ok().map(|(it, _)| (&*it.topic, it.retain)));
+        let rounds = rounds::plan(&Vec::from_iter(retained));
+        for Round { range, copied } in rounds {
+            let is_last = range.end == routed.len();
+            self.retain_all(&routed, &copied).await?;
+            let has_intent = |(ack, entry): &Routed| entry.is_ok() && exactly_once_id(*ack).is_some();
+            if !is_last || self.session.is_persistent() && routed[range.clone()].iter().any(has_intent) {
+                self.commit(&mut routed[range]).await?;
+            }
         }
         self.settle(None);
         let mut inbound = self.inbound.borrow_mut();
@@ -129,8 +139,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Finds the partitions, and commits the retained messages.
-    async fn retain_all(&self, entries: Vec<(Ack, Result<Message, Reason>)>) -> Result<Vec<Routed>, Unavailable> {
+    /// Finds the partitions, and refuses the messages that cannot be retained.
+    async fn route_all(&self, entries: Vec<(Ack, Result<Message, Reason>)>) -> Result<Vec<Routed>, Unavailable> {
         let (publishing, mut routed) = (&self.clients.publishing, Vec::with_capacity(entries.len()));
         for (ack, entry) in entries {
             let entry = match entry {
@@ -143,26 +153,35 @@ impl Connection {
             };
             routed.push((ack, entry));
         }
-        let retained: Vec<_> =
-            routed.iter().filter_map(|(_, it)| it.as_ref().ok()).filter(|(it, _)| it.retain).collect();
-        if !retained.is_empty() {
-            publishing.topics.create(MQTT_RETAINED_TOPIC).await?;
-            for receipt in
-                Vec::from_iter(retained.iter().map(|(message, _)| publishing.retain(message, self.publisher())))
-            {
-                receipt.await.map_err(|_| Unavailable)?;
-            }
-        }
         Ok(routed)
     }
 
-    /// If the batch has a QoS 2 message, commits all its messages and replaces them by their answers.
-    async fn append_exactly_once(self: &Rc<Self>, routed: &mut [Routed]) -> Result<(), End> {
+    /// Commits the retained copies of the entries with these indexes, after the client's earlier messages.
+    async fn retain_all(&self, routed: &[Routed], indexes: &[usize]) -> Result<(), End> {
+        if indexes.is_empty() {
+            return Ok(());
+        }
+        let publishing = &self.clients.publishing;
+        publishing.topics.create(MQTT_RETAINED_TOPIC).await?;
+        self.await_replies().await;
+        self.inbound.borrow().failure.map_or(Ok(()), Err)?;
+        let messages = indexes.iter().filter_map(|index| routed[*index].1.as_ref().ok());
+        for receipt in
+            Vec::from_iter(messages.map(|(it, partition)| publishing.retain(*partition, it, self.publisher())))
+        {
+            receipt.await.map_err(|_| Unavailable)?;
+        }
+        Ok(())
+    }
+
+    /// Commits the messages, and replaces them by their answers.
+    async fn commit(self: &Rc<Self>, routed: &mut [Routed]) -> Result<(), End> {
         for _ in 0..BINDINGS_MAX {
-            let intents = self.store_intents(routed).await?;
-            if intents.is_empty() {
+            if routed.iter().all(|(_, entry)| entry.is_err()) {
                 return Ok(());
             }
+            let intents =
+                if self.session.is_persistent() { self.store_intents(routed).await? } else { BTreeMap::new() };
             self.settle(None);
             self.inbound.borrow().failure.map_or(Ok(()), Err)?;
             let append = |(ack, entry): &Routed| {
@@ -267,11 +286,13 @@ async fn search(
         && !missing.is_empty()
         && let Some(chunk) = log::read(context, from).await?
     {
-        let marked =
-            chunk.records().filter(|(_, it, _)| *it == producer).filter_map(|(_, _, record)| header(&record, SEQUENCE));
-        marked
-            .filter_map(|text| std::str::from_utf8(text).ok()?.parse().ok())
-            .for_each(|it: u64| _ = missing.remove(&it));
+        let visit = |_, appender, record: Record<'_>| {
+            let sequence = Some(&record).filter(|_| appender == producer).and_then(|it| header(it, SEQUENCE));
+            if let Some(sequence) = sequence.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()) {
+                missing.remove(&sequence);
+            }
+        };
+        chunk.for_each(visit).await;
         if chunk.next > from.offset {
             (from.offset, advanced_at) = (chunk.next, clock::mono());
             runtime::yield_now().await;

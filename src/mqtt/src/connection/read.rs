@@ -23,16 +23,17 @@ impl Connection {
     pub(super) async fn read(self: &Rc<Self>, assembler: &mut Assembler) -> End {
         let (mut batch, partial) = (Batch::new(self.context()), self.context().incomplete.charge());
         loop {
-            let step = self.handle_frames(assembler, &mut batch).unwrap_or_else(Step::Stop);
+            let mut step = self.handle_frames(assembler, &mut batch).unwrap_or_else(Step::Stop);
             // More messages share the writes that a batch waits for.
-            if matches!(step, Step::Done)
-                && !batch.is_empty()
-                && batch.has_room()
-                && !assembler.has_input()
-                && let Some(Ok(chunk)) = poll_once(Box::pin(self.socket.recv())).await
-            {
-                self.take_chunk(assembler, chunk);
-                continue;
+            if matches!(step, Step::Done) && !batch.is_empty() && self.has_room_in(&batch) && !assembler.has_input() {
+                match poll_once(Box::pin(self.socket.recv())).await {
+                    Some(Ok(chunk)) => {
+                        self.take_chunk(assembler, chunk);
+                        continue;
+                    }
+                    Some(Err(end)) => step = Step::Stop(end),
+                    None => {}
+                }
             }
             if !batch.is_empty()
                 && let Err(end) = Box::pin(self.publish_batch(&mut batch)).await
@@ -58,7 +59,7 @@ impl Connection {
             return Err(end);
         }
         while self.inbound.borrow().has_room()
-            && batch.has_room()
+            && self.has_room_in(batch)
             && let Some(frame) = assembler.next_frame(self.context().config().packet_bytes_max)?
         {
             self.silent_since.set(None);
@@ -130,6 +131,11 @@ impl Connection {
                 "MQTT connection closed: no memory is left for incomplete packets"
             );
             return Err(End::ByServer(Reason::ServerBusy));
+        }
+        if self.silent_since.get().is_none()
+            && let Some(end) = self.clients.access.throttle(&self.user, QuotaType::Request, 0)
+        {
+            Box::pin(runtime::sleep_until(end)).await;
         }
         self.silent_since.set(self.silent_since.get().or(Some(clock::turn_began())));
         let chunk = or(self.socket.recv(), until(|| self.closing.get().map(Err))).await?;

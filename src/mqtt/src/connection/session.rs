@@ -5,16 +5,15 @@
 
 use super::{Connection, End, clients, publish};
 use crate::codec::Reason;
-use crate::context::until;
+use crate::context::{Unavailable, until};
 use crate::delivery;
-use crate::log::Positions;
-use crate::sessions::{Content, OpenRequest, SavedSubscription, Sessions, State, Will};
-use crate::topics::{filter_of, is_shared, share_name};
+use crate::sessions::{Content, OpenRequest, Sessions, State, Will};
+use crate::topics::{filter_of, share_name};
 use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
+use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -60,14 +59,16 @@ impl Connection {
     pub(super) async fn open_session(self: &Rc<Self>, clean_start: bool, will: Option<Box<Will>>) -> Result<bool, End> {
         let (context, key, id) = (self.context(), self.subscriber.key.clone(), self.id);
         let will_bytes = will.as_deref().map_or(0, Will::bytes);
-        let _until_stored = context.shared.sessions.reserve(will_bytes);
+        let _until_stored = context.shared.sessions.reserve(self.subscriber.key.user(), will_bytes);
         let request = OpenRequest { clean_start, is_persistent: self.session.is_persistent(), will_bytes };
         let open = move |it: Rc<Sessions>| async move { it.open(&key, id, request, clients::fence).await };
         let previous = context.ask(context.shared.home_core, open).await??;
         let is_resumed = previous.is_some();
         self.session.hold.set(Hold::Claimed);
         if let Some(state) = previous {
-            Box::pin(self.resume(state)).await?;
+            // A client that has given up on this CONNECT waits for the session at its next one.
+            let taken_over = until(|| self.closing.get().map(|_| Err(Unavailable.into())));
+            or(Box::pin(self.resume(state)), taken_over).await?;
         }
         self.session.hold.set(Hold::Held);
         self.session.will.replace(will);
@@ -75,8 +76,8 @@ impl Connection {
             Some(self.content()).filter(|it| it.expiry_seconds > 0 || it.will.is_some() || !it.groups.is_empty());
         let joined = async {
             self.store(content).await?;
-            let subscriptions = self.shared_subscriptions.borrow().clone();
-            self.join_groups(&subscriptions).await
+            let shares = self.shares.borrow().clone();
+            self.join_groups(&shares).await
         };
         // A client that was never accepted has no will.
         joined.await.inspect_err(|_| _ = self.session.will.take()).map(|()| is_resumed)
@@ -84,19 +85,21 @@ impl Connection {
 
     /// Subscriptions that the user may no longer have are dropped.
     async fn resume(self: &Rc<Self>, state: State) -> Result<(), End> {
-        let State { mut subscriptions, positions, outbound, inbound } = state;
+        let State { mut shares, mut subscriptions, positions, outbound, inbound, .. } = state;
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
-        self.resume_deliveries(delivery::load(self.context(), outbound).await?);
-        let access = &self.clients.access;
-        subscriptions.retain(|it| {
-            filter_of(&it.text).is_some_and(|filter| access.may_subscribe(&self.user, filter, share_name(&it.text)))
-        });
-        let (shared, own): (Vec<_>, _) = subscriptions.into_iter().partition(|it| is_shared(&it.text));
-        self.shared_subscriptions.replace(shared.into_iter().map(|it| (it.text.into(), it.options)).collect());
-        let resumed = self.subscriber.resume(own, &positions).await;
+        let deliveries = delivery::load(self.context(), outbound).await?;
+        let is_allowed = |text: &str| {
+            filter_of(text)
+                .is_some_and(|filter| self.clients.access.may_subscribe(&self.user, filter, share_name(text)))
+        };
+        subscriptions.retain(|it| is_allowed(&it.text));
+        shares.retain(|it| is_allowed(&it.text));
+        self.subscriber.resume(subscriptions, &positions).await?;
+        self.shares.replace(shares);
+        self.resume_deliveries(deliveries);
         self.context().counts().subscriptions += self.subscription_count() as u64;
-        Ok(resumed?)
+        Ok(())
     }
 
     /// Requests a save of the present state, and returns its number. A session that is not persistent needs none.
@@ -136,7 +139,7 @@ impl Connection {
         }
     }
 
-    fn request_save(self: &Rc<Self>) -> u64 {
+    pub(super) fn request_save(self: &Rc<Self>) -> u64 {
         let session = &self.session;
         session.requested.set(session.started.get() + 1);
         if !session.is_saving.replace(true) {
@@ -168,22 +171,16 @@ impl Connection {
     }
 
     fn content(&self) -> Content {
-        let (shared, mut state) = (self.shared_subscriptions.borrow(), State::default());
+        let mut state = State { shares: self.shares.borrow().clone(), ..State::default() };
         if self.session.is_persistent() {
             state.inbound.extend(self.inbound.borrow().received.iter().map(|(id, intent)| (*id, *intent)));
             state.outbound = self.outbound.borrow().saved();
             self.subscriber.save(&mut state);
-            let saved = |(text, options): &(Arc<str>, _)| SavedSubscription {
-                text: text.to_string(),
-                options: *options,
-                starts: Positions::new(),
-            };
-            state.subscriptions.extend(shared.iter().map(saved));
         }
         Content {
             expiry_seconds: self.session.expiry_seconds.get(),
             will: self.session.will.borrow().clone(),
-            groups: shared.iter().map(|(text, _)| text.clone()).collect(),
+            groups: state.shares.iter().map(|it| it.text.clone()).collect(),
             state: state.encode(),
         }
     }

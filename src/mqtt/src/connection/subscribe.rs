@@ -3,11 +3,13 @@
 use super::inbound::Inbound;
 use super::{Connection, End};
 use crate::codec::{ProtocolError, Qos, Reason, RetainHandling, SubscriptionOptions, Version, encode};
-use crate::delivery::{Delivery, Origin, Subscriber};
+use crate::delivery::{Delivery, Origin, Placed};
+use crate::log::{Position, Positions};
 use crate::retained::Retained;
-use crate::sessions::SLICES;
+use crate::sessions::{SLICES, Share};
 use crate::shared::{Groups, Member};
 use crate::topics::{filter_of, is_shared, share_name};
+use crate::usage::subscription_bytes;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,42 +25,16 @@ impl Connection {
     pub(super) async fn subscribe(
         self: Rc<Self>,
         packet_id: u16,
-        mut filters: Vec<(String, SubscriptionOptions)>,
+        filters: Vec<(String, SubscriptionOptions)>,
     ) -> Result<(), End> {
-        let mut results = self.check_filters(&mut filters)?;
+        let mut results = self.check_filters(&filters)?;
         // The client's own earlier messages are history too.
         self.await_inbound(Inbound::is_settled).await?;
         let granted = filters.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let (shared, own): (Vec<_>, Vec<_>) =
             granted.map(|((text, options), _)| (&**text, *options)).partition(|it| is_shared(it.0));
-        let (followed, early) = self.subscriber.prepare(&own).await?;
-
-        self.is_subscribing.set(true);
-        let (count_before, unread, queued) =
-            (self.subscription_count(), self.subscriber.unread(), self.subscriber.queue_len());
-        let (mut wanting, mut added) = (Vec::new(), BTreeSet::new());
-        for (filter, options) in own.iter().copied() {
-            let is_new = self.subscriber.subscribe(filter, options, &unread);
-            added.extend(is_new.then_some(filter));
-            let handling = options.retain_handling;
-            wanting.extend(
-                (handling == RetainHandling::Always || handling == RetainHandling::IfNew && is_new)
-                    .then_some((filter, options)),
-            );
-        }
-        let shared = Vec::from_iter(shared.into_iter().map(|(text, options)| (Arc::from(text), options)));
-        for subscription in &shared {
-            let known = &mut *self.shared_subscriptions.borrow_mut();
-            known.retain(|(text, _)| *text != subscription.0);
-            known.push(subscription.clone());
-        }
-        self.context().counts().subscriptions += (self.subscription_count() - count_before) as u64;
-        drop(followed);
-        self.subscriber.insert_at(queued, early);
-
-        let refused = self.queue_retained(wanting, queued).await?;
-        // One that existed before stays, or its backlog would be lost.
-        refused.intersection(&added).for_each(|filter| _ = self.remove_subscription(filter));
+        let refused = self.add_subscriptions(&own).await?;
+        let shared = Vec::from_iter(shared.into_iter().map(|(text, options)| self.add_share(text, options)));
         for (_, result) in filters.iter().zip(&mut results).filter(|((text, _), _)| refused.contains(&**text)) {
             *result = Err(Reason::QuotaExceeded);
         }
@@ -71,15 +47,78 @@ impl Connection {
         Ok(())
     }
 
+    /// Also queues their first messages, and holds the writer's deliveries. Returns the filters that match too many
+    /// retained messages.
+    async fn add_subscriptions<'a>(
+        &self,
+        filters: &[(&'a str, SubscriptionOptions)],
+    ) -> Result<BTreeSet<&'a str>, End> {
+        let (context, fanout, subscriber) = (self.context(), &self.clients.fanout, &self.subscriber);
+        let texts = || filters.iter().map(|(filter, _)| *filter);
+        let (registration, followed) = (context.shared.subscribing.register(texts()), fanout.follow(texts()));
+        fanout.sync(&followed).await?;
+
+        self.is_subscribing.set(true);
+        let (unread, queued, mut starts) = (subscriber.unread(), subscriber.queue_len(), registration.into_starts());
+        let (mut wanting, mut added) = (Vec::new(), BTreeSet::new());
+        for (filter, options) in filters.iter().copied() {
+            let (is_new, handling) = (subscriber.subscribe(filter, options, &unread), options.retain_handling);
+            added.extend(is_new.then_some(filter));
+            if handling == RetainHandling::Always || handling == RetainHandling::IfNew && is_new {
+                wanting.push((filter, options));
+            }
+        }
+        context.counts().subscriptions += added.len() as u64;
+        let live = starts.keys().chain(unread.keys()).filter_map(|id| Some((*id, subscriber.live_offset(id)?)));
+        let mut begins: Positions = live.collect();
+        starts.retain(|partition, start| begins.get(partition).is_some_and(|live| *start < *live));
+
+        let (mut placed, refused) = self.find_retained(wanting).await?;
+        // One that existed before stays, or its backlog would be lost.
+        refused.intersection(&added).for_each(|filter| _ = self.remove_subscription(filter));
+        let missed = match starts.is_empty() || added.is_empty() {
+            true => Default::default(),
+            false => Box::pin(subscriber.read_missed(&added, &starts, &begins)).await?,
+        };
+        begins.extend(starts);
+        // A retained message follows the backlog, and the messages that its publisher sent before it.
+        let mut latest = Positions::new();
+        for Position { partition, offset } in placed.iter_mut().filter_map(|(position, _)| position.as_mut()) {
+            latest.entry(*partition).and_modify(|known| *known = (*offset).max(*known)).or_insert(*offset);
+            *offset = begins.get(partition).map_or(*offset, |begin| *begin.max(offset));
+        }
+        if latest.iter().any(|(partition, offset)| subscriber.live_offset(partition).is_some_and(|live| live < *offset))
+        {
+            fanout.sync(&followed).await?;
+        }
+        placed.extend(missed.into_iter().map(Delivery::placed));
+        subscriber.merge(queued, placed);
+        Ok(refused)
+    }
+
+    /// Adds a shared subscription, or changes its options.
+    fn add_share(&self, text: &str, options: SubscriptionOptions) -> Share {
+        let (context, mut shares) = (self.context(), self.shares.borrow_mut());
+        if let Some(known) = shares.iter_mut().find(|it| *it.text == *text) {
+            known.options = options;
+            return known.clone();
+        }
+        let id = context.shared.process_id.wrapping_add(context.next_id());
+        let share = Share { text: text.into(), options, id, taken: Default::default() };
+        shares.push(share.clone());
+        context.counts().subscriptions += 1;
+        share
+    }
+
     /// The QoS or the refusal of each filter.
     fn check_filters(
         &self,
-        filters: &mut [(String, SubscriptionOptions)],
+        filters: &[(String, SubscriptionOptions)],
     ) -> Result<Vec<Result<Qos, Reason>>, ProtocolError> {
         let (context, mut known) = (self.context(), BTreeSet::new());
         self.for_each_subscription(|text, _| _ = known.insert(text.to_owned()));
         let (mut text_bytes, mut memory) = (known.iter().map(String::len).sum::<usize>(), 0);
-        let mut check = |(text, options): &mut (String, SubscriptionOptions)| {
+        let check = |(text, options): &(String, SubscriptionOptions)| {
             let Some(filter) = filter_of(text) else {
                 let invalid = ProtocolError::malformed("a topic filter is invalid, or has more than 200 levels");
                 return if self.version == Version::V5 { Ok(Err(Reason::TopicFilterInvalid)) } else { Err(invalid) };
@@ -91,41 +130,39 @@ impl Connection {
                 return Ok(Err(Reason::NotAuthorized));
             }
             if !known.contains(text) {
-                let bytes = Subscriber::bytes_of(text) * if is_shared(text) { SLICES.into() } else { 1 };
+                let bytes = subscription_bytes(text) * if is_shared(text) { SLICES.into() } else { 1 };
                 let fits =
                     known.len() < context.config().subscriptions_max && text_bytes + text.len() <= FILTER_BYTES_MAX;
-                if !fits || !context.shared.sessions.has_room(memory + bytes) {
+                if !fits || !context.shared.sessions.has_room(self.subscriber.key.user(), memory + bytes) {
                     tracing::warn!(
                         client_id = %self.user.client_id,
-                        "MQTT subscription refused: corelog.mqtt.max.subscriptions, corelog.mqtt.sessions.max.bytes \
-                         or 256 KiB of filters are reached"
+                        "MQTT subscription refused: corelog.mqtt.max.subscriptions, corelog.mqtt.sessions.max.bytes, \
+                         the user's share of that, or 256 KiB of filters are reached"
                     );
                     return Ok(Err(Reason::QuotaExceeded));
                 }
                 (text_bytes, memory) = (text_bytes + text.len(), memory + bytes);
                 known.insert(text.clone());
             }
-            // A slice and a member's session are separate records, so a failover may deal a message again.
-            options.qos = if is_shared(text) { options.qos.min(Qos::AtLeastOnce) } else { options.qos };
             Ok(Ok(options.qos))
         };
-        filters.iter_mut().map(&mut check).collect()
+        filters.iter().map(check).collect()
     }
 
-    /// Puts the retained messages before the live ones that came meanwhile. Returns the filters that match too many.
-    async fn queue_retained<'a>(
+    /// The retained messages, and the filters that match too many.
+    async fn find_retained<'a>(
         &self,
         mut wanting: Vec<(&'a str, SubscriptionOptions)>,
-        queued: usize,
-    ) -> Result<BTreeSet<&'a str>, End> {
+    ) -> Result<(Vec<Placed>, BTreeSet<&'a str>), End> {
         if wanting.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(Default::default());
         }
         // A repeated filter is searched once.
         let mut seen = BTreeSet::new();
         wanting.retain(|(filter, _)| seen.insert(*filter));
         let (context, filters) = (self.context(), wanting.iter().map(|(filter, _)| (*filter).to_owned()).collect());
         let limit = || if context.outbound_retained.is_exhausted() { RETAINED_GUARANTEED } else { RETAINED_MAX };
+        let queued = self.subscriber.waiting_count();
         let count_max = limit().saturating_sub(queued);
         let found = context
             .ask(context.shared.home_core, move |it: Rc<Retained>| async move { it.find(filters, count_max).await })
@@ -137,11 +174,10 @@ impl Connection {
             deliveries.extend(entries.into_iter().flatten().map(|(message, position)| {
                 let mut delivery = Delivery::new(message, position, Origin::Retained);
                 delivery.add_subscription(*options);
-                Delivery { retain: true, ..delivery }
+                Delivery { retain: true, ..delivery }.placed()
             }));
         }
-        self.subscriber.insert_at(queued, deliveries);
-        Ok(refused)
+        Ok((deliveries, refused))
     }
 
     pub(super) async fn unsubscribe(self: Rc<Self>, packet_id: u16, filters: Vec<String>) -> Result<(), End> {
@@ -161,8 +197,8 @@ impl Connection {
 
     /// Returns whether there was one.
     fn remove_subscription(&self, text: &str) -> bool {
-        let index = self.shared_subscriptions.borrow().iter().position(|(known, _)| **known == *text);
-        let shared = index.map(|index| self.shared_subscriptions.borrow_mut().remove(index).0);
+        let index = self.shares.borrow().iter().position(|it| *it.text == *text);
+        let shared = index.map(|index| self.shares.borrow_mut().remove(index).text);
         let existed = shared.map(|text| self.leave_group(text)).is_some() || self.subscriber.unsubscribe(text);
         self.context().counts().subscriptions -= u64::from(existed);
         existed
@@ -170,7 +206,7 @@ impl Connection {
 
     pub(super) fn for_each_subscription(&self, mut visit: impl FnMut(&str, SubscriptionOptions)) {
         self.subscriber.for_each_subscription(&mut visit);
-        self.shared_subscriptions.borrow().iter().for_each(|(text, options)| visit(text, *options));
+        self.shares.borrow().iter().for_each(|it| visit(&it.text, it.options));
     }
 
     pub(super) fn subscription_count(&self) -> usize {
@@ -180,12 +216,12 @@ impl Connection {
     }
 
     /// The stored session must have these subscriptions.
-    pub(super) async fn join_groups(&self, subscriptions: &[(Arc<str>, SubscriptionOptions)]) -> Result<(), End> {
+    pub(super) async fn join_groups(&self, shares: &[Share]) -> Result<(), End> {
         let context = self.context();
-        for (text, options) in subscriptions.iter().cloned() {
+        for Share { text, options, id: share_id, .. } in shares.iter().cloned() {
             self.clients.fanout.members.borrow_mut().insert(self.id, self.subscriber.clone());
-            let member =
-                Member { id: self.id, core: context.node.core(), options, window: self.receive_maximum.into() };
+            let (key, window) = (self.subscriber.key.clone(), self.receive_maximum.into());
+            let member = Member { id: self.id, core: context.node.core(), key, share_id, options, window };
             context.ask(context.shared.home_core, move |groups: Rc<Groups>| groups.join(text, member)).await??;
         }
         Ok(())
@@ -201,8 +237,9 @@ impl Connection {
         let (context, id) = (self.context(), self.id);
         if self.clients.fanout.members.borrow_mut().remove(&id).is_some() {
             self.return_tickets();
-            self.shared_subscriptions.borrow().iter().for_each(|(text, _)| self.leave_group(text.clone()));
-            context.tell(context.shared.home_core, move |groups: Rc<Groups>| groups.take_back(id));
+            self.shares.borrow().iter().for_each(|it| self.leave_group(it.text.clone()));
+            let begun = self.outbound.borrow().begun_tickets();
+            context.tell(context.shared.home_core, move |groups: Rc<Groups>| groups.take_back(id, &begun));
         }
     }
 }

@@ -55,10 +55,11 @@ impl Connection {
         if !is_ending && !self.is_subscribing.get() && pause.is_none() {
             let answer_bytes = out.len();
             self.write_deliveries(&mut out);
-            let bytes = Some(out.len() - answer_bytes).filter(|bytes| *bytes > 0);
-            if let Some(end) = bytes.and_then(|bytes| self.clients.access.throttle(&self.user, QuotaType::Fetch, bytes))
-            {
-                *pause = Some(Box::pin(runtime::sleep_until(end)));
+            if let bytes @ 1.. = out.len() - answer_bytes {
+                let throttle = |quota_type, units| self.clients.access.throttle(&self.user, quota_type, units);
+                if let Some(end) = throttle(QuotaType::Fetch, bytes).max(throttle(QuotaType::Request, 0)) {
+                    *pause = Some(Box::pin(runtime::sleep_until(end)));
+                }
             }
         }
         self.return_tickets();

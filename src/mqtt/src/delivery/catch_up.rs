@@ -2,16 +2,21 @@
 
 use super::subscriber::{Lag, Offer, Subscriber};
 use crate::codec::Qos;
-use crate::context::{back_off, within};
-use crate::log::{self, Chunk, Position};
+use crate::context::{OPERATION_TIMEOUT, back_off, poll_until, within};
+use crate::log::{self, Chunk, Position, RECORDS_AT_ONCE};
+use crate::sessions::Key;
 use crate::stats::DropReason;
 use crate::topics::Trie;
-use corelog_base::TopicIdPartition;
-use corelog_ring::runtime;
+use corelog_base::{Offset, ProducerId, TopicIdPartition};
+use corelog_record::Record;
+use corelog_ring::{clock, runtime};
+use corelog_security::Principal;
+use corelog_security::quota::QuotaType;
+use std::iter::Peekable;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A partition without a leader must not hold up the others.
+/// A partition without a leader must not hold up the others. It doubles while no read succeeds.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts the subscriber's task, if it is behind and half of its queue is free.
@@ -27,19 +32,24 @@ async fn run(subscriber: Rc<Subscriber>) {
     let (context, turns) = (&subscriber.fanout.context, &subscriber.fanout.catch_up_turns);
     // Also the first partition varies, so that none starves while the queue keeps filling.
     let mut round = context.next_id() as usize / context.node.core_count();
+    let mut timeout = READ_TIMEOUT;
     while subscriber.has_room(2) {
         let turn = turns[round % turns.len()].lock().await;
+        poll_until(|| !context.fetched.is_exhausted()).await;
         let Some(from) = next_position(&subscriber, round) else { break };
-        let advanced = match within(READ_TIMEOUT, log::read(context, from)).await {
-            Ok(Ok(Some(chunk))) => take(&subscriber, &chunk),
-            Ok(Ok(None)) => subscriber.behind.borrow_mut().remove(&from.partition).is_some(),
-            _ => false,
-        };
-        runtime::yield_now().await;
+        let read = within(timeout, log::read(context, from)).await.and_then(|read| read);
+        timeout = if read.is_ok() { READ_TIMEOUT } else { OPERATION_TIMEOUT.min(2 * timeout) };
+        let mut spent = Duration::ZERO;
+        match read {
+            Ok(Some(chunk)) => spent = take(&subscriber, &chunk).await,
+            Ok(None) => set_lag(&subscriber, from.partition, None),
+            Err(_) => {}
+        }
         drop(turn);
-        if !advanced {
+        if subscriber.behind.borrow().get(&from.partition).is_some_and(|lag| lag.next == from.offset) {
             back_off().await;
         }
+        runtime::sleep(throttle(&subscriber, spent)).await;
         round += 1;
     }
     subscriber.is_catching_up.set(false);
@@ -51,35 +61,63 @@ fn next_position(subscriber: &Subscriber, round: usize) -> Option<Position> {
     Some(Position { partition: *partition, offset: lag.next })
 }
 
-/// Returns whether the subscriber has advanced.
-fn take(subscriber: &Subscriber, chunk: &Chunk) -> bool {
+/// Charges `request_percentage`, and returns the pause that it demands. A shared subscription has no user.
+fn throttle(subscriber: &Subscriber, spent: Duration) -> Duration {
+    let (quotas, now) = (&subscriber.fanout.context.node.shared().quotas, clock::mono());
+    let (Key::Client { client_id, user }, Some(_)) = (&subscriber.key, quotas.version()) else { return Duration::ZERO };
+    let buckets = quotas.of_client(user.as_deref().unwrap_or(Principal::anonymous().name()), client_id, now);
+    buckets.get(QuotaType::Request).map_or(Duration::ZERO, |bucket| bucket.charge(spent.as_nanos() as u64, now))
+}
+
+/// Returns how much of the core's time it took.
+async fn take(subscriber: &Subscriber, chunk: &Chunk) -> Duration {
+    let context = &subscriber.fanout.context;
+    let (charge, mut records) = (context.fetched.charge(), chunk.records().peekable());
+    charge.set(chunk.bytes);
+    context.counts().catch_up_bytes += chunk.bytes as u64;
+    context.count_dropped(DropReason::Retention, chunk.removed);
+    let (mut spent, mut goes_on) = (Duration::ZERO, true);
+    while goes_on {
+        let began = clock::mono();
+        goes_on = take_some(subscriber, chunk, &mut records);
+        spent += clock::mono().since(began);
+        runtime::yield_now().await;
+    }
+    spent
+}
+
+/// Returns whether the subscriber can take more of the chunk.
+fn take_some<'a>(
+    subscriber: &Subscriber,
+    chunk: &Chunk,
+    records: &mut Peekable<impl Iterator<Item = (Offset, ProducerId, Record<'a>)>>,
+) -> bool {
     let (context, partition) = (&subscriber.fanout.context, chunk.partition);
     let lag = subscriber.behind.borrow().get(&partition).copied();
     let Some((lag, (topic, live))) = lag.zip(subscriber.live_position(&partition)) else {
         set_lag(subscriber, partition, None);
-        return true;
+        return false;
     };
-    context.counts().catch_up_bytes += chunk.bytes() as u64;
-    context.count_dropped(DropReason::Retention, chunk.removed);
     let mut trie = Trie::default();
     subscriber.subscriptions.borrow().iter().for_each(|it| _ = trie.insert(&it.filter, it.clone()));
-    let mut next = chunk.next;
-    for (offset, _, record) in chunk.records().take_while(|(offset, ..)| *offset < live) {
-        if !subscriber.has_room(1) {
-            next = offset;
-            break;
-        }
-        Offer::new(context, topic, partition, offset, record).make(&trie, |_, offer, message, options| {
+    let (is_wanted, mut steps) = (|(offset, ..): &(Offset, _, _)| *offset < live && subscriber.has_room(1), 0);
+    while steps < RECORDS_AT_ONCE
+        && let Some((offset, _, record)) = records.next_if(is_wanted)
+    {
+        subscriber.release_held(partition, offset);
+        steps += 1 + Offer::new(context, topic, partition, offset, record).make(&trie, |_, offer, message, options| {
             if offset >= lag.online_from || message.qos.min(options.qos) > Qos::AtMostOnce {
-                subscriber.take(offer.position, message, options);
+                subscriber.take(offer.position, message, options, true);
             }
         });
     }
+    let next = records.peek().map_or(chunk.next, |(offset, ..)| *offset);
     set_lag(subscriber, partition, (next < live).then_some(Lag { next, ..lag }));
-    next != lag.next
+    records.peek().is_some_and(is_wanted)
 }
 
 fn set_lag(subscriber: &Subscriber, partition: TopicIdPartition, lag: Option<Lag>) {
+    subscriber.release_held(partition, lag.map_or(Offset(i64::MAX), |lag| lag.next));
     let mut behind = subscriber.behind.borrow_mut();
     behind.remove(&partition);
     behind.extend(lag.map(|lag| (partition, lag)));

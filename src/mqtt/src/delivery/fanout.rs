@@ -6,10 +6,12 @@ use crate::context::{Context, Unavailable};
 use crate::log::{Chunk, Positions};
 use crate::topics::{TopicIndex, Trie};
 use corelog_base::local::Lock;
-use corelog_base::{IdMap, Offset};
+use corelog_base::{IdMap, Offset, ProducerId};
+use corelog_record::Record;
 use corelog_ring::runtime;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
 use std::rc::{Rc, Weak};
 
 /// After so many records and deliveries the subscribers get to send them.
@@ -54,22 +56,20 @@ impl Fanout {
         topics.into_iter().map(|topic| self.followed(topic).unwrap_or_else(|| self.start_following(topic))).collect()
     }
 
-    /// Waits until this core is past everything that is committed now, and returns where that ends. A subscription that
-    /// is then added gets nothing from before this call, and misses nothing after its return.
-    pub async fn sync(&self, topics: &[Rc<Followed>]) -> Result<Positions, Unavailable> {
-        let mut all_ends = Positions::new();
+    /// Waits until this core is past everything that is committed now. A subscription that is then added gets nothing
+    /// from before this call, and misses nothing after its return.
+    pub async fn sync(&self, topics: &[Rc<Followed>]) -> Result<(), Unavailable> {
         for followed in topics {
             let (topic, core) = (followed.topic, Readers::core_of(&self.context, followed.topic));
-            let (ends, mut latest) =
+            let mut latest =
                 self.context.ask(core, move |it: Rc<Readers>| async move { it.sync(topic).await }).await??;
             let mut positions = followed.positions.borrow_mut();
             // What is left out belongs to a deleted topic.
             positions.retain(|id, _| latest.keys().next().is_none_or(|it| it.topic_id == id.topic_id));
             latest.retain(|id, offset| positions.get(id).is_none_or(|known| known < offset));
             positions.append(&mut latest);
-            all_ends.extend(ends);
         }
-        Ok(all_ends)
+        Ok(())
     }
 
     pub(super) fn followed(&self, topic: TopicIndex) -> Option<Rc<Followed>> {
@@ -87,26 +87,28 @@ impl Fanout {
     /// Offers the records to the subscriptions. A record that comes again is skipped.
     pub(super) async fn dispatch(&self, topic: TopicIndex, chunks: &[Chunk]) {
         for chunk in chunks {
-            while self.followed(topic).is_some_and(|followed| !self.dispatch_some(&followed, chunk)) {
+            let mut records = chunk.records().peekable();
+            while self.followed(topic).is_some_and(|followed| !self.dispatch_some(&followed, chunk, &mut records)) {
                 runtime::yield_now().await;
             }
         }
     }
 
     /// Returns whether the chunk is finished.
-    fn dispatch_some(&self, followed: &Followed, chunk: &Chunk) -> bool {
+    fn dispatch_some<'a>(
+        &self,
+        followed: &Followed,
+        chunk: &Chunk,
+        records: &mut Peekable<impl Iterator<Item = (Offset, ProducerId, Record<'a>)>>,
+    ) -> bool {
         let (trie, mut steps) = (self.trie.borrow(), 0);
         let from = followed.positions.borrow().get(&chunk.partition).copied().unwrap_or(Offset::ZERO);
-        let set_position = |offset| followed.positions.borrow_mut().insert(chunk.partition, offset);
-        for (offset, _, record) in chunk.records().filter(|(offset, ..)| *offset >= from) {
-            if steps >= STEPS_AT_ONCE {
-                set_position(offset);
-                return false;
-            }
-            steps += 1 + Offer::new(&self.context, followed.topic, chunk.partition, offset, record)
-                .make(&trie, Subscriber::take_live);
+        while let Some((offset, _, record)) = records.next_if(|_| steps < STEPS_AT_ONCE) {
+            let offer = Offer::new(&self.context, followed.topic, chunk.partition, offset, record);
+            steps += 1 + if offset >= from { offer.make(&trie, Subscriber::take_live) } else { 0 };
         }
-        set_position(if chunk.next < chunk.from { chunk.next } else { chunk.next.max(from) });
-        true
+        let next = records.peek().map_or(chunk.next, |(offset, ..)| *offset);
+        followed.positions.borrow_mut().insert(chunk.partition, if next < chunk.from { next } else { next.max(from) });
+        records.peek().is_none()
     }
 }

@@ -6,20 +6,23 @@
 
 mod catch_up;
 mod fanout;
+mod ordering;
 mod readers;
 mod subscriber;
 
 pub use fanout::Fanout;
+pub use ordering::Placed;
 pub use readers::Readers;
 pub use subscriber::Subscriber;
 
 use crate::codec::{Qos, SubscriptionOptions};
 use crate::context::{Context, Unavailable};
-use crate::log::{self, Chunk, Position};
+use crate::log::{self, Position};
 use crate::message::Message;
 use crate::sessions::SavedDelivery;
 use crate::stats::DropReason;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
+use corelog_record::Record;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -53,6 +56,12 @@ pub struct Ticket {
     /// The id of the slice's holder.
     pub slice: u64,
     pub number: u64,
+    /// The slice's place in its subscription.
+    pub index: u8,
+    /// The id of the member's [`crate::sessions::Share`].
+    pub share_id: u64,
+    /// It comes from the slice's stored state, so the member may have taken it before.
+    pub is_orphaned: bool,
 }
 
 impl Delivery {
@@ -87,27 +96,30 @@ pub async fn load(
     let mut loaded: Vec<_> = saved.iter().map(|(packet_id, _)| (*packet_id, None)).collect();
     let mut wanted: Vec<_> = saved.into_iter().enumerate().filter_map(|(index, (_, it))| Some((index, it?))).collect();
     wanted.sort_by_key(|(_, it)| it.position);
-    let mut chunk: Option<Chunk> = None;
-    let retained = log::state_partition(context, MQTT_RETAINED_TOPIC);
-    for (index, SavedDelivery { position, qos, retain, subscription_ids }) in wanted {
-        if chunk.as_ref().is_none_or(|it| it.partition != position.partition || it.next <= position.offset) {
-            chunk = log::read(context, position).await?;
-        }
-        let record = chunk.iter().flat_map(Chunk::records).find(|(offset, ..)| *offset == position.offset);
-        let message = record.and_then(|(_, _, record)| {
-            let name = std::str::from_utf8(record.key?).ok()?;
-            Some(Arc::new(Message::from_record(name, context.shared.routing.route(name)?, &record)))
-        });
-        context.count_dropped(DropReason::Retention, message.is_none().into());
-        let subscription_ids = subscription_ids.into();
-        loaded[index].1 = message.map(|message| Delivery {
-            message,
-            position,
-            qos,
-            retain,
-            subscription_ids,
-            origin: if retained == Ok(position.partition) { Origin::Retained } else { Origin::Listed },
-        });
+    let (retained, mut rest) = (log::state_partition(context, MQTT_RETAINED_TOPIC), &wanted[..]);
+    while let Some((_, SavedDelivery { position: from, .. })) = rest.first() {
+        let chunk = log::read(context, *from).await?;
+        let next = Position { offset: chunk.as_ref().map_or(from.offset, |chunk| chunk.next), ..*from };
+        let (within, later) = rest.split_at(rest.partition_point(|(_, it)| it.position < next).max(1));
+        rest = later;
+        let Some(chunk) = chunk else { continue };
+        let origin = if retained == Ok(from.partition) { Origin::Retained } else { Origin::Listed };
+        let visit = |offset, _, record: Record<'_>| {
+            let found = within[within.partition_point(|(_, it)| it.position.offset < offset)..].iter();
+            for (index, saved) in found.take_while(|(_, it)| it.position.offset == offset) {
+                loaded[*index].1 = delivery_of(context, saved, &record, origin);
+            }
+        };
+        chunk.for_each(visit).await;
     }
+    let removed = wanted.iter().filter(|(index, _)| loaded[*index].1.is_none()).count();
+    context.count_dropped(DropReason::Retention, removed as u64);
     Ok(loaded)
+}
+
+fn delivery_of(context: &Context, saved: &SavedDelivery, record: &Record<'_>, origin: Origin) -> Option<Delivery> {
+    let (name, SavedDelivery { position, qos, retain, subscription_ids }) =
+        (std::str::from_utf8(record.key?).ok()?, saved.clone());
+    let message = Arc::new(Message::from_record(name, context.shared.routing.route(name)?, record));
+    Some(Delivery { message, position, qos, retain, subscription_ids: subscription_ids.into(), origin })
 }

@@ -57,13 +57,12 @@ impl Readers {
         }
     }
 
-    /// Waits until the cores have all that was committed before this call, and returns where that
-    /// ended and how far they are.
-    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<(Positions, Positions), Unavailable> {
+    /// Waits until the cores have all that was committed before this call, and returns how far they are.
+    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<Positions, Unavailable> {
         self.publishing.topics.create(self.publishing.context.shared.routing.name(topic)).await?;
         let feed = self.running.borrow().get(&topic).ok_or(Unavailable)?.feed.clone();
         feed.sync().await?;
-        Ok((feed.ends(), feed.positions()))
+        Ok(feed.positions())
     }
 }
 
@@ -72,20 +71,23 @@ impl Reader {
         let feed = Feed::new(context.clone(), context.shared.routing.name(topic), Start::End);
         let cores = Rc::<RefCell<BTreeSet<usize>>>::default();
         let (context, receivers) = (context.clone(), cores.clone());
-        let sink: Sink = Rc::new(move |chunks| {
-            let records = chunks.iter().flat_map(Chunk::records);
-            let invalid = records.filter(|(_, _, record)| context.shared.routing.name_in(topic, record.key).is_none());
-            context.count_dropped(DropReason::InvalidRecord, invalid.count() as u64);
-            let chunks = Arc::new(chunks);
-            let dispatch = |core: &usize| {
-                let chunks = chunks.clone();
-                Box::pin(
-                    context.ask(*core, move |fanout: Rc<Fanout>| async move { fanout.dispatch(topic, &chunks).await }),
-                )
-            };
-            let calls = receivers.borrow().iter().map(dispatch).collect();
-            Box::pin(async { drop(join_all(calls).await) })
-        });
+        let sink: Sink = Rc::new(move |chunks| Box::pin(dispatch(context.clone(), topic, receivers.clone(), chunks)));
         Self { _task: runtime::spawn(feed.clone().run(sink)), feed, cores }
     }
+}
+
+async fn dispatch(context: Rc<Context>, topic: TopicIndex, cores: Rc<RefCell<BTreeSet<usize>>>, chunks: Vec<Chunk>) {
+    let (charge, chunks, mut invalid) = (context.fetched.charge(), Arc::new(chunks), 0);
+    charge.set(chunks.iter().map(|chunk| chunk.bytes).sum());
+    for chunk in chunks.iter() {
+        let routing = &context.shared.routing;
+        chunk.for_each(|_, _, record| invalid += u64::from(routing.name_in(topic, record.key).is_none())).await;
+    }
+    context.count_dropped(DropReason::InvalidRecord, invalid);
+    let call = |core: &usize| {
+        let chunks = chunks.clone();
+        Box::pin(context.ask(*core, move |fanout: Rc<Fanout>| async move { fanout.dispatch(topic, &chunks).await }))
+    };
+    let calls = cores.borrow().iter().map(call).collect();
+    join_all(calls).await;
 }

@@ -4,31 +4,25 @@ use super::fanout::{Fanout, Followed};
 use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
 use crate::codec::{Qos, SubscriptionOptions};
-use crate::context::{Context, SUBSCRIBE_PRECEDENCE_MAX, Unavailable, Wakeup, back_off};
+use crate::context::{Context, Unavailable, Wakeup, back_off};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
-use crate::sessions::{Key, SLICES, SavedSubscription, State};
-use crate::topics::{TopicIndex, Trie, overlap};
+use crate::sessions::{Key, SAVED_MESSAGES_GUARANTEED, SLICES, SavedSubscription, State};
+use crate::topics::{TopicIndex, Trie};
+use crate::usage::subscription_bytes;
 use corelog_base::java_hash::partition_of_key;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
-use corelog_ring::{clock, runtime};
-use futures_lite::future::or;
+use corelog_ring::clock;
 use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// What a subscription takes, and each level of its filter in the trie.
-const SUBSCRIPTION_BYTES: usize = 200;
-const LEVEL_BYTES: usize = 220;
 /// So many of the retained messages that wait are stored with a session.
 const RETAINED_SAVED_MAX: usize = 1000;
-/// The further filters of a SUBSCRIBE begin only just before its SUBACK.
-const EARLY_FILTERS_MAX: usize = 16;
 const STALE_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module.
@@ -38,44 +32,15 @@ pub struct Subscriber {
     /// Of the task that empties the queue.
     pub wakeup: Wakeup,
     pub(super) subscriptions: RefCell<Vec<Rc<Subscription>>>,
-    queue: RefCell<VecDeque<Delivery>>,
+    pub(super) queue: RefCell<VecDeque<Delivery>>,
+    /// Deliveries that join the queue when it has caught up to their positions. The number keeps their order.
+    pub(super) held: RefCell<BTreeMap<(Position, u64), Delivery>>,
     queued: Charge,
-    queued_retained: Charge,
+    /// Also of the held ones, which must not keep the backlog from being read.
+    pub(super) queued_retained: Charge,
     /// The partitions whose live records it does not take.
     pub(super) behind: RefCell<BTreeMap<TopicIdPartition, Lag>>,
     pub(super) is_catching_up: Cell<bool>,
-}
-
-/// Stands in for a subscriber during its SUBSCRIBE.
-struct Temporary(Rc<Subscriber>);
-
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        self.0.close();
-    }
-}
-
-/// While it exists, the broker's producers hold back new messages.
-struct Precedence<'a>(&'a Context);
-
-impl<'a> Precedence<'a> {
-    fn new(context: &'a Context) -> Self {
-        context.shared.subscribes_begun.fetch_add(1, Ordering::Relaxed);
-        Self(context)
-    }
-
-    /// Gives it up after a moment, since a partition without a leader holds a SUBSCRIBE for long. Never returns.
-    async fn expire<T>(self) -> T {
-        runtime::sleep(SUBSCRIBE_PRECEDENCE_MAX).await;
-        drop(self);
-        std::future::pending().await
-    }
-}
-
-impl Drop for Precedence<'_> {
-    fn drop(&mut self) {
-        self.0.shared.subscribes_ended.fetch_add(1, Ordering::Relaxed);
-    }
 }
 
 /// Where a subscriber is in a partition.
@@ -89,7 +54,7 @@ pub(super) struct Lag {
 pub(super) struct Subscription {
     subscriber: Weak<Subscriber>,
     pub filter: Box<str>,
-    options: Cell<SubscriptionOptions>,
+    pub options: Cell<SubscriptionOptions>,
     /// Its place in the core's trie.
     slot: Cell<usize>,
     starts: Positions,
@@ -154,7 +119,7 @@ impl<'a> Offer<'a> {
 
 impl Subscriber {
     pub fn new(fanout: &Rc<Fanout>, key: Key) -> Rc<Self> {
-        let (wakeup, subscriptions, queue, behind, is_catching_up) = Default::default();
+        let (wakeup, subscriptions, queue, held, behind, is_catching_up) = Default::default();
         let (queued, queued_retained) = (fanout.context.outbound.charge(), fanout.context.outbound_retained.charge());
         Rc::new(Self {
             fanout: fanout.clone(),
@@ -162,16 +127,12 @@ impl Subscriber {
             wakeup,
             subscriptions,
             queue,
+            held,
             queued,
             queued_retained,
             behind,
             is_catching_up,
         })
-    }
-
-    /// What a subscription is charged to the memory for sessions.
-    pub fn bytes_of(filter: &str) -> usize {
-        SUBSCRIPTION_BYTES + 2 * filter.len() + LEVEL_BYTES * filter.split('/').count()
     }
 
     pub fn for_each_subscription(&self, mut visit: impl FnMut(&str, SubscriptionOptions)) {
@@ -202,7 +163,7 @@ impl Subscriber {
         let room = usize::from(subscriptions.is_empty());
         subscriptions.reserve_exact(room);
         subscriptions.push(subscription);
-        context.shared.sessions.replace(0, Self::bytes_of(filter));
+        context.shared.sessions.replace(self.key.user(), 0, subscription_bytes(filter));
     }
 
     /// Returns whether it had the subscription.
@@ -215,30 +176,12 @@ impl Subscriber {
     fn remove(&self, subscription: &Subscription) {
         let slot = subscription.slot.get();
         self.fanout.trie.borrow_mut().remove(&subscription.filter, slot, &|moved| moved.slot.set(slot));
-        self.fanout.context.shared.sessions.replace(Self::bytes_of(&subscription.filter), 0);
+        self.fanout.context.shared.sessions.replace(self.key.user(), subscription_bytes(&subscription.filter), 0);
     }
 
-    /// Follows the topics of `filters` until subscriptions to them can be added. Also returns the messages for the new
-    /// ones that were committed meanwhile: clients publish from another connection without waiting for SUBACK.
-    pub async fn prepare(
-        &self,
-        filters: &[(&str, SubscriptionOptions)],
-    ) -> Result<(Vec<Rc<Followed>>, Vec<Delivery>), Unavailable> {
-        let precedence = Precedence::new(&self.fanout.context);
-        let early = Temporary(Self::new(&self.fanout, self.key.clone()));
-        let followed = self.fanout.follow(filters.iter().map(|(filter, _)| *filter));
-
-        // A message for a present subscription must not come a second time.
-        let is_new = |filter: &str| self.subscriptions.borrow().iter().all(|it| !overlap(&it.filter, filter));
-        for (filter, options) in filters.iter().take(EARLY_FILTERS_MAX).filter(|(filter, _)| is_new(filter)) {
-            early.0.subscribe(filter, *options, &Positions::new());
-        }
-        let ends = or(self.fanout.sync(&followed), precedence.expire()).await?;
-        let is_wanted = |it: &Delivery| {
-            !early.0.is_behind() && ends.get(&it.position.partition).is_none_or(|end| *end <= it.position.offset)
-        };
-        let deliveries = early.0.queue.take().into_iter().filter(is_wanted);
-        Ok((followed, deliveries.map(|delivery| Delivery { origin: Origin::Listed, ..delivery }).collect()))
+    /// Whether its session may store more than [`SAVED_MESSAGES_GUARANTEED`] messages of a kind.
+    pub fn may_save_more(&self) -> bool {
+        self.fanout.context.shared.sessions.has_room(self.key.user(), 0)
     }
 
     /// Ends all subscriptions. Without this the core's trie keeps them.
@@ -271,9 +214,8 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Waits until the core is not before `positions`, or a former leader here would repeat messages. If it stays so on
-    /// a
-    /// broker that is not cut off, the log has been truncated.
+    /// Waits until the core is not before `positions`, or a former leader here would repeat messages. If it stays so
+    /// on a broker that is not cut off, the log has been truncated.
     async fn reach(&self, followed: &[Rc<Followed>], positions: &Positions) -> Result<(), Unavailable> {
         let (node, began) = (&self.fanout.context.node, clock::mono());
         let is_before =
@@ -316,13 +258,14 @@ impl Subscriber {
             starts.retain(|partition, start| unread.get(partition).is_some_and(|next| next < start));
             SavedSubscription { text: subscription.filter.to_string(), options: subscription.options.get(), starts }
         }));
-        let queue = self.queue.borrow();
-        let mut retained = 0..RETAINED_SAVED_MAX;
-        let listed = queue.iter().filter(|it| it.qos > Qos::AtMostOnce).filter(|it| match it.origin {
-            Origin::Listed => true,
-            Origin::Retained => retained.next().is_some(),
-            Origin::Log | Origin::Shared(_) => false,
-        });
+        let (queue, held) = (self.queue.borrow(), self.held.borrow());
+        let mut retained = 0..if self.may_save_more() { RETAINED_SAVED_MAX } else { SAVED_MESSAGES_GUARANTEED };
+        let listed =
+            queue.iter().chain(held.values()).filter(|it| it.qos > Qos::AtMostOnce).filter(|it| match it.origin {
+                Origin::Listed => true,
+                Origin::Retained => retained.next().is_some(),
+                Origin::Log | Origin::Shared(_) => false,
+            });
         state.outbound.extend(listed.map(|delivery| (0, Some(delivery.saved()))));
     }
 
@@ -340,18 +283,25 @@ impl Subscriber {
 
     pub(super) fn take_live(this: &Rc<Self>, offer: &Offer<'_>, message: &Arc<Message>, options: SubscriptionOptions) {
         let Position { partition, offset } = offer.position;
-        if !this.behind.borrow().contains_key(&partition) && !this.take(offer.position, message, options) {
+        if !this.behind.borrow().contains_key(&partition)
+            && !this.take(offer.position, message, options, this.has_room(1))
+        {
             this.behind.borrow_mut().insert(partition, Lag { next: offset, online_from: offset });
         }
     }
 
-    /// False if the queue is full.
-    pub(super) fn take(&self, position: Position, message: &Arc<Message>, options: SubscriptionOptions) -> bool {
+    /// False if it would need room in the queue, and has none.
+    pub(super) fn take(
+        &self,
+        position: Position,
+        message: &Arc<Message>,
+        options: SubscriptionOptions,
+        has_room: bool,
+    ) -> bool {
         if let Some(last) = self.queue.borrow_mut().back_mut().filter(|last| Arc::ptr_eq(&last.message, message)) {
             last.add_subscription(options);
             return true;
         }
-        let has_room = self.has_room(1);
         if has_room {
             let mut delivery = Delivery::new(message.clone(), position, Origin::Log);
             delivery.add_subscription(options);
@@ -360,7 +310,7 @@ impl Subscriber {
         has_room
     }
 
-    fn charge_for(&self, delivery: &Delivery) -> &Charge {
+    pub(super) fn charge_for(&self, delivery: &Delivery) -> &Charge {
         if delivery.origin == Origin::Retained { &self.queued_retained } else { &self.queued }
     }
 
@@ -376,6 +326,11 @@ impl Subscriber {
 
     pub fn is_behind(&self) -> bool {
         !self.behind.borrow().is_empty()
+    }
+
+    /// The deliveries that wait in memory.
+    pub fn waiting_count(&self) -> usize {
+        self.queue_len() + self.held.borrow().len()
     }
 
     pub fn queue_len(&self) -> usize {

@@ -1,13 +1,16 @@
 //! The committed records of one partition in a fetch response.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use corelog_base::{Offset, ProducerId, TopicIdPartition};
 use corelog_protocol::messages::fetch_response::AbortedTransaction;
 use corelog_record::header::{LOG_OVERHEAD, MAGIC_AT};
 use corelog_record::{BatchError, BatchView, Compression, ControlType, Record, Records};
+use corelog_ring::runtime;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+/// So many records are looked at before others have their turn on the core.
+pub const RECORDS_AT_ONCE: usize = 2000;
 /// A chunk ends early when so much is decompressed.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 /// A larger batch is skipped.
@@ -23,6 +26,8 @@ pub struct Chunk {
     pub unreadable: u64,
     /// Offsets from `from` on that retention has removed.
     pub removed: u64,
+    /// The decompressed size.
+    pub bytes: usize,
     batches: Vec<Batch>,
 }
 
@@ -36,7 +41,7 @@ struct Batch {
 
 impl Chunk {
     pub(super) fn empty(partition: TopicIdPartition, from: Offset, next: Offset) -> Self {
-        Self { partition, from, next, unreadable: 0, removed: 0, batches: Vec::new() }
+        Self { partition, from, next, unreadable: 0, removed: 0, bytes: 0, batches: Vec::new() }
     }
 
     /// Whether [`Self::decode`] has to decompress, and so must not run on a core.
@@ -51,9 +56,9 @@ impl Chunk {
         mut aborted: Vec<AbortedTransaction>,
     ) -> Self {
         let (mut chunk, mut rest) = (Self::empty(partition, from, from), &bytes[..]);
-        let (mut aborting, mut size) = (BTreeSet::new(), 0);
+        let mut aborting = BTreeSet::new();
         aborted.sort_unstable_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        while size < CHUNK_BYTES_MAX {
+        while chunk.bytes < CHUNK_BYTES_MAX {
             let batch = match BatchView::parse(rest) {
                 Ok(batch) => batch,
                 Err(BatchError::Magic(_)) if chunk.skip_legacy(&mut rest).is_some() => continue,
@@ -71,30 +76,29 @@ impl Chunk {
                     aborting.remove(&header.producer_id());
                 }
             } else if !header.is_transactional() || !aborting.contains(&header.producer_id()) {
-                size += chunk.push(bytes, batch);
+                chunk.push(bytes, batch);
             }
         }
         chunk
     }
 
-    /// Returns the decompressed size.
-    fn push(&mut self, response: &Bytes, batch: BatchView<'_>) -> usize {
-        let body = match batch.check_crc().ok().and_then(|()| batch.unpacked(BATCH_BYTES_MAX).ok()) {
+    fn push(&mut self, response: &Bytes, batch: BatchView<'_>) {
+        let mut body = match batch.check_crc().ok().and_then(|()| batch.unpacked(BATCH_BYTES_MAX).ok()) {
             Some(Cow::Borrowed(body)) => response.slice_ref(body),
             Some(Cow::Owned(body)) => body.into(),
-            None => {
-                self.unreadable += 1;
-                return 0;
-            }
+            None => return self.unreadable += 1,
         };
-        let (header, size) = (batch.header(), body.len());
-        self.batches.push(Batch {
-            base_offset: header.base_offset(),
-            producer: header.producer_id(),
-            count: header.count(),
-            body,
-        });
-        size
+        self.bytes += body.len();
+        let (base_offset, mut count) = (batch.header().base_offset(), batch.header().count());
+        // Here, because a compressed batch may have millions of them and is decoded off the core.
+        while count > 0
+            && let Ok((record, len)) = corelog_record::records::first(&body)
+            && base_offset.plus(record.offset_delta.into()) < self.from
+        {
+            body.advance(len);
+            count -= 1;
+        }
+        self.batches.push(Batch { base_offset, producer: batch.header().producer_id(), count, body });
     }
 
     /// The offset of an old message is that of its last record.
@@ -107,18 +111,22 @@ impl Chunk {
         Some(())
     }
 
-    /// The decompressed size.
-    pub fn bytes(&self) -> usize {
-        self.batches.iter().map(|batch| batch.body.len()).sum()
+    /// Visits what [`Self::records`] returns, and lets other tasks run in between.
+    pub async fn for_each(&self, mut visit: impl FnMut(Offset, ProducerId, Record<'_>)) {
+        for (index, (offset, producer, record)) in self.records().enumerate() {
+            if index % RECORDS_AT_ONCE == RECORDS_AT_ONCE - 1 {
+                runtime::yield_now().await;
+            }
+            visit(offset, producer, record);
+        }
     }
 
     /// Each record with its offset and its producer.
     pub fn records(&self) -> impl Iterator<Item = (Offset, ProducerId, Record<'_>)> {
-        let all = self.batches.iter().flat_map(|batch| {
+        self.batches.iter().flat_map(|batch| {
             let records = Records::new(&batch.body, batch.count).flatten();
             records.map(|record| (batch.base_offset.plus(record.offset_delta.into()), batch.producer, record))
-        });
-        all.filter(|(offset, ..)| *offset >= self.from)
+        })
     }
 }
 
@@ -127,6 +135,8 @@ mod tests {
     use super::*;
     use corelog_base::{ProducerEpoch, TimestampMs, Uuid};
     use corelog_record::BatchBuilder;
+    use futures_lite::future::{block_on, poll_once};
+    use std::cell::RefCell;
 
     #[test]
     fn aborted_records_markers_and_a_cut_batch_are_left_out() {
@@ -151,5 +161,18 @@ mod tests {
         let chunk = Chunk::decode(TopicIdPartition { topic_id: Uuid::ONE, partition: 0 }, Offset(1), &bytes, aborted);
         assert_eq!(Vec::from_iter(chunk.records().map(|(offset, ..)| offset.0)), [2, 4]);
         assert_eq!(chunk.next, Offset(5));
+    }
+
+    #[test]
+    fn a_long_batch_is_visited_from_the_wanted_offset_and_in_turns() {
+        let (mut batch, count) = (BatchBuilder::new(Offset(10)), 3 * RECORDS_AT_ONCE as i64);
+        (0..count).for_each(|_| batch.append(TimestampMs(1), None, None, &[]));
+        let partition = TopicIdPartition { topic_id: Uuid::ONE, partition: 0 };
+        let (chunk, seen) =
+            (Chunk::decode(partition, Offset(17), &batch.build(), Vec::new()), RefCell::new(Vec::new()));
+        let mut visiting = std::pin::pin!(chunk.for_each(|offset, _, _| seen.borrow_mut().push(offset.0)));
+        assert!(block_on(poll_once(&mut visiting)).is_none() && seen.borrow().len() <= RECORDS_AT_ONCE);
+        block_on(visiting);
+        assert_eq!(seen.take(), Vec::from_iter(17..10 + count));
     }
 }

@@ -45,14 +45,12 @@ pub struct Feed {
     syncs_begun: Cell<u64>,
     /// The number of the last one that succeeded.
     last_sync: Cell<u64>,
-    /// The ends of the partitions that it found.
-    ends: RefCell<Positions>,
     synced: Event,
 }
 
 impl Feed {
     pub fn new(context: Rc<Context>, topic: &str, start: Start) -> Rc<Self> {
-        let (positions, waiting, syncing, syncs_begun, last_sync, ends, synced) = Default::default();
+        let (positions, waiting, syncing, syncs_begun, last_sync, synced) = Default::default();
         Rc::new(Self {
             context,
             topic: topic.into(),
@@ -62,18 +60,12 @@ impl Feed {
             syncing,
             syncs_begun,
             last_sync,
-            ends,
             synced,
         })
     }
 
     pub fn positions(&self) -> Positions {
         self.positions.borrow().clone()
-    }
-
-    /// Where the partitions ended at the last [`Self::sync`].
-    pub fn ends(&self) -> Positions {
-        self.ends.borrow().clone()
     }
 
     pub fn position(&self, partition: &TopicIdPartition) -> Offset {
@@ -97,11 +89,10 @@ impl Feed {
             if self.start == Start::End && self.last_sync.get() == 0 {
                 self.positions.replace(ends.clone());
             }
-            for (partition, offset) in ends.clone() {
+            for (partition, offset) in ends {
                 self.positions.borrow_mut().entry(partition).or_default();
                 self.reach(Position { partition, offset }).await;
             }
-            self.ends.replace(ends);
             self.last_sync.set(self.syncs_begun.get());
             self.synced.notify();
             Ok(())

@@ -2,8 +2,8 @@
 //! request.
 
 use super::queue::{AppendError, Queue, Receipt};
-use super::requests::{Bound, REQUEST_TIMEOUT, leader, offset_at, report};
-use crate::context::{Context, OPERATION_TIMEOUT, SUBSCRIBE_PRECEDENCE_MAX, Unavailable, back_off, poll_until, within};
+use super::requests::{Bound, REQUEST_TIMEOUT, leader, list_offsets, offset_at, report};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::topic::is_mqtt_state;
@@ -17,7 +17,6 @@ use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const BATCH_BYTES_MAX: usize = 512 << 10;
@@ -104,7 +103,7 @@ impl Producer {
             Some((end, _)) => end,
             None => {
                 let end = offset_at(&self.context, partition, Bound::HighWatermark).await?;
-                self.with_queue(partition, |queue| queue.end = Some((end, clock::mono())));
+                self.with_queue(partition, |queue| queue.end = queue.end.max(Some((end, clock::mono()))));
                 end
             }
         };
@@ -117,6 +116,11 @@ impl Producer {
             }
         };
         within(OPERATION_TIMEOUT, attempts).await
+    }
+
+    /// An offset beyond all records that it has committed to the partition, and not beyond its next one.
+    pub fn committed_end(&self, partition: TopicIdPartition) -> Option<Offset> {
+        Some(self.queues.borrow().get(&partition)?.end?.0)
     }
 
     fn with_queue<T>(&self, partition: TopicIdPartition, access: impl FnOnce(&mut Queue) -> T) -> T {
@@ -140,19 +144,6 @@ impl Producer {
             has_work.await;
             // The other connections that received something in this turn join the batches.
             runtime::let_others_run().await;
-            self.let_subscriptions_begin().await;
-        }
-    }
-
-    /// A message that arrives just after a SUBSCRIBE would otherwise often be committed first, and count as history.
-    async fn let_subscriptions_begin(&self) {
-        let shared = &self.context.shared;
-        let begun = shared.subscribes_begun.load(Ordering::Relaxed);
-        let is_clear = || shared.subscribes_ended.load(Ordering::Relaxed) >= begun;
-        let has_messages =
-            |id: &TopicIdPartition| leader(&self.context, id).is_some_and(|it| !is_mqtt_state(&it.topic));
-        if !is_clear() && self.ready.borrow().iter().any(has_messages) {
-            let _ = within(SUBSCRIBE_PRECEDENCE_MAX, poll_until(is_clear)).await;
         }
     }
 
@@ -197,8 +188,10 @@ impl Producer {
 
     async fn send(self: Rc<Self>, broker: BrokerId, batches: Batches) {
         let request = produce_request(&batches);
-        let sent =
-            async { self.context.client.send(broker, &request, REPLICATION_TIMEOUT + REQUEST_TIMEOUT).await.ok() };
+        let sent = async {
+            self.start_subscriptions(&batches).await;
+            self.context.client.send(broker, &request, REPLICATION_TIMEOUT + REQUEST_TIMEOUT).await.ok()
+        };
         let response = or(sent, self.until_deposed(broker, &batches)).await.unwrap_or_default();
         self.requests.borrow_mut().entry(broker).and_modify(|count| *count -= 1);
         self.has_work.notify();
@@ -214,6 +207,21 @@ impl Producer {
         if !retried.is_empty() {
             back_off().await;
             retried.into_iter().for_each(|partition| self.resume(partition));
+        }
+    }
+
+    /// Lets the subscriptions that are being set up begin before these batches, if they match a record.
+    async fn start_subscriptions(&self, batches: &Batches) {
+        let subscribing = &self.context.shared.subscribing;
+        let waiting = batches.iter().filter(|(_, topic, _)| !is_mqtt_state(topic));
+        let waiting = waiting.map(|(partition, _, batch)| (*partition, subscribing.waiting_for(*partition, batch)));
+        let waiting = Vec::from_iter(waiting.filter(|(_, starts)| !starts.is_empty()));
+        for of_topic in waiting.chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
+            let led = Vec::from_iter(of_topic.iter().filter_map(|(id, _)| Some((*id, leader(&self.context, id)?))));
+            let ends = Box::pin(list_offsets(&self.context, &led, Bound::HighWatermark)).await;
+            for (partition, starts, end) in of_topic.iter().filter_map(|(id, it)| Some((*id, it, *ends.get(id)?))) {
+                starts.iter().for_each(|it| it.set(partition, end));
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Waker};
 /// Why a record is not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// It is not in the log, and would be refused again.
+    /// It would be refused again. It is not in the log, unless its topic's settings changed between two attempts.
     Refused,
     /// It was bound to a producer id that is no longer used. It is not in the log, and never will be.
     Fenced,
@@ -125,6 +125,9 @@ pub(super) struct Queue {
     /// Its epoch is always 0.
     pub producer: Option<ProducerId>,
     sequence: i32,
+    /// How many records of a batch that was refused on a retry have no result. Until a part of it takes its sequence
+    /// number, an earlier attempt may be in the log.
+    in_doubt: i32,
     /// A request or a pause is in progress.
     pub is_busy: bool,
     /// It has given up batches, and the producer has not counted that yet.
@@ -172,27 +175,25 @@ impl Queue {
     pub fn complete(&mut self, answer: Result<Offset, ErrorCode>, now: Instant) -> bool {
         use ErrorCode::*;
         let Some(sent) = self.sent.take() else { return false };
+        let is_fenced = |error| {
+            matches!(error, InvalidProducerEpoch | ProducerFenced | OutOfOrderSequenceNumber | UnknownProducerId)
+        };
+        let is_of_a_record = |error| matches!(error, MessageTooLarge | RecordListTooLarge | InvalidRecord);
+        let is_refusal = |error| is_of_a_record(error) || matches!(error, InvalidTimestamp | InvalidTopicException);
         match answer {
             Ok(base_offset) => {
                 let end = base_offset.plus(sent.count.into());
                 (self.sequence, self.end) = (sequence_plus(self.sequence, sent.count), Some((end, now)));
+                self.in_doubt = 0;
                 sent.outcome.finish(Ok(end));
             }
-            Err(InvalidProducerEpoch | ProducerFenced | OutOfOrderSequenceNumber | UnknownProducerId)
-                if !sent.is_retry =>
-            {
-                self.change_producer(sent);
-            }
-            Err(MessageTooLarge | RecordListTooLarge | InvalidRecord) if !sent.is_retry && sent.count > 1 => {
-                self.split(&sent);
-            }
-            Err(MessageTooLarge | RecordListTooLarge | InvalidRecord | InvalidTimestamp | InvalidTopicException)
-                if !sent.is_retry =>
-            {
-                sent.outcome.finish(Err(AppendError::Refused));
+            Err(error) if is_fenced(error) && !sent.is_retry && self.in_doubt == 0 => self.change_producer(Some(sent)),
+            Err(error) if is_refusal(error) && (!sent.is_retry || self.in_doubt == 0) => {
+                self.in_doubt = if sent.is_retry { sent.count } else { self.in_doubt };
+                if is_of_a_record(error) && sent.count > 1 { self.split(&sent) } else { self.refuse(&sent) }
             }
             // An earlier attempt may have been appended, and under another producer id it would be there twice.
-            Err(InvalidProducerEpoch | ProducerFenced | OutOfOrderSequenceNumber | UnknownProducerId) => {
+            Err(error) if is_fenced(error) || is_refusal(error) => {
                 self.sent = Some(sent);
                 self.fail();
             }
@@ -209,19 +210,29 @@ impl Queue {
 
     /// Gives up all batches. A later one must not succeed, or a client's next message would overtake the failed one.
     pub fn fail(&mut self) {
-        (self.producer, self.sequence, self.has_failed) = (None, 0, true);
+        (self.producer, self.sequence, self.in_doubt, self.has_failed) = (None, 0, 0, true);
         let outcomes =
             self.sent.take().map(|sent| sent.outcome).into_iter().chain(self.open.drain(..).map(|it| it.outcome));
         outcomes.for_each(|outcome| outcome.finish(Err(AppendError::Unavailable)));
     }
 
+    fn refuse(&mut self, sent: &SentBatch) {
+        sent.outcome.finish(Err(AppendError::Refused));
+        match self.in_doubt {
+            0 => {}
+            // The leader could take the next batch for a duplicate of the earlier attempt.
+            count if count == sent.count => self.change_producer(None),
+            _ => self.in_doubt -= sent.count,
+        }
+    }
+
     /// Keeps the records for the next producer id, except those that are bound to this one.
-    fn change_producer(&mut self, sent: SentBatch) {
-        (self.producer, self.sequence) = (None, 0);
+    fn change_producer(&mut self, sent: Option<SentBatch>) {
+        (self.producer, self.sequence, self.in_doubt) = (None, 0, 0);
         let open = std::mem::take(&mut self.open).into_iter();
         let open = open.map(|it| (it.records.build(), it.indexes, it.outcome, it.deadline));
-        let first = (sent.bytes, sent.indexes, sent.outcome, sent.deadline);
-        for (bytes, indexes, outcome, deadline) in [first].into_iter().chain(open) {
+        let first = sent.map(|it| (it.bytes, it.indexes, it.outcome, it.deadline));
+        for (bytes, indexes, outcome, deadline) in first.into_iter().chain(open) {
             outcome.lost_producer.set(true);
             let mut kept = Batch::new(outcome, deadline);
             kept.copy(&bytes, &indexes, |_, record| header(record, SEQUENCE).is_none());
@@ -349,6 +360,36 @@ mod tests {
             expected[0] = is_fenced.then_some(AppendError::Fenced);
             expected[usize::from(invalid)] = Some(AppendError::Refused);
             assert_eq!(Vec::from_iter(receipts.iter().map(|it| it.result().unwrap().err())), expected);
+        }
+    }
+
+    /// Two records, whose batch times out and is then refused.
+    fn refused_on_a_retry() -> (Queue, [Receipt; 2]) {
+        let mut queue = queue();
+        let receipts = [append(&mut queue, false), append(&mut queue, false)];
+        for error in [ErrorCode::RequestTimedOut, ErrorCode::InvalidRecord] {
+            assert_eq!(next(&mut queue), (1, 0, 2));
+            queue.complete(Err(error), NOW);
+        }
+        (queue, receipts)
+    }
+
+    #[test]
+    fn a_batch_that_is_refused_on_a_retry_is_split_under_its_sequence_number() {
+        let (refused, unavailable) = (Err(AppendError::Refused), Err(AppendError::Unavailable));
+        for (second_answer, second_result, producer) in [
+            (Ok(Offset(0)), Ok(Offset(1)), Some(ProducerId(1))),
+            (Err(ErrorCode::InvalidRecord), refused, None),
+            // The first attempt is in the log.
+            (Err(ErrorCode::OutOfOrderSequenceNumber), unavailable, None),
+        ] {
+            let (mut queue, receipts) = refused_on_a_retry();
+            for answer in [Err(ErrorCode::InvalidRecord), second_answer] {
+                assert_eq!(next(&mut queue), (1, 0, 1));
+                queue.complete(answer, NOW);
+            }
+            assert_eq!(receipts.map(|it| it.result().unwrap()), [refused, second_result]);
+            assert_eq!((queue.producer, queue.in_doubt), (producer, 0));
         }
     }
 

@@ -3,7 +3,7 @@
 use super::{Chunk, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use corelog_base::local::join_all;
-use corelog_base::{BrokerId, ErrorCode, Offset, ProducerId, TopicIdPartition};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
 use corelog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelog_protocol::messages::fetch_response::PartitionData;
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -46,6 +46,11 @@ pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader>
         let partition = topic.partition(id.partition)?;
         Some(Leader { broker: partition.leader, epoch: partition.leader_epoch.0, topic: Str::from(&*topic.name) })
     })
+}
+
+/// The leader epoch, if this broker leads the partition.
+pub fn own_leader_epoch(context: &Context, id: &TopicIdPartition) -> Option<LeaderEpoch> {
+    leader(context, id).filter(|it| it.broker == context.broker_id()).map(|it| LeaderEpoch(it.epoch))
 }
 
 /// Warns of an error that a retry or an election does not cure.
@@ -152,7 +157,8 @@ pub(super) async fn offsets_at(
     within(OPERATION_TIMEOUT, attempts).await
 }
 
-async fn list_offsets(context: &Context, led: &[(TopicIdPartition, Leader)], bound: Bound) -> Positions {
+/// One request for partitions of one topic and leader. Those that fail are left out.
+pub(super) async fn list_offsets(context: &Context, led: &[(TopicIdPartition, Leader)], bound: Bound) -> Positions {
     let Some((first, Leader { broker, topic, .. })) = led.first() else { return Positions::new() };
     let partitions = led.iter().map(|(id, leader)| ListOffsetsPartition {
         partition_index: id.partition,

@@ -27,8 +27,16 @@ const STATE_CONFIGS: [(&str, &str); 5] = [
 pub struct Topics {
     context: Rc<Context>,
     creating: Lock,
-    /// For each mapped topic its `max.message.bytes`, and the offset of the metadata that this is from.
-    limits: Vec<Cell<Option<(Offset, usize)>>>,
+    /// For each mapped topic, with the offset of the metadata that they are from.
+    limits: Vec<Cell<Option<(Offset, Limits)>>>,
+}
+
+/// What a topic demands of a record.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// Its `max.message.bytes`.
+    pub batch_bytes_max: usize,
+    pub validates_schemas: bool,
 }
 
 /// The only partition that is used of an internal topic.
@@ -58,13 +66,16 @@ impl Topics {
         self.partition_of(message).ok_or(Unavailable)
     }
 
-    /// The topic's `max.message.bytes`.
-    pub fn batch_bytes_max(&self, topic: TopicIndex) -> usize {
+    pub fn limits(&self, topic: TopicIndex) -> Limits {
         let (known, offset) = (&self.limits[topic.0], self.context.node.with_image(|image| image.offset()));
-        known.get().filter(|(at, _)| *at == offset).map(|(_, limit)| limit).unwrap_or_else(|| {
-            let limit = self.context.client.message_bytes_max(self.context.shared.routing.name(topic));
-            known.set(Some((offset, limit)));
-            limit
+        known.get().filter(|(at, _)| *at == offset).map(|(_, limits)| limits).unwrap_or_else(|| {
+            let config = self.context.client.topic_config(self.context.shared.routing.name(topic));
+            let limits = Limits {
+                batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(0),
+                validates_schemas: config.schema_validation.iter().any(Option::is_some),
+            };
+            known.set(Some((offset, limits)));
+            limits
         })
     }
 

@@ -10,10 +10,13 @@ use crate::context::Unavailable;
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, TimestampMs};
 use corelog_ring::{clock, runtime};
+use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
 
+/// The shortest and the longest time between two looks for jobs.
 const TICK: Duration = Duration::from_millis(100);
+const IDLE_TICK: Duration = Duration::from_secs(1);
 /// The time that each broker has for a job before the next one does it.
 const TURN_MS: i64 = 3000;
 /// A fenced broker may still write, and a tombstone has no condition: it must not meet the state that follows a claim.
@@ -25,8 +28,8 @@ const PAUSE_FACTOR: u32 = 20;
 const REWRITES_MAX: usize = 3;
 const NEVER: TimestampMs = TimestampMs(i64::MAX);
 
-#[derive(Clone, Copy)]
-enum Job {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Job {
     Remove,
     /// Takes the session offline if its holder is dead, publishes the will if that is due, and ends an expired session.
     Advance,
@@ -42,7 +45,9 @@ struct Brokers {
 pub(super) async fn run(sessions: &Rc<Sessions>) {
     let mut brokers = Brokers { since: clock::now().wall, ..Brokers::default() };
     loop {
-        runtime::sleep(TICK).await;
+        let left_ms = sessions.next_due.get().0.saturating_sub(clock::now().wall.0).max(0).unsigned_abs();
+        let pause = Duration::from_millis(left_ms).clamp(TICK, IDLE_TICK);
+        or(runtime::sleep(pause), sessions.context.node.image_changed()).await;
         let live: Vec<_> =
             sessions.context.node.with_image(|it| it.live_brokers().map(|it| (it.id, it.epoch)).collect());
         if live != brokers.live {
@@ -50,9 +55,12 @@ pub(super) async fn run(sessions: &Rc<Sessions>) {
             sessions.next_due.set(TimestampMs(0));
             sessions.members_changed.notify();
         }
+        if sessions.count() == 0 {
+            sessions.next_due.set(NEVER);
+        }
         // A broker that is cut off has old metadata, and a table that is being loaded has obsolete entries.
         let is_due = sessions.next_due.get() <= clock::now().wall && sessions.context.node.has_broker_session();
-        if !is_due || sessions.count() == 0 || sessions.feed.sync().await.is_err() {
+        if !is_due || sessions.feed.sync().await.is_err() {
             continue;
         }
         let began = clock::mono();
@@ -74,29 +82,42 @@ pub(super) async fn run(sessions: &Rc<Sessions>) {
 /// The time before which no broker has a job for this session.
 pub(super) fn earliest_due(sessions: &Sessions, key: &Key) -> TimestampMs {
     let table = sessions.table.borrow();
-    jobs_of(sessions, &table, key, table.entries(key), TimestampMs(0)).map(|(_, _, due)| due).min().unwrap_or(NEVER)
+    let view = View {
+        broker: sessions.context.broker_id(),
+        is_alive: &|it| sessions.is_alive(it),
+        dead_since: TimestampMs(0),
+    };
+    jobs_of(&view, &table, key, table.entries(key)).map(|(_, _, due)| due).min().unwrap_or(NEVER)
 }
 
-/// Each job with the time from which it is due. Holders may be dead since `dead_since`.
-fn jobs_of<'a>(
-    sessions: &'a Sessions,
+/// What one broker knows of the holders.
+pub(super) struct View<'a> {
+    pub broker: BrokerId,
+    pub is_alive: &'a dyn Fn(&Entry) -> bool,
+    /// The others may be dead since this time.
+    pub dead_since: TimestampMs,
+}
+
+/// Each job with the time from which it is due.
+pub(super) fn jobs_of<'a>(
+    view: &'a View<'a>,
     table: &'a Table,
     key: &'a Key,
     entries: &'a [Entry],
-    dead_since: TimestampMs,
 ) -> impl Iterator<Item = (&'a Entry, Job, TimestampMs)> {
+    let View { broker, is_alive, dead_since } = *view;
     entries.iter().enumerate().filter_map(move |(index, entry)| {
         let (value, later) = (&entry.value, &entries[index + 1..]);
         if let Some(successor) = later.iter().find(|it| it.value.phase != Phase::Claimed) {
             return Some((entry, Job::Remove, successor.value.after(5)));
         }
         // A later holder that lives takes care of it.
-        if value.phase != Phase::Offline && sessions.is_alive(entry) || later.iter().any(|it| sessions.is_alive(it)) {
+        if value.phase != Phase::Offline && is_alive(entry) || later.iter().any(is_alive) {
             return None;
         }
         let is_unused = matches!(key, Key::Slice { group, .. } if entry.is_void || table.members(group).is_none());
         Some(match value.phase {
-            Phase::Claimed if value.broker.0 == sessions.context.broker_id() => (entry, Job::Remove, dead_since),
+            Phase::Claimed if value.broker.0 == broker => (entry, Job::Remove, dead_since),
             Phase::Claimed => (entry, Job::Remove, dead_since.max(value.after(CLAIM_SECONDS))),
             Phase::Connected => (entry, Job::Advance, dead_since),
             Phase::Offline if is_unused => (entry, Job::Remove, value.time),
@@ -111,14 +132,16 @@ fn jobs_of<'a>(
 /// The jobs that are this broker's now. Sets the time of the next one.
 async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, Job)> {
     let (mut jobs, mut from, now) = (Vec::new(), None, clock::now().wall);
+    let view =
+        View { broker: sessions.context.broker_id(), is_alive: &|it| sessions.is_alive(it), dead_since: brokers.since };
     sessions.next_due.set(NEVER);
     loop {
         from = {
             let table = sessions.table.borrow();
             let mut rest = table.after(from.as_ref());
             for (key, entries) in rest.by_ref().take(SCANNED_AT_ONCE) {
-                for (entry, job, due) in jobs_of(sessions, &table, key, entries, brokers.since) {
-                    let turn = brokers.turn(sessions.context.broker_id(), entry.value.broker.0);
+                for (entry, job, due) in jobs_of(&view, &table, key, entries) {
+                    let turn = brokers.turn(view.broker, entry.value.broker.0);
                     match TimestampMs(due.0.saturating_add(turn * TURN_MS)) {
                         due if due <= now => jobs.push((key.clone(), entry.clone(), job)),
                         due => sessions.next_due.set(due.min(sessions.next_due.get())),

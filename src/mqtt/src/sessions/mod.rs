@@ -11,8 +11,9 @@ mod table;
 mod tests;
 
 pub use record::{Content, Key, SLICES, Will};
-pub use state::{Intent, SavedDelivery, SavedSubscription, State};
+pub use state::{Assignment, Intent, SavedDelivery, SavedSubscription, Share, State};
 
+use crate::codec::Reader;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
 use crate::log::{AppendError, Chunk, Feed, NewRecord, Position, Receipt, Sink, Start, state_partition};
 use crate::publishing::Publishing;
@@ -26,12 +27,12 @@ use record::{Holder, Phase, Value};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use table::{ENTRY_BYTES, Entry, Table};
+use table::{ENTRY_BYTES, Entry, Table, Unsettled};
 
 /// How long a new holder waits for the last state of the previous one, whose broker may be dead and not fenced yet.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// One such part of the memory is kept for sessions that end with their connections.
-const RESERVE_PARTS: usize = 8;
+/// While the memory is used up, a session stores so many messages in flight in each direction, and retained ones.
+pub const SAVED_MESSAGES_GUARANTEED: usize = 16;
 /// An offline session has mostly published its will, and must be able to return with an ordinary one.
 const WILL_BYTES_GUARANTEED: usize = 1024;
 const NONE: Offset = Offset(-1);
@@ -156,8 +157,11 @@ impl Sessions {
                 && request.will_bytes <= content.will.as_deref().map_or(0, Will::bytes).max(WILL_BYTES_GUARANTEED)
         };
         let usage = &self.context.shared.sessions;
-        let reserve = if request.is_persistent { usage.used_and_limit().1 / RESERVE_PARTS } else { 0 };
-        usage.has_room(ENTRY_BYTES + reserve) || self.table.borrow().entries(key).iter().any(covers)
+        let fits = match request.is_persistent {
+            true => usage.has_room_beside_reserve(key.user(), ENTRY_BYTES),
+            false => usage.has_room(key.user(), ENTRY_BYTES),
+        };
+        fits || self.table.borrow().entries(key).iter().any(covers)
     }
 
     async fn take_over(&self, key: &Key, id: u64, clean_start: bool) -> Result<Option<State>, SessionError> {
@@ -165,18 +169,19 @@ impl Sessions {
         let claim = self.write(key, holder, Some(&self.value(id, Phase::Claimed, Content::default())));
         self.confirm(id, claim).await?;
         let is_busy = |entry: &Entry| entry.value.phase != Phase::Offline && self.is_alive(entry);
-        let is_handed_over = || !self.table.borrow().earlier(key, holder).iter().any(is_busy);
+        // A holder that is fenced meanwhile gives up at once, since its successor waits for it.
+        let has_no_earlier = |is_busy: &dyn Fn(&Entry) -> bool| {
+            self.check_owner(id).is_err() || !self.table.borrow().earlier(key, holder).iter().any(is_busy)
+        };
+        let is_handed_over = || has_no_earlier(&is_busy);
         if !is_handed_over() && within(HANDOVER_TIMEOUT, poll_until(is_handed_over)).await.is_err() {
             // A holder in this process is only slow.
             let is_busy_here = |entry: &Entry| entry.holder.process == holder.process && is_busy(entry);
-            let is_released = || !self.table.borrow().earlier(key, holder).iter().any(is_busy_here);
-            let _ = within(OPERATION_TIMEOUT, poll_until(is_released)).await;
+            let _ = within(OPERATION_TIMEOUT, poll_until(|| has_no_earlier(&is_busy_here))).await;
         }
-        // Without its own entry it would see no earlier ones, and store an empty session over them.
         self.check_owner(id)?;
-        let previous =
-            self.table.borrow().earlier(key, holder).iter().rfind(|it| it.value.phase != Phase::Claimed).cloned();
-        let Some(Entry { mut value, .. }) = previous.filter(Entry::has_state) else { return Ok(None) };
+        let previous = self.table.borrow().inherited(key, holder).map_err(|Unsettled| SessionError::Fenced)?.cloned();
+        let Some(Entry { mut value, .. }) = previous else { return Ok(None) };
         let now = clock::now().wall;
         value.time = if value.phase == Phase::Offline { value.time.min(now) } else { now };
         let is_over = clean_start || value.after(value.content.expiry_seconds) <= now;
@@ -247,6 +252,21 @@ impl Sessions {
 
     pub fn has_state(&self, key: &Key) -> bool {
         self.table.borrow().entries(key).iter().any(Entry::has_state)
+    }
+
+    /// A member's shared subscriptions, unless its session is changing hands.
+    pub fn stored_shares(&self, key: &Key) -> Option<Vec<Share>> {
+        match self.table.borrow().settled(key).ok()? {
+            Some(entry) => Some(State::decode(&entry.value.content.state).ok()?.shares),
+            None => Some(Vec::new()),
+        }
+    }
+
+    /// A slice's assignments; none while it is changing hands.
+    pub fn stored_assignments(&self, key: &Key) -> Vec<Assignment> {
+        let table = self.table.borrow();
+        let entry = table.settled(key).ok().flatten();
+        entry.and_then(|it| Assignment::read_all(&mut Reader(&it.value.content.state)).ok()).unwrap_or_default()
     }
 
     fn holder(&self, id: u64) -> Holder {
@@ -325,11 +345,13 @@ impl Sessions {
 
     fn apply(&self, chunk: &Chunk) {
         let (bytes_before, process) = (self.table.borrow().bytes, self.context.shared.process_id);
+        let usage = &self.context.shared.sessions;
         if self.topic_id.replace(chunk.partition.topic_id) != chunk.partition.topic_id || chunk.next < chunk.from {
             let owners =
                 Vec::from_iter(self.active.borrow().iter().filter(|(_, it)| it.epoch != NONE).map(|(id, _)| *id));
             owners.into_iter().for_each(|id| self.fence(id));
-            self.table.take();
+            let table = self.table.take();
+            table.after(None).for_each(|(key, _)| usage.replace_in_share(key.user(), table.user_bytes(key), 0));
         }
         let mut changes_members = false;
         for (offset, _, record) in chunk.records() {
@@ -354,13 +376,14 @@ impl Sessions {
                     .filter(|it| !it.content.groups.is_empty())
                     .map(|it| (it.phase, it.content.groups.clone()))
             };
-            let before = members(&self.table.borrow());
+            let (before, user_bytes) = (members(&self.table.borrow()), self.table.borrow().user_bytes(&key));
             let deposed = self.table.borrow_mut().apply(&key, holder, offset, value);
+            usage.replace_in_share(key.user(), user_bytes, self.table.borrow().user_bytes(&key));
             deposed.into_iter().filter(|holder| holder.process == process).for_each(|holder| self.fence(holder.id));
             changes_members |= before != members(&self.table.borrow());
             self.next_due.set(janitor::earliest_due(self, &key).min(self.next_due.get()));
         }
-        self.context.shared.sessions.replace(bytes_before, self.table.borrow().bytes);
+        usage.total.replace(bytes_before, self.table.borrow().bytes);
         if changes_members {
             self.next_due.set(TimestampMs(0));
             self.members_changed.notify();

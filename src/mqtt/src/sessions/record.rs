@@ -92,6 +92,12 @@ impl Key {
         Some(Publisher { user: user.as_deref().map(str::as_bytes), client_id: client_id.as_bytes() })
     }
 
+    /// Whose share of the memory it counts against. Anonymous clients have one together, and a slice has none.
+    pub fn user(&self) -> Option<&str> {
+        let Self::Client { user, .. } = self else { return None };
+        Some(user.as_deref().unwrap_or_default())
+    }
+
     pub fn encode(&self, holder: Holder) -> Vec<u8> {
         let mut out = vec![VERSION];
         match self {

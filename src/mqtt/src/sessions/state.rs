@@ -1,15 +1,22 @@
 //! What a session needs to go on elsewhere. It holds no message, only positions in the log. Pure.
 
-use super::record::{UNKNOWN, read_i64, read_list};
+use super::record::{Holder, Key, SLICES, UNKNOWN, read_i64, read_list};
 use crate::codec::encode::put_binary;
 use crate::codec::{ProtocolError, Qos, Reader, SubscriptionOptions};
 use crate::log::{Position, Positions};
 use bytes::{BufMut, Bytes};
 use corelog_base::{Offset, ProducerId, TopicIdPartition, Uuid};
+use std::sync::Arc;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
+    /// Of a slice.
+    pub assignments: Vec<Assignment>,
+    /// Of a slice: the number of the next message that it deals.
+    pub next_number: u64,
+    pub shares: Vec<Share>,
+    /// Without the shared ones.
     pub subscriptions: Vec<SavedSubscription>,
     /// The records before these are delivered, or in `outbound`.
     pub positions: Positions,
@@ -17,6 +24,28 @@ pub struct State {
     pub outbound: Vec<(u16, Option<SavedDelivery>)>,
     /// The ids of QoS 2 messages from the client that it has not released. One with an intent may not be in the log.
     pub inbound: Vec<(u16, Option<Intent>)>,
+}
+
+/// QoS 2 messages that a slice has given to one session, and that no other member may get.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assignment {
+    pub member: Key,
+    pub share_id: u64,
+    /// The connection that they were dealt to is gone, or the slice has moved. The member's broker reads them here.
+    pub is_orphaned: bool,
+    /// With their numbers, in order.
+    pub messages: Vec<(u64, Position)>,
+}
+
+/// A session's shared subscription.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Share {
+    pub text: Arc<str>,
+    pub options: SubscriptionOptions,
+    /// Tells it from the client's earlier subscriptions and sessions.
+    pub id: u64,
+    /// For each slice, the number after that of the last QoS 2 message that the session has taken.
+    pub taken: [u64; SLICES as usize],
 }
 
 /// One subscription.
@@ -101,13 +130,72 @@ fn read_by_id<T>(
     })
 }
 
+fn read_u64(reader: &mut Reader<'_>) -> Result<u64, ProtocolError> {
+    reader.array().map(u64::from_be_bytes)
+}
+
+fn put_subscription(out: &mut Vec<u8>, text: &str, options: SubscriptionOptions) {
+    put_binary(out, text.as_bytes());
+    out.push(options.to_byte());
+    out.put_u32(options.id);
+}
+
+fn read_subscription<'a>(reader: &mut Reader<'a>) -> Result<(&'a str, SubscriptionOptions), ProtocolError> {
+    Ok((reader.text()?, SubscriptionOptions::from_byte(reader.u8()?, reader.u32()?)?))
+}
+
+impl Assignment {
+    fn put(out: &mut Vec<u8>, this: &Self) {
+        let key = this.member.encode(Holder { process: 0, id: 0 });
+        out.put_u32(key.len() as u32);
+        out.extend(key);
+        out.put_u64(this.share_id);
+        out.push(this.is_orphaned.into());
+        put_list(out, &this.messages, |out, (number, position)| {
+            out.put_u64(*number);
+            put_position(out, *position);
+        });
+    }
+
+    /// Reads only the assignments of an encoded state.
+    pub(super) fn read_all(reader: &mut Reader<'_>) -> Result<Vec<Self>, ProtocolError> {
+        read_list(reader, |reader| {
+            let len = reader.u32()?;
+            Ok(Self {
+                member: Key::decode(reader.take(len as usize)?)?.0,
+                share_id: read_u64(reader)?,
+                is_orphaned: reader.u8()? != 0,
+                messages: read_list(reader, |reader| Ok((read_u64(reader)?, read_position(reader)?)))?,
+            })
+        })
+    }
+}
+
+impl Share {
+    fn put(out: &mut Vec<u8>, this: &Self) {
+        put_subscription(out, &this.text, this.options);
+        out.put_u64(this.id);
+        this.taken.iter().for_each(|number| out.put_u64(*number));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, ProtocolError> {
+        let (text, options) = read_subscription(reader)?;
+        let mut share = Self { text: text.into(), options, id: read_u64(reader)?, taken: Default::default() };
+        for number in &mut share.taken {
+            *number = read_u64(reader)?;
+        }
+        Ok(share)
+    }
+}
+
 impl State {
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
+        put_list(&mut out, &self.assignments, Assignment::put);
+        out.put_u64(self.next_number);
+        put_list(&mut out, &self.shares, Share::put);
         put_list(&mut out, &self.subscriptions, |out, subscription| {
-            put_binary(out, subscription.text.as_bytes());
-            out.push(subscription.options.to_byte());
-            out.put_u32(subscription.options.id);
+            put_subscription(out, &subscription.text, subscription.options);
             put_positions(out, &subscription.starts);
         });
         put_positions(&mut out, &self.positions);
@@ -127,10 +215,12 @@ impl State {
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtocolError> {
         let reader = &mut Reader(bytes);
         Ok(Self {
+            assignments: Assignment::read_all(reader)?,
+            next_number: read_u64(reader)?,
+            shares: read_list(reader, Share::read)?,
             subscriptions: read_list(reader, |reader| {
-                let (text, options) =
-                    (reader.text()?.into(), SubscriptionOptions::from_byte(reader.u8()?, reader.u32()?)?);
-                Ok(SavedSubscription { text, options, starts: read_positions(reader)? })
+                let (text, options) = read_subscription(reader)?;
+                Ok(SavedSubscription { text: text.into(), options, starts: read_positions(reader)? })
             })?,
             positions: read_positions(reader)?,
             outbound: read_by_id(reader, |reader| {
@@ -140,7 +230,7 @@ impl State {
             })?,
             inbound: read_by_id(reader, |reader| {
                 let (from, producer) = (read_position(reader)?, ProducerId(read_i64(reader)?));
-                Ok(Intent { from, producer, sequence: read_i64(reader)? as u64 })
+                Ok(Intent { from, producer, sequence: read_u64(reader)? })
             })?,
         })
     }

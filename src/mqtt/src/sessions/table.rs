@@ -3,7 +3,8 @@
 //! Each holder of a session writes under a key of its own, so that compaction never lets a late write of an earlier
 //! holder replace the state of a later one. The holder with the highest epoch owns the session.
 
-use super::record::{Holder, Key, Phase, Value};
+use super::record::{Holder, Key, Phase, SLICES, Value};
+use crate::usage::subscription_bytes;
 use corelog_base::{BrokerId, Offset};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -25,6 +26,10 @@ pub struct Entry {
 
 /// How many entries have a shared subscription, by the broker that they are connected to.
 pub type Members = BTreeMap<Option<BrokerId>, usize>;
+
+/// A session is changing hands, or a holder has lost it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Unsettled;
 
 /// See the module.
 #[derive(Default)]
@@ -56,6 +61,30 @@ impl Table {
     pub fn earlier(&self, key: &Key, holder: Holder) -> &[Entry] {
         let entries = self.entries(key);
         &entries[..entries.iter().position(|entry| entry.holder == holder).unwrap_or(0)]
+    }
+
+    /// The state that a new holder takes up. A holder whose claim was removed sees no earlier entries, and must not take
+    /// that for a new session.
+    pub fn inherited(&self, key: &Key, holder: Holder) -> Result<Option<&Entry>, Unsettled> {
+        let (_, earlier) = self.entries(key).split_last().filter(|(last, _)| last.holder == holder).ok_or(Unsettled)?;
+        Ok(earlier.iter().rfind(|it| it.value.phase != Phase::Claimed).filter(|it| it.has_state()))
+    }
+
+    /// The stored state, if every later holder will begin with this one or a newer one. Under a claim, it may be a
+    /// late write that the new holder has not taken up.
+    pub fn settled(&self, key: &Key) -> Result<Option<&Entry>, Unsettled> {
+        match self.entries(key) {
+            [.., last] if last.has_state() => Ok(Some(last)),
+            entries if entries.iter().any(Entry::has_state) => Err(Unsettled),
+            _ => Ok(None),
+        }
+    }
+
+    /// What the session counts against its user's share. That includes the slices of its shared subscriptions.
+    pub fn user_bytes(&self, key: &Key) -> usize {
+        let slices = |group: &Arc<str>| usize::from(SLICES) * (ENTRY_BYTES + subscription_bytes(group));
+        let bytes = |entry: &Entry| bytes_of(key, entry) + entry.value.content.groups.iter().map(slices).sum::<usize>();
+        self.entries(key).iter().map(bytes).sum()
     }
 
     /// The holder's entry as a janitor's record, unless the janitor's `written` has taken effect.

@@ -24,6 +24,9 @@ fn state() -> State {
     let position = Position { partition, offset: Offset(7) };
     let options = SubscriptionOptions::from_byte(0x1e, 300).unwrap();
     State {
+        assignments: vec![Assignment { member: key(), share_id: 8, is_orphaned: true, messages: vec![(3, position)] }],
+        next_number: 4,
+        shares: vec![Share { text: "$share/g/a".into(), options, id: 8, taken: std::array::from_fn(|it| it as u64) }],
         subscriptions: vec![SavedSubscription { text: "a/#".into(), options, starts: [(partition, Offset(9))].into() }],
         positions: [(partition, Offset(8)), (TopicIdPartition { topic_id: Uuid::LOST, partition: 0 }, Offset(1))]
             .into(),
@@ -124,4 +127,45 @@ fn a_shared_subscription_keeps_its_slices_until_its_last_member_is_gone() {
     assert!(table.apply(&key(), holder(1), Offset(3), None).contains(&holder(9)));
     table.apply(&slice, holder(9), Offset(4), value(1, Phase::Offline, &[]));
     assert!(table.members("g").is_none() && !table.entries(&slice)[0].has_state());
+}
+
+/// A stored session, and the claim of a broker that is fenced but can still write.
+fn claimed_through_a_fenced_broker() -> Table {
+    let (mut table, mut stored) = (Table::default(), value(0, Phase::Offline, &[]).unwrap());
+    stored.content.expiry_seconds = 3600;
+    table.apply(&key(), holder(1), Offset(0), Some(stored));
+    table.apply(&key(), holder(2), Offset(1), value(-1, Phase::Claimed, &[]));
+    table
+}
+
+#[test]
+fn the_claim_of_a_fenced_broker_is_left_to_that_broker_for_longer_than_a_connect_takes() {
+    let (table, key) = (claimed_through_a_fenced_broker(), key());
+    let first_job = |broker| {
+        let view = janitor::View { broker: BrokerId(broker), is_alive: &|_| false, dead_since: TimestampMs(9) };
+        let jobs = janitor::jobs_of(&view, &table, &key, table.entries(&key));
+        jobs.map(|(entry, job, due)| (entry.holder, job, due.0 - 9)).min_by_key(|(.., due)| *due).unwrap()
+    };
+    assert_eq!(first_job(1), (holder(2), janitor::Job::Remove, 0));
+    assert!(first_job(2).2 > 5 * OPERATION_TIMEOUT.as_millis() as i64);
+}
+
+#[test]
+fn a_holder_whose_claim_is_removed_or_overtaken_does_not_begin_an_empty_session() {
+    for (id, record) in [(2, None), (3, value(-1, Phase::Claimed, &[]))] {
+        let mut table = claimed_through_a_fenced_broker();
+        assert_eq!(table.inherited(&key(), holder(2)).unwrap().unwrap().holder, holder(1));
+        assert!(table.apply(&key(), holder(id), Offset(2), record).contains(&holder(2)));
+        assert_eq!(table.inherited(&key(), holder(2)).err(), Some(Unsettled));
+        assert!(table.entries(&key())[0].has_state());
+    }
+}
+
+#[test]
+fn a_state_under_a_claim_is_not_settled() {
+    let mut table = claimed_through_a_fenced_broker();
+    assert_eq!(table.settled(&key()).err(), Some(Unsettled));
+    table.apply(&key(), holder(2), Offset(2), value(1, Phase::Connected, &[]));
+    assert_eq!(table.settled(&key()).unwrap().unwrap().holder, holder(2));
+    assert!(Table::default().settled(&key()).unwrap().is_none());
 }

@@ -4,11 +4,12 @@
 //! holds, and that broker deals the slice's messages to its own members. Every broker knows all members from their
 //! sessions, and so computes the same assignment.
 
+mod orphans;
 mod slice;
 
 use crate::codec::SubscriptionOptions;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
-use crate::delivery::{Fanout, Ticket};
+use crate::delivery::{Delivery, Fanout, Ticket};
 use crate::sessions::{Key, SLICES, Sessions};
 use corelog_base::java_hash::partition_of_key;
 use corelog_ring::runtime;
@@ -20,14 +21,17 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a slice that could not be opened is tried again.
+/// How soon a slice that could not be opened is tried again, and how often orphaned messages are looked for.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection that has a shared subscription.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Member {
     pub id: u64,
     pub core: usize,
+    pub key: Key,
+    /// The id of its session's [`crate::sessions::Share`].
+    pub share_id: u64,
     pub options: SubscriptionOptions,
     /// Its Receive Maximum.
     pub window: usize,
@@ -51,6 +55,8 @@ struct Group {
     /// The member whose turn it is.
     next: Cell<usize>,
     slices: RefCell<[Weak<Slice>; SLICES as usize]>,
+    /// By member, for each slice the number after that of the last orphaned message that the member was given.
+    adopted: RefCell<BTreeMap<u64, [u64; SLICES as usize]>>,
 }
 
 impl Group {
@@ -66,9 +72,11 @@ impl Groups {
 
     /// Takes the slices that fall to this broker, until it is dropped.
     pub async fn run(self: Rc<Self>) {
+        let _adopting = runtime::spawn(orphans::run(self.clone()));
         loop {
             let changed = self.sessions.members_changed.listen();
             self.groups.borrow().iter().for_each(|(text, group)| self.take_slices(text, group));
+            self.slices.borrow().values().for_each(|slice| slice.forget_taken(&self.sessions));
             or(changed, runtime::sleep(RETRY_INTERVAL)).await;
         }
     }
@@ -89,15 +97,16 @@ impl Groups {
     pub fn leave(&self, text: &str, member: u64) {
         let Some(group) = self.groups.borrow().get(text).cloned() else { return };
         group.members.borrow_mut().retain(|it| it.id != member);
+        group.adopted.borrow_mut().remove(&member);
         if group.members.borrow().is_empty() {
             self.groups.borrow_mut().remove(text);
             group.wake_slices();
         }
     }
 
-    /// Deals again what a closed connection has not acknowledged.
-    pub fn take_back(&self, member: u64) {
-        self.slices.borrow().values().for_each(|slice| slice.take_back(member));
+    /// Deals again what a closed connection has not acknowledged, except the QoS 2 messages that it has `begun` to send.
+    pub fn take_back(&self, member: u64, begun: &[Ticket]) {
+        self.slices.borrow().values().for_each(|slice| slice.take_back(member, begun));
     }
 
     pub fn acknowledge(&self, tickets: &[Ticket]) {
@@ -115,4 +124,15 @@ impl Groups {
             }
         }
     }
+}
+
+/// Queues deliveries for the members on one core, by their ids.
+fn send(context: &Context, core: usize, deliveries: Vec<(u64, Delivery)>) {
+    context.tell(core, |fanout: Rc<Fanout>| {
+        for (member, delivery) in deliveries {
+            if let Some(subscriber) = fanout.members.borrow().get(&member) {
+                subscriber.push(delivery);
+            }
+        }
+    });
 }

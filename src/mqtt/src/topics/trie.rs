@@ -50,14 +50,19 @@ impl<T> Trie<T> {
 
     /// Visits the values of all filters that match `name`.
     pub fn for_each_match(&self, name: &str, visit: &mut dyn FnMut(&T)) {
+        self.for_each_filter(name, &mut |values| values.iter().for_each(&mut *visit));
+    }
+
+    /// The same, with all values of a filter at once.
+    pub fn for_each_filter(&self, name: &str, visit: &mut dyn FnMut(&[T])) {
         self.match_below(name.split('/'), !name.starts_with('$'), visit);
     }
 
-    fn match_below(&self, mut levels: Split<'_, char>, allows_wildcard: bool, visit: &mut dyn FnMut(&T)) {
+    fn match_below(&self, mut levels: Split<'_, char>, allows_wildcard: bool, visit: &mut dyn FnMut(&[T])) {
         if allows_wildcard && let Some(rest) = self.children.get("#") {
-            rest.values.iter().for_each(&mut *visit);
+            visit(&rest.values);
         }
-        let Some(level) = levels.next() else { return self.values.iter().for_each(visit) };
+        let Some(level) = levels.next() else { return visit(&self.values) };
         if allows_wildcard && let Some(any) = self.children.get("+") {
             any.match_below(levels.clone(), true, visit);
         }

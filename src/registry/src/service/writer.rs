@@ -191,8 +191,11 @@ impl Registry {
         change: &Arc<Change>,
     ) -> Result<(Decision, Bytes)> {
         let (caller, scope, change) = (caller.clone(), scope.to_owned(), change.clone());
-        let (bytes_max, batch_bytes_max, now) =
-            (self.config.bytes_max, self.client.message_bytes_max(TOPIC), self.node.now().wall);
+        let (bytes_max, batch_bytes_max, now) = (
+            self.config.bytes_max,
+            usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0),
+            self.node.now().wall,
+        );
         let decide = move || {
             let mut decision = caller.timed(|budget| {
                 Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max }.decide(&change)

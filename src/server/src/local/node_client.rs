@@ -10,6 +10,7 @@ use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode};
 use corelog_cluster::peer::{Cause, Connection, PeerError};
 use corelog_config::SecurityProtocol;
+use corelog_config::topic::TopicConfig;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_protocol::{Request, decode_all};
 use corelog_security::Principal;
@@ -97,10 +98,10 @@ impl NodeClient {
         })
     }
 
-    /// The `max.message.bytes` of a topic.
-    pub fn message_bytes_max(&self, topic: &str) -> usize {
+    /// A topic's settings, with the broker's defaults.
+    pub fn topic_config(&self, topic: &str) -> TopicConfig {
         let shard = &self.node.shard;
-        usize::try_from(shard.with_image(|image| shard.topic_config(image, topic)).max_message_bytes).unwrap_or(0)
+        shard.with_image(|image| shard.topic_config(image, topic))
     }
 
     /// Runs this broker's own handler.

@@ -4,13 +4,14 @@ use super::LocalNode;
 use crate::api::registry_request_data;
 use crate::router::{self, Item};
 use crate::shard::Shard;
-use crate::shard::registry::SchemaRegistry;
+use crate::shard::registry::{self, SchemaRegistry, ValidationError};
 use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::peer::envelope::{self, Origin};
 use corelog_cluster::peer::{Cause, PeerError};
 use corelog_log::{AppendOrigin, Verification};
 use corelog_protocol::messages::EnvelopeResponse;
+use corelog_record::schema_id::SchemaId;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -62,6 +63,11 @@ impl LocalNode {
         let wrapped = envelope::wrap_bytes(origin, registry_request_data(&self.shared().identity, request));
         let wrapped = wrapped.map_err(|error| PeerError { node: None, cause: Cause::from(error) })?;
         self.shard.cluster.send_to_broker(&self.shard, broker, &wrapped, timeout).await
+    }
+
+    /// Whether `topic` would take a record whose key and value name these schemas.
+    pub async fn validate_schemas(&self, topic: &str, ids: [SchemaId; 2]) -> Result<(), ValidationError> {
+        registry::validate_record(&self.shard, topic, ids).await
     }
 
     /// Appends and waits for the commit. The conditions are checked in the same step as the append.

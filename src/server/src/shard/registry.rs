@@ -7,6 +7,7 @@ use corelog_base::{ErrorCode, Instant};
 use corelog_cluster::peer::envelope::Origin;
 use corelog_config::topic::SubjectNameStrategy;
 use corelog_log::{Checked, SchemaUse};
+use corelog_record::schema_id::SchemaId;
 use futures_lite::future::BoxedLocal;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -65,6 +66,23 @@ pub async fn call<R: Send + 'static>(
     answer.await.ok().flatten()
 }
 
+/// Validates the schemas of a record's key and value as an append to `topic` would.
+pub async fn validate_record(shard: &Rc<Shard>, topic: &str, ids: [SchemaId; 2]) -> Result<(), ValidationError> {
+    let strategies = shard.topic_config(&shard.image(), topic).schema_validation;
+    let validated = (0..2).filter(|part| strategies[*part].is_some() && ids[*part] != SchemaId::Null);
+    let uses = Vec::from_iter(validated.map(|part| SchemaUse { is_key: part == 0, id: ids[part], index: 0 }));
+    if uses.is_empty() {
+        return Ok(());
+    }
+    let request = ValidationRequest { topic: topic.into(), strategies, uses, deadline: shard.now().mono.plus(WAIT) };
+    validate(shard, request).await.map(drop)
+}
+
+async fn validate(shard: &Rc<Shard>, request: ValidationRequest) -> Result<Approval, ValidationError> {
+    let answer = call(shard, |registry| registry.validate(request)).await;
+    answer.unwrap_or_else(|| Err(ValidationError::Unavailable("the broker is stopping".into())))
+}
+
 /// The error for a batch with a schema that is not registered. Asks the registry unless the partition knows them all.
 pub(super) async fn refusal(
     shard: &Rc<Shard>,
@@ -80,8 +98,7 @@ pub(super) async fn refusal(
         uses: checked.schemas().to_vec(),
         deadline: now.plus(if now < producer_deadline { WAIT } else { WAIT_WHEN_LATE }),
     };
-    let answer = call(shard, |registry| registry.validate(request)).await;
-    let error = match answer.unwrap_or_else(|| Err(ValidationError::Unavailable("the broker is stopping".into()))) {
+    let error = match validate(shard, request).await {
         Ok(approval) => {
             known.add(checked.schemas(), approval);
             return None;

@@ -1,0 +1,147 @@
+//! Messages that do not come in the order of the log: the retained ones for a new subscription, and those that were
+//! committed while it was set up. Each gets a position, so that no older message of its MQTT topic follows it.
+
+use super::{Delivery, Origin, Subscriber};
+use crate::context::Unavailable;
+use crate::log::{self, Position, Positions};
+use crate::message::{Message, Publisher};
+use crate::topics::Trie;
+use corelog_base::{Offset, TopicIdPartition};
+use corelog_record::Record;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// A delivery that follows the records before a position, and precedes the others of that partition. Without a position
+/// it goes first.
+pub type Placed = (Option<Position>, Delivery);
+
+impl Delivery {
+    /// At the position that it has by itself.
+    pub fn placed(self) -> Placed {
+        let follows = self.message.follows.as_deref().map(|&(partition, offset)| Position { partition, offset });
+        (if self.origin == Origin::Retained { follows } else { Some(self.position) }, self)
+    }
+}
+
+impl Subscriber {
+    /// How far the core is in a partition that the subscriber follows.
+    pub fn live_offset(&self, partition: &TopicIdPartition) -> Option<Offset> {
+        Some(self.live_position(partition)?.1)
+    }
+
+    /// The messages from `starts` up to `ends` that only the `added` filters match. Beyond the limit of the queue, the
+    /// subscriptions begin later.
+    pub async fn read_missed(
+        &self,
+        added: &BTreeSet<&str>,
+        starts: &Positions,
+        ends: &Positions,
+    ) -> Result<VecDeque<Delivery>, Unavailable> {
+        let (context, mut trie) = (&self.fanout.context, Trie::default());
+        self.for_each_subscription(|filter, options| _ = trie.insert(filter, (added.contains(filter), options)));
+        let (charge, mut missed) = (context.outbound.charge(), VecDeque::<Delivery>::new());
+        for (&partition, &start) in starts {
+            let Some((&end, (topic, _))) = ends.get(&partition).zip(self.live_position(&partition)) else { continue };
+            let delivery_of = |offset, record: Record<'_>| {
+                let (name, mut matches) = (context.shared.routing.name_in(topic, record.key)?, Vec::new());
+                trie.for_each_match(name, &mut |it| matches.push(*it));
+                let is_new = matches.iter().all(|(is_added, _)| *is_added);
+                matches.retain(|(_, it)| is_new && (!it.no_local || Publisher::of(&record) != self.key.publisher()));
+                let message = matches.first().map(|_| Arc::new(Message::from_record(name, topic, &record)))?;
+                let mut delivery = Delivery::new(message, Position { partition, offset }, Origin::Listed);
+                matches.into_iter().for_each(|(_, options)| delivery.add_subscription(options));
+                Some(delivery)
+            };
+            let mut take = |delivery: Delivery| {
+                while !charge.has_room(context.config().queue_bytes_max)
+                    && let Some(oldest) = missed.pop_front()
+                {
+                    charge.subtract(oldest.bytes());
+                }
+                charge.add(delivery.bytes());
+                missed.push_back(delivery);
+            };
+            let mut offset = start;
+            while offset < end
+                && let Some(chunk) = log::read(context, Position { partition, offset }).await?
+                && chunk.next > offset
+            {
+                let visit = |at, _, record: Record<'_>| {
+                    (at < end).then(|| delivery_of(at, record)).flatten().into_iter().for_each(&mut take);
+                };
+                chunk.for_each(visit).await;
+                offset = chunk.next;
+            }
+        }
+        Ok(missed)
+    }
+
+    /// Queues deliveries, whatever the limit, behind the first `index` ones. The core must not be before a position.
+    pub fn merge(&self, index: usize, mut placed: Vec<Placed>) {
+        placed.sort_by_key(|(position, _)| *position);
+        let (behind, mut ready) = (self.behind.borrow(), Vec::with_capacity(placed.len()));
+        for (position, delivery) in placed {
+            match position.filter(|it| behind.get(&it.partition).is_some_and(|lag| lag.next < it.offset)) {
+                Some(position) => {
+                    self.queued_retained.add(delivery.bytes());
+                    self.held.borrow_mut().insert((position, self.fanout.context.next_id()), delivery);
+                }
+                None => {
+                    self.charge_for(&delivery).add(delivery.bytes());
+                    ready.push((position, delivery));
+                }
+            }
+        }
+        let mut queue = self.queue.borrow_mut();
+        let index = index.min(queue.len());
+        let later =
+            queue.split_off(index).into_iter().map(|it| ((it.origin == Origin::Log).then_some(it.position), it));
+        let merged = interleave(later.collect(), ready);
+        queue.extend(merged);
+        self.wakeup.wake();
+    }
+
+    /// Queues the deliveries that were held for the records before `offset`.
+    pub(super) fn release_held(&self, partition: TopicIdPartition, offset: Offset) {
+        let (first, last) = (Position { partition, offset: Offset(i64::MIN) }, Position { partition, offset });
+        let mut held = self.held.borrow_mut();
+        while let Some(key) = held.range((first, 0)..=(last, u64::MAX)).next().map(|(key, _)| *key)
+            && let Some(delivery) = held.remove(&key)
+        {
+            self.queued_retained.subtract(delivery.bytes());
+            self.push(delivery);
+        }
+    }
+}
+
+/// Puts each of `placed` behind the last of `queued` that is before it in its partition, or else at the front.
+fn interleave<T>(queued: Vec<(Option<Position>, T)>, placed: Vec<(Option<Position>, T)>) -> impl Iterator<Item = T> {
+    let mut positions = Vec::from_iter(queued.iter().enumerate().filter_map(|(index, it)| Some((it.0?, index))));
+    positions.sort_unstable();
+    let place_of = |position: Option<Position>| {
+        let position = position?;
+        let (before, index) = positions[..positions.partition_point(|(it, _)| *it < position)].last()?;
+        (before.partition == position.partition).then_some(*index)
+    };
+    let mut all = Vec::from_iter(placed.into_iter().map(|(position, it)| ((place_of(position), true), it)));
+    all.extend(queued.into_iter().enumerate().map(|(index, (_, it))| ((Some(index), false), it)));
+    all.sort_by_key(|(place, _)| *place);
+    all.into_iter().map(|(_, it)| it)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_base::Uuid;
+
+    #[test]
+    fn a_placed_delivery_follows_the_older_records_of_its_partition_and_no_newer_one() {
+        let at = |partition, offset| {
+            Some(Position { partition: TopicIdPartition { topic_id: Uuid::ONE, partition }, offset: Offset(offset) })
+        };
+        let queued = vec![(at(1, 5), "b5"), (at(0, 3), "a3"), (None, "shared"), (at(0, 4), "a4"), (at(1, 6), "b6")];
+        let placed = vec![(None, "first"), (at(0, 4), "A4"), (at(0, 9), "A9"), (at(1, 5), "B5"), (at(2, 9), "C9")];
+        let merged = Vec::from_iter(interleave(queued, placed));
+        assert_eq!(merged, ["first", "B5", "C9", "b5", "a3", "A4", "shared", "a4", "A9", "b6"]);
+    }
+}
