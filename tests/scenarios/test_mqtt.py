@@ -143,13 +143,14 @@ def test_a_retained_message_follows_the_backlog_of_a_session_that_subscribes_aga
         client.subscribe("again")
         client.disconnect()
         publisher.publish_all([("again", payload) for payload in backlog])
-        publisher.publish("again", b"last", retain=True)
+        with Client(node) as other:
+            other.publish("again", b"last", retain=True)
         with Client(node, **session) as client:
             client.subscribe("again")
             client.disconnect()
         with Client(node, **session) as client:
             assert client.payloads(len(backlog)) == backlog
-            assert {client.receive()[1:4] for _ in range(2)} == {(b"last", 1, False), (b"last", 1, True)}
+            assert [client.receive()[1:4] for _ in range(2)] == [(b"last", 1, False), (b"last", 1, True)]
 
 
 def test_no_older_message_follows_a_retained_one_while_its_topic_is_written(node):
@@ -261,6 +262,19 @@ def test_what_retention_removed_from_an_offline_session_is_counted(node):
         publisher.publish("sensors/away", b"kept")
     with Client(node, "away", expiry=600) as away:
         assert away.receive().payload == b"kept" and dropped(node, "retention") == 3
+
+
+def test_the_pings_of_many_idle_clients_are_answered_in_order_with_their_other_packets(node):
+    idle = [Client(node) for _ in range(40)]
+    # This takes longer than a client must be silent to count as idle.
+    assert Client(node, keep_alive=1).closed() == 0x8D
+    for index, client in enumerate(idle):
+        client.send(packet(0xC0) + [b"", packet(0xC0), client.publish_packet("idle")][index % 3])
+    for index, client in enumerate(idle):
+        with client:
+            for kind in [mqtt.PINGRESP, *[[], [mqtt.PINGRESP], [PUBACK]][index % 3]]:
+                client.expect(kind)
+            assert client.publish("idle") == 0
 
 
 def test_a_will_follows_every_end_but_a_normal_disconnect(node):

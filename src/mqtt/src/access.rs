@@ -1,7 +1,7 @@
 //! Who a client is, and what it may do: logins, ACLs, filter templates and quotas.
 
 use crate::codec::{Connect, Reason};
-use crate::context::{Context, LISTENER};
+use crate::context::{Context, LISTENER, is_secured};
 use crate::topics::{TopicIndex, template_covers};
 use corelog_base::Instant;
 use corelog_protocol::ApiKey;
@@ -44,7 +44,7 @@ pub struct User {
 
 /// Whether clients may connect without a password or certificate.
 pub fn allows_anonymous(context: &Context) -> bool {
-    context.config().allows_anonymous.unwrap_or(!context.shared.is_secured)
+    context.config().allows_anonymous.unwrap_or_else(|| !is_secured(&context.node, context.config()))
 }
 
 impl Access {

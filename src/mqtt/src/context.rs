@@ -42,8 +42,6 @@ pub struct Shared {
     pub sessions: SessionUsage,
     pub retained: Usage,
     pub subscribing: Subscribing,
-    /// The node has logins or ACLs.
-    pub is_secured: bool,
     /// All cores have their parts.
     pub is_started: AtomicBool,
     /// This broker has lost the controller, and either is fenced or cannot store sessions.
@@ -77,16 +75,14 @@ impl Shared {
         process::random_bytes(&mut random);
         let process_id = u64::from_be_bytes(random);
         let limit = |configured| if configured == 0 { limits::part_of_memory(MEMORY_PARTS) } else { configured };
-        let is_secured = node.has_access_control() || config.asks_for_certificates(&node.shared().config.settings);
-        let share_percent = if is_secured { config.user_session_percent_max } else { 100 };
+        let share_percent = if is_secured(node, &config) { config.user_session_percent_max } else { 100 };
         Self {
             routing: Routing::new(&config.default_topic, &config.rules),
             process_id,
             home_core: node.core_count() - 1,
             sessions: SessionUsage::new(limit(config.session_bytes_max), share_percent, process_id),
             retained: Usage::new(limit(config.retained_bytes_max)),
-            subscribing: Subscribing::default(),
-            is_secured,
+            subscribing: Subscribing::new(node.core_count()),
             is_started: false.into(),
             is_isolated: false.into(),
             config,
@@ -162,6 +158,11 @@ impl Context {
         });
         async { call.await.flatten().ok_or(Unavailable) }
     }
+}
+
+/// Whether the node has logins or ACLs. That can change while it runs.
+pub fn is_secured(node: &LocalNode, config: &MqttConfig) -> bool {
+    node.has_access_control() || config.asks_for_certificates(&node.shared().config.settings)
 }
 
 /// The result of `work`, unless that takes longer than `timeout`.

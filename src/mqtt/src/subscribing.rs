@@ -4,22 +4,31 @@
 //! subscription knows where its partitions end. So before a producer sends a message that such a filter matches, it
 //! looks up the partition's end and leaves it here. The subscription then begins there. No message waits for a
 //! subscriber.
+//!
+//! The SUBSCRIBE may also lie unread in a socket of another core. That is likely only just after a CONNECT, so then a
+//! producer first lets that core take a turn.
 
 use crate::topics::Trie;
-use corelog_base::{Offset, TopicIdPartition};
+use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_record::BatchView;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
 
 /// The further filters of a SUBSCRIBE begin just before its SUBACK. Other cores may wait while filters are added.
 const FILTERS_MAX: usize = 100;
+/// For so long after its CONNECT a client is expected to subscribe.
+const NEW_CLIENT_TIME: Duration = Duration::from_secs(2);
+/// If more cores have new clients, none is waited for.
+const AWAITED_CORES_MAX: usize = 4;
 
 type Offsets = BTreeMap<TopicIdPartition, Offset>;
 
 /// See the module.
-#[derive(Default)]
 pub struct Subscribing {
+    /// For each core, until when it has a new client.
+    new_clients_until: Box<[AtomicU64]>,
     /// Of registrations. Without one, producers take no lock.
     count: AtomicUsize,
     filters: RwLock<Trie<Arc<Filter>>>,
@@ -43,6 +52,24 @@ pub struct Registration<'a> {
 }
 
 impl Subscribing {
+    pub fn new(core_count: usize) -> Self {
+        let new_clients_until = (0..core_count).map(|_| AtomicU64::new(0)).collect();
+        Self { new_clients_until, count: 0.into(), filters: RwLock::default() }
+    }
+
+    pub fn note_connect(&self, core: usize, now: Instant) {
+        self.new_clients_until[core].store(now.plus(NEW_CLIENT_TIME).0, Ordering::Relaxed);
+    }
+
+    /// The cores beside `own` that should read their sockets before a message is sent.
+    pub fn cores_to_await(&self, own: usize, now: Instant) -> Vec<usize> {
+        let has_new_client =
+            |core: &usize| *core != own && self.new_clients_until[*core].load(Ordering::Relaxed) > now.0;
+        let cores =
+            Vec::from_iter((0..self.new_clients_until.len()).filter(has_new_client).take(AWAITED_CORES_MAX + 1));
+        if cores.len() <= AWAITED_CORES_MAX { cores } else { Vec::new() }
+    }
+
     pub fn register<'a>(&'a self, texts: impl Iterator<Item = &'a str>) -> Registration<'a> {
         let (starts, mut trie) = (Starts::default(), self.filters.write().unwrap_or_else(PoisonError::into_inner));
         let insert = |text| {
@@ -110,8 +137,17 @@ mod tests {
     use corelog_record::BatchBuilder;
 
     #[test]
+    fn only_a_few_other_cores_with_new_clients_are_awaited() {
+        let (subscribing, now) = (Subscribing::new(8), Instant(1));
+        (0..=AWAITED_CORES_MAX).for_each(|core| subscribing.note_connect(core, now));
+        assert_eq!(subscribing.cores_to_await(1, now), [0, 2, 3, 4]);
+        assert!(subscribing.cores_to_await(7, now).is_empty());
+        assert!(subscribing.cores_to_await(1, now.plus(NEW_CLIENT_TIME)).is_empty());
+    }
+
+    #[test]
     fn a_producer_looks_up_an_end_once_and_only_for_filters_that_match() {
-        let (subscribing, partition) = (Subscribing::default(), TopicIdPartition { topic_id: Uuid::ONE, partition: 0 });
+        let (subscribing, partition) = (Subscribing::new(1), TopicIdPartition { topic_id: Uuid::ONE, partition: 0 });
         let mut batch = BatchBuilder::new(Offset::ZERO);
         [b"a/1", b"a/2"].into_iter().for_each(|key| batch.append(TimestampMs(1), Some(key), None, &[]));
         let batch = batch.build();

@@ -1,5 +1,6 @@
 //! The connections of one core, and their deadlines.
 
+use super::pings::Pings;
 use super::{Connection, End, connect};
 use crate::access::Access;
 use crate::codec::Reason;
@@ -24,6 +25,7 @@ use std::time::Duration;
 const NEAR_DEADLINE_STEP: Duration = Duration::from_millis(100);
 const FAR_DEADLINE_STEP: Duration = Duration::from_secs(1);
 const NEAR_DEADLINE_MAX: Duration = Duration::from_secs(20);
+const DEADLINES_AT_ONCE: usize = 1000;
 
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A wave has ended when fewer clients than this connect in an interval. It had at least ten times as many.
@@ -39,6 +41,7 @@ pub struct Clients {
     /// When to look at a connection again.
     deadlines: RefCell<BTreeMap<(Instant, u64), Rc<Connection>>>,
     has_earlier_deadline: Event,
+    pub(super) pings: Pings,
     pub(super) is_stopping: Cell<bool>,
 }
 
@@ -54,6 +57,7 @@ impl Clients {
             connections,
             deadlines,
             has_earlier_deadline,
+            pings: Pings::default(),
             is_stopping,
         })
     }
@@ -87,12 +91,13 @@ impl Clients {
                 None => self.has_earlier_deadline.listen().await,
             }
             let now = clock::mono();
-            while let Some(connection) = self.pop_due(now) {
+            for connection in std::iter::from_fn(|| self.pop_due(now)).take(DEADLINES_AT_ONCE) {
                 match connection.next_deadline(now) {
                     Some((at, reason)) if at <= now => connection.close(End::ByServer(reason)),
                     _ => self.watch(&connection, now),
                 }
             }
+            runtime::let_others_run().await;
         }
     }
 

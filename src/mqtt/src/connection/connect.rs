@@ -185,6 +185,8 @@ impl Connection {
             closing: None.into(),
             ended: None.into(),
             is_subscribing: false.into(),
+            is_sending: false.into(),
+            owes_ping_response: false.into(),
             socket,
             user,
             clients,
@@ -206,6 +208,7 @@ impl Connection {
         };
         accepted.write(&mut self.inbound.borrow_mut().ready, self.version);
         self.context().counts().connects += 1;
+        self.context().shared.subscribing.note_connect(self.context().node.core(), clock::turn_began());
         if self.clients.is_stopping.get() {
             self.close(End::ByServer(Reason::ServerShuttingDown));
         }

@@ -84,7 +84,7 @@ impl Delivery {
 
     pub fn saved(&self) -> SavedDelivery {
         let subscription_ids = self.subscription_ids.to_vec();
-        SavedDelivery { position: self.position, qos: self.qos, retain: self.retain, subscription_ids }
+        SavedDelivery { position: self.position, qos: self.qos, retain: self.retain, subscription_ids, follows: None }
     }
 }
 
@@ -118,8 +118,10 @@ pub async fn load(
 }
 
 fn delivery_of(context: &Context, saved: &SavedDelivery, record: &Record<'_>, origin: Origin) -> Option<Delivery> {
-    let (name, SavedDelivery { position, qos, retain, subscription_ids }) =
-        (std::str::from_utf8(record.key?).ok()?, saved.clone());
-    let message = Arc::new(Message::from_record(name, context.shared.routing.route(name)?, record));
+    let SavedDelivery { position, qos, retain, subscription_ids, follows } = saved.clone();
+    let name = std::str::from_utf8(record.key?).ok()?;
+    let mut message = Message::from_record(name, context.shared.routing.route(name)?, record);
+    message.follows = follows.map(|it| Box::new((it.partition, it.offset))).or(message.follows);
+    let message = Arc::new(message);
     Some(Delivery { message, position, qos, retain, subscription_ids: subscription_ids.into(), origin })
 }

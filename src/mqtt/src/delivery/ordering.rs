@@ -2,14 +2,19 @@
 //! committed while it was set up. Each gets a position, so that no older message of its MQTT topic follows it.
 
 use super::{Delivery, Origin, Subscriber};
+use crate::codec::Qos;
 use crate::context::Unavailable;
 use crate::log::{self, Position, Positions};
 use crate::message::{Message, Publisher};
+use crate::sessions::{SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::topics::Trie;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+
+/// So many of the retained messages that wait are stored with a session.
+const RETAINED_SAVED_MAX: usize = 1000;
 
 /// A delivery that follows the records before a position, and precedes the others of that partition. Without a position
 /// it goes first.
@@ -99,6 +104,29 @@ impl Subscriber {
         let merged = interleave(later.collect(), ready);
         queue.extend(merged);
         self.wakeup.wake();
+    }
+
+    /// The waiting deliveries that a session does not find again by its positions.
+    pub(super) fn saved_deliveries(&self) -> Vec<SavedDelivery> {
+        let (queue, held) = (self.queue.borrow(), self.held.borrow());
+        let mut retained = 0..if self.may_save_more() { RETAINED_SAVED_MAX } else { SAVED_MESSAGES_GUARANTEED };
+        let (mut saved, mut passed) = (Vec::new(), Positions::new());
+        let held = held.iter().map(|((position, _), delivery)| (Some(*position), delivery));
+        for (held_for, delivery) in queue.iter().map(|delivery| (None, delivery)).chain(held) {
+            match delivery.origin {
+                Origin::Log => _ = passed.insert(delivery.position.partition, delivery.position.offset.plus(1)),
+                _ if delivery.qos == Qos::AtMostOnce => {}
+                Origin::Listed => saved.push(delivery.saved()),
+                Origin::Retained if retained.next().is_some() => {
+                    let partition = delivery.message.follows.as_deref().map(|(partition, _)| *partition);
+                    let queued_after =
+                        partition.and_then(|partition| Some(Position { partition, offset: *passed.get(&partition)? }));
+                    saved.push(SavedDelivery { follows: held_for.or(queued_after), ..delivery.saved() });
+                }
+                Origin::Retained | Origin::Shared(_) => {}
+            }
+        }
+        saved
     }
 
     /// Queues the deliveries that were held for the records before `offset`.

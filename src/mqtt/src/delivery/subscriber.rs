@@ -7,7 +7,7 @@ use crate::codec::{Qos, SubscriptionOptions};
 use crate::context::{Context, Unavailable, Wakeup, back_off};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
-use crate::sessions::{Key, SAVED_MESSAGES_GUARANTEED, SLICES, SavedSubscription, State};
+use crate::sessions::{Key, SLICES, SavedSubscription, State};
 use crate::topics::{TopicIndex, Trie};
 use crate::usage::subscription_bytes;
 use corelog_base::java_hash::partition_of_key;
@@ -21,8 +21,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So many of the retained messages that wait are stored with a session.
-const RETAINED_SAVED_MAX: usize = 1000;
 const STALE_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module.
@@ -179,7 +177,7 @@ impl Subscriber {
         self.fanout.context.shared.sessions.replace(self.key.user(), subscription_bytes(&subscription.filter), 0);
     }
 
-    /// Whether its session may store more than [`SAVED_MESSAGES_GUARANTEED`] messages of a kind.
+    /// Whether its session may store more than [`crate::sessions::SAVED_MESSAGES_GUARANTEED`] messages of a kind.
     pub fn may_save_more(&self) -> bool {
         self.fanout.context.shared.sessions.has_room(self.key.user(), 0)
     }
@@ -258,15 +256,7 @@ impl Subscriber {
             starts.retain(|partition, start| unread.get(partition).is_some_and(|next| next < start));
             SavedSubscription { text: subscription.filter.to_string(), options: subscription.options.get(), starts }
         }));
-        let (queue, held) = (self.queue.borrow(), self.held.borrow());
-        let mut retained = 0..if self.may_save_more() { RETAINED_SAVED_MAX } else { SAVED_MESSAGES_GUARANTEED };
-        let listed =
-            queue.iter().chain(held.values()).filter(|it| it.qos > Qos::AtMostOnce).filter(|it| match it.origin {
-                Origin::Listed => true,
-                Origin::Retained => retained.next().is_some(),
-                Origin::Log | Origin::Shared(_) => false,
-            });
-        state.outbound.extend(listed.map(|delivery| (0, Some(delivery.saved()))));
+        state.outbound.extend(self.saved_deliveries().into_iter().map(|delivery| (0, Some(delivery))));
     }
 
     /// The topic of a partition that it follows, and how far the core is there.

@@ -2,6 +2,7 @@
 
 mod chunk;
 mod feed;
+mod linger;
 mod producer;
 mod queue;
 mod requests;

@@ -1,13 +1,14 @@
 //! One core's idempotent producer. The records of all its connections share batches, and a leader's batches share a
 //! request.
 
+use super::linger::Linger;
 use super::queue::{AppendError, Queue, Receipt};
 use super::requests::{Bound, REQUEST_TIMEOUT, leader, list_offsets, offset_at, report};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use bytes::Bytes;
-use corelog_base::local::Event;
+use corelog_base::local::{Event, join_all};
 use corelog_base::topic::is_mqtt_state;
-use corelog_base::{BrokerId, ErrorCode, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
+use corelog_base::{BrokerId, ErrorCode, Instant, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
 use corelog_protocol::Str;
 use corelog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelog_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
@@ -30,6 +31,9 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An older end offset would make the search after a failover long.
 const END_OFFSET_AGE_MAX: Duration = Duration::from_secs(5);
+/// How often a producer lets other cores read their sockets, and how long it waits for that.
+const OTHER_CORES_INTERVAL: Duration = Duration::from_millis(5);
+const OTHER_CORES_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A record to append.
 pub struct NewRecord<'a> {
@@ -49,6 +53,8 @@ pub struct Producer {
     ready: RefCell<BTreeSet<TopicIdPartition>>,
     requests: RefCell<BTreeMap<BrokerId, usize>>,
     has_work: Event,
+    awaited_other_cores_at: Cell<Instant>,
+    pub linger: Linger,
     /// How often a queue has given up its batches.
     pub failures: Cell<u64>,
 }
@@ -73,8 +79,9 @@ impl NewRecord<'_> {
 
 impl Producer {
     pub fn start(context: Rc<Context>) -> Rc<Self> {
-        let (queues, ready, requests, has_work, failures) = Default::default();
-        let producer = Rc::new(Self { context, queues, ready, requests, has_work, failures });
+        let (queues, ready, requests, has_work, awaited_other_cores_at, linger, failures) = Default::default();
+        let producer =
+            Rc::new(Self { context, queues, ready, requests, has_work, awaited_other_cores_at, linger, failures });
         runtime::spawn(producer.clone().run()).detach();
         producer
     }
@@ -142,6 +149,9 @@ impl Producer {
             let has_work = self.has_work.listen();
             self.send_ready();
             has_work.await;
+            if let Some(end) = self.linger.end(clock::turn_began()).filter(|_| !self.ready.borrow().is_empty()) {
+                runtime::sleep_until(end).await;
+            }
             // The other connections that received something in this turn join the batches.
             runtime::let_others_run().await;
         }
@@ -175,6 +185,7 @@ impl Producer {
         }
         for (broker, (batches, _)) in by_leader.into_iter().filter(|(_, (batches, _))| !batches.is_empty()) {
             *self.requests.borrow_mut().entry(broker).or_default() += 1;
+            self.linger.note_sent(clock::turn_began());
             runtime::spawn(self.clone().send(broker, batches)).detach();
         }
     }
@@ -212,7 +223,15 @@ impl Producer {
 
     /// Lets the subscriptions that are being set up begin before these batches, if they match a record.
     async fn start_subscriptions(&self, batches: &Batches) {
-        let subscribing = &self.context.shared.subscribing;
+        let (subscribing, now) = (&self.context.shared.subscribing, clock::turn_began());
+        if now.since(self.awaited_other_cores_at.get()) >= OTHER_CORES_INTERVAL
+            && batches.iter().any(|(_, topic, _)| !is_mqtt_state(topic))
+        {
+            let cores = subscribing.cores_to_await(self.context.node.core(), now);
+            let turns = cores.into_iter().map(|core| Box::pin(self.context.node.call(core, |_| read_sockets())));
+            let _ = within(OTHER_CORES_TIMEOUT, join_all(turns.collect())).await;
+            self.awaited_other_cores_at.set(clock::turn_began());
+        }
         let waiting = batches.iter().filter(|(_, topic, _)| !is_mqtt_state(topic));
         let waiting = waiting.map(|(partition, _, batch)| (*partition, subscribing.waiting_for(*partition, batch)));
         let waiting = Vec::from_iter(waiting.filter(|(_, starts)| !starts.is_empty()));
@@ -256,6 +275,12 @@ impl Producer {
             }
         });
     }
+}
+
+/// One turn polls for I/O, and in the next the connections handle what they have received.
+async fn read_sockets() {
+    runtime::let_others_run().await;
+    runtime::let_others_run().await;
 }
 
 /// `batches` are sorted by topic.

@@ -64,6 +64,8 @@ pub struct SavedDelivery {
     pub qos: Qos,
     pub retain: bool,
     pub subscription_ids: Vec<u32>,
+    /// Of a retained message that waits for the backlog: where it joins that.
+    pub follows: Option<Position>,
 }
 
 /// How to find a QoS 2 message that was about to be appended.
@@ -203,6 +205,8 @@ impl State {
             put_position(out, delivery.position);
             out.extend([delivery.qos as u8, delivery.retain.into()]);
             put_list(out, &delivery.subscription_ids, |out, id| out.put_u32(*id));
+            out.push(delivery.follows.is_some().into());
+            delivery.follows.into_iter().for_each(|position| put_position(out, position));
         });
         put_by_id(&mut out, &self.inbound, |out, intent| {
             put_position(out, intent.from);
@@ -226,7 +230,9 @@ impl State {
             outbound: read_by_id(reader, |reader| {
                 let (position, qos, retain) =
                     (read_position(reader)?, Qos::from_number(reader.u8()?)?, reader.u8()? != 0);
-                Ok(SavedDelivery { position, qos, retain, subscription_ids: read_list(reader, Reader::u32)? })
+                let subscription_ids = read_list(reader, Reader::u32)?;
+                let follows = (reader.u8()? != 0).then(|| read_position(reader)).transpose()?;
+                Ok(SavedDelivery { position, qos, retain, subscription_ids, follows })
             })?,
             inbound: read_by_id(reader, |reader| {
                 let (from, producer) = (read_position(reader)?, ProducerId(read_i64(reader)?));

@@ -32,7 +32,16 @@ fn state() -> State {
             .into(),
         outbound: vec![
             (1, None),
-            (2, Some(SavedDelivery { position, qos: Qos::ExactlyOnce, retain: true, subscription_ids: vec![300] })),
+            (
+                2,
+                Some(SavedDelivery {
+                    position,
+                    qos: Qos::ExactlyOnce,
+                    retain: true,
+                    subscription_ids: vec![300],
+                    follows: Some(position),
+                }),
+            ),
         ],
         inbound: vec![(4, Some(Intent { from: position, producer: ProducerId(5), sequence: 6 })), (5, None)],
     }

@@ -56,7 +56,16 @@ async fn load(
     messages: &[(u64, Position)],
 ) -> Result<Vec<(u64, Delivery)>, Unavailable> {
     let saved = |&(_, position): &(_, _)| {
-        (0, Some(SavedDelivery { position, qos: Qos::ExactlyOnce, retain: false, subscription_ids: Vec::new() }))
+        (
+            0,
+            Some(SavedDelivery {
+                position,
+                qos: Qos::ExactlyOnce,
+                retain: false,
+                subscription_ids: Vec::new(),
+                follows: None,
+            }),
+        )
     };
     let loaded = delivery::load(context, messages.iter().map(saved).collect()).await?;
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
