@@ -264,19 +264,6 @@ def test_what_retention_removed_from_an_offline_session_is_counted(node):
         assert away.receive().payload == b"kept" and dropped(node, "retention") == 3
 
 
-def test_the_pings_of_many_idle_clients_are_answered_in_order_with_their_other_packets(node):
-    idle = [Client(node) for _ in range(40)]
-    # This takes longer than a client must be silent to count as idle.
-    assert Client(node, keep_alive=1).closed() == 0x8D
-    for index, client in enumerate(idle):
-        client.send(packet(0xC0) + [b"", packet(0xC0), client.publish_packet("idle")][index % 3])
-    for index, client in enumerate(idle):
-        with client:
-            for kind in [mqtt.PINGRESP, *[[], [mqtt.PINGRESP], [PUBACK]][index % 3]]:
-                client.expect(kind)
-            assert client.publish("idle") == 0
-
-
 def test_a_will_follows_every_end_but_a_normal_disconnect(node):
     with Client(node) as watcher:
         watcher.subscribe("will/#")

@@ -1,6 +1,5 @@
 //! The connections of one core, and their deadlines.
 
-use super::pings::Pings;
 use super::{Connection, End, connect};
 use crate::access::Access;
 use crate::codec::Reason;
@@ -41,7 +40,6 @@ pub struct Clients {
     /// When to look at a connection again.
     deadlines: RefCell<BTreeMap<(Instant, u64), Rc<Connection>>>,
     has_earlier_deadline: Event,
-    pub(super) pings: Pings,
     pub(super) is_stopping: Cell<bool>,
 }
 
@@ -57,7 +55,6 @@ impl Clients {
             connections,
             deadlines,
             has_earlier_deadline,
-            pings: Pings::default(),
             is_stopping,
         })
     }

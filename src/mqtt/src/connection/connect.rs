@@ -185,8 +185,6 @@ impl Connection {
             closing: None.into(),
             ended: None.into(),
             is_subscribing: false.into(),
-            is_sending: false.into(),
-            owes_ping_response: false.into(),
             socket,
             user,
             clients,

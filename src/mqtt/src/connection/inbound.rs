@@ -31,8 +31,6 @@ pub(super) struct Inbound {
     pub failure: Option<End>,
     /// The producer's count of failures when the replies were last searched for one.
     known_failures: u64,
-    /// For the producer's count of publishers.
-    pub counted_in: u32,
     /// Indexed by the alias less one.
     aliases: Vec<Box<str>>,
 }
@@ -57,16 +55,7 @@ struct Reply {
 impl Inbound {
     pub fn new(budget: &Rc<Budget>) -> Self {
         let (replies, ready, received, aliases) = Default::default();
-        Self {
-            replies,
-            pending: budget.charge(),
-            ready,
-            received,
-            failure: None,
-            known_failures: 0,
-            counted_in: 0,
-            aliases,
-        }
+        Self { replies, pending: budget.charge(), ready, received, failure: None, known_failures: 0, aliases }
     }
 
     pub fn push(&mut self, gate: Gate, ack: Ack, message_bytes: usize) {

@@ -7,7 +7,6 @@ mod connect;
 mod describe;
 mod inbound;
 mod outbound;
-mod pings;
 mod publish;
 mod read;
 mod rounds;
@@ -79,10 +78,6 @@ struct Connection {
     ended: Cell<Option<End>>,
     /// A SUBSCRIBE is in progress, whose SUBACK and retained messages go first.
     is_subscribing: Cell<bool>,
-    /// The writer waits for the socket.
-    is_sending: Cell<bool>,
-    /// It is among the pings of `clients`.
-    owes_ping_response: Cell<bool>,
 }
 
 impl From<ProtocolError> for End {

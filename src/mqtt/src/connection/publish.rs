@@ -62,7 +62,6 @@ impl Connection {
         let invalid = "a topic name is empty, or has wildcards, control characters or more than 200 levels";
         let route = route.ok_or(ProtocolError::new(Reason::TopicNameInvalid, invalid))?;
         context.counts().received[publish.qos as usize] += 1;
-        publishing.producer.linger.note_publisher(&mut inbound.counted_in, clock::turn_began());
         let (packet_id, is_exactly_once) = (publish.packet_id, publish.qos == Qos::ExactlyOnce);
         let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
         let ack = (publish.qos != Qos::AtMostOnce).then_some((kind, packet_id));

@@ -4,10 +4,9 @@ use super::inbound::{Gate, Inbound};
 use super::publish::Batch;
 use super::{Connection, End};
 use crate::buffers::Charge;
-use crate::codec::{AckKind, Assembler, Frame, Packet, ProtocolError, Reason, decode};
+use crate::codec::{AckKind, Assembler, Frame, Packet, ProtocolError, Reason, decode, encode};
 use crate::context::{OPERATION_TIMEOUT, until, within};
 use bytes::Bytes;
-use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
 use corelog_security::quota::QuotaType;
 use futures_lite::future::{BoxedLocal, or, poll_once};
@@ -63,7 +62,8 @@ impl Connection {
             && self.has_room_in(batch)
             && let Some(frame) = assembler.next_frame(self.context().config().packet_bytes_max)?
         {
-            match self.handle(&frame, batch, self.silent_since.take())? {
+            self.silent_since.set(None);
+            match self.handle(&frame, batch)? {
                 Step::Done => {}
                 step => return Ok(step),
             }
@@ -71,7 +71,7 @@ impl Connection {
         Ok(Step::Done)
     }
 
-    fn handle(self: &Rc<Self>, frame: &Frame, batch: &mut Batch, silent_since: Option<Instant>) -> Result<Step, End> {
+    fn handle(self: &Rc<Self>, frame: &Frame, batch: &mut Batch) -> Result<Step, End> {
         match decode(frame, self.version)? {
             Packet::Publish(publish) => {
                 self.publish(publish, batch)?;
@@ -85,7 +85,7 @@ impl Connection {
             Packet::Ack { kind: AckKind::PubRel, packet_id, .. } => self.release_message(packet_id),
             Packet::Ack { kind, packet_id, is_failure } => self.acknowledged(kind, packet_id, is_failure),
             Packet::PingRequest => {
-                self.answer_ping(silent_since);
+                self.inbound.borrow_mut().ready.extend(encode::PING_RESPONSE);
                 self.refresh_session();
             }
             Packet::Subscribe { packet_id, filters } => {

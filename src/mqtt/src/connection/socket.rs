@@ -9,7 +9,7 @@ use corelog_ring::net::Stream;
 use corelog_security::Principal;
 use corelog_security::transport::Transport;
 use std::cell::RefCell;
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
 
 /// A larger payload is sent from the memory that its subscribers share.
@@ -132,24 +132,6 @@ impl Socket {
     /// Whether [`Self::send`] has something to send even for an empty output.
     pub fn owes_pong(&self) -> bool {
         self.websocket.as_ref().is_some_and(|it| it.borrow().pong.is_some())
-    }
-
-    /// Sends what a TCP socket takes of a small output at once, and removes that. A send through the ring would cost its
-    /// task another turn. No other send may be in progress.
-    pub fn send_now(&self, output: &mut Output) -> io::Result<()> {
-        if let Some(stream) = self.tcp().filter(|_| output.parts.is_empty() && !output.tail.is_empty()) {
-            let sent = stream.direct().write(&output.tail)?;
-            output.tail.drain(..sent);
-        }
-        Ok(())
-    }
-
-    /// Unless it has TLS or WebSocket.
-    pub fn tcp(&self) -> Option<&Stream> {
-        match (&self.transport, &self.websocket) {
-            (Transport::Plain(stream), None) => Some(stream),
-            _ => None,
-        }
     }
 
     pub async fn send(&self, output: Output) -> io::Result<()> {

@@ -28,12 +28,7 @@ impl Connection {
                 return Box::pin(self.socket.send_last(out)).await;
             }
             let is_large = out.len() >= YIELD_BYTES_MIN;
-            is_broken = is_broken || self.socket.send_now(&mut out).is_err();
-            if !is_broken && (out.len() > 0 || self.socket.owes_pong()) {
-                self.is_sending.set(true);
-                is_broken = Box::pin(self.socket.send(out)).await.is_err();
-                self.is_sending.set(false);
-            }
+            is_broken = is_broken || Box::pin(self.socket.send(out)).await.is_err();
             if is_large {
                 runtime::let_others_run().await;
             }
@@ -49,10 +44,6 @@ impl Connection {
     ) -> Poll<(Output, Option<End>)> {
         let has_settled = self.settle(Some(cx));
         let mut out = Output::from(std::mem::take(&mut self.inbound.borrow_mut().ready));
-        if self.owes_ping_response.get() && (out.len() > 0 || self.ended.get().is_some()) {
-            self.owes_ping_response.set(false);
-            out.tail.splice(..0, encode::PING_RESPONSE);
-        }
         if self.is_waiting.get() && (has_settled || out.len() > 0) {
             self.wake();
         }

@@ -2,7 +2,6 @@
 
 mod chunk;
 mod feed;
-mod linger;
 mod producer;
 mod queue;
 mod requests;

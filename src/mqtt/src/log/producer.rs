@@ -1,7 +1,6 @@
 //! One core's idempotent producer. The records of all its connections share batches, and a leader's batches share a
 //! request.
 
-use super::linger::Linger;
 use super::queue::{AppendError, Queue, Receipt};
 use super::requests::{Bound, REQUEST_TIMEOUT, leader, list_offsets, offset_at, report};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
@@ -54,7 +53,6 @@ pub struct Producer {
     requests: RefCell<BTreeMap<BrokerId, usize>>,
     has_work: Event,
     awaited_other_cores_at: Cell<Instant>,
-    pub linger: Linger,
     /// How often a queue has given up its batches.
     pub failures: Cell<u64>,
 }
@@ -79,9 +77,8 @@ impl NewRecord<'_> {
 
 impl Producer {
     pub fn start(context: Rc<Context>) -> Rc<Self> {
-        let (queues, ready, requests, has_work, awaited_other_cores_at, linger, failures) = Default::default();
-        let producer =
-            Rc::new(Self { context, queues, ready, requests, has_work, awaited_other_cores_at, linger, failures });
+        let (queues, ready, requests, has_work, awaited_other_cores_at, failures) = Default::default();
+        let producer = Rc::new(Self { context, queues, ready, requests, has_work, awaited_other_cores_at, failures });
         runtime::spawn(producer.clone().run()).detach();
         producer
     }
@@ -149,9 +146,6 @@ impl Producer {
             let has_work = self.has_work.listen();
             self.send_ready();
             has_work.await;
-            if let Some(end) = self.linger.end(clock::turn_began()).filter(|_| !self.ready.borrow().is_empty()) {
-                runtime::sleep_until(end).await;
-            }
             // The other connections that received something in this turn join the batches.
             runtime::let_others_run().await;
         }
@@ -185,7 +179,6 @@ impl Producer {
         }
         for (broker, (batches, _)) in by_leader.into_iter().filter(|(_, (batches, _))| !batches.is_empty()) {
             *self.requests.borrow_mut().entry(broker).or_default() += 1;
-            self.linger.note_sent(clock::turn_began());
             runtime::spawn(self.clone().send(broker, batches)).detach();
         }
     }
