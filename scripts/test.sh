@@ -215,11 +215,12 @@ if [ "$only" = all ]; then
   short_campaign_counts
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
   in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 40
+  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 40
   in_background simulation-counts "$target/release/simulation" --counts
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
 scenarios clients "$@"
-if [ "$only" = all ]; then collect simulation simulation-tiered simulation-counts quorum rustfmt clippy packaging; scenarios packages packages; fi
+if [ "$only" = all ]; then collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy packaging; scenarios packages packages; fi
 finish

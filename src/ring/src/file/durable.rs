@@ -186,9 +186,9 @@ mod tests {
     use crate::fault::{self, Op};
     use crate::runtime::on_each_backend;
 
-    /// Not in the temporary directory, which may be memory.
+    /// Beside the test program, since the temporary directory may be memory.
     fn directory() -> tempfile::TempDir {
-        tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap()
+        tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap()
     }
 
     fn blocks(bytes: &[u8]) -> Blocks {
