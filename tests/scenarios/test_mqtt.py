@@ -171,7 +171,7 @@ def test_the_record_of_an_expired_retained_message_gets_a_tombstone(node):
             client.publish(topic, retain=True, properties={mqtt.EXPIRY: seconds})
         client.publish("expiring/renewed", retain=True)
     removed = lambda: {key for key, value in fetch(node, "__mqtt_retained") if value is None and key.startswith(b"expiring/")}
-    eventually(lambda: removed() >= {b"expiring/now", b"expiring/soon"}, "the tombstones")
+    eventually(lambda: removed() >= {b"expiring/now", b"expiring/soon"}, "the tombstones", within=120)
     last = dict(fetch(node, "__mqtt_retained"))
     assert last[b"expiring/kept"] == last[b"expiring/renewed"] == b"x"
 

@@ -109,7 +109,13 @@ def test_no_acknowledged_message_is_lost_repeated_with_qos_2_or_reordered(cluste
     wait_for(lambda: not any(publisher.is_alive() for publisher in publishers), "the last acknowledgements")
     last = {(f"history/{publisher.name}", publisher.count - 1) for publisher in publishers}
     wait_for(lambda: all(last <= set(reader.done) for reader in [*subscribers, member]), "the last messages")
-    log = [record for n in range(3) for record in fetch(cluster.wait_for_leader("mqtt", partition=n), "mqtt", n)]
+
+    def read_log():
+        """A leader may move meanwhile."""
+        with suppress(AssertionError):
+            return [record for n in range(3) for record in fetch(cluster.wait_for_leader("mqtt", partition=n), "mqtt", n)]
+
+    log = wait_for(read_log, "the log")
     histories = {"log": [(key.decode(), int(value)) for key, value in log if key.startswith(b"history/")]}
     histories |= {reader.name: reader.done for reader in [*subscribers, member]}
     for device in [watcher, *devices]:

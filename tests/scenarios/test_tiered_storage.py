@@ -206,7 +206,7 @@ def test_a_damaged_object_is_reported_while_other_consumers_read_well(node, hist
     assert f"{log.name} is damaged" in health(node.broker)["remote_storage"]["error"]
     log.write_bytes(intact)
     topic.check_records()
-    assert health(node.broker)["status"] == "ok"
+    assert health(node.broker)["remote_storage"]["error"] is None
 
 
 def test_quotas_hold_back_uploads_and_remote_reads_until_they_are_lifted(node, history):

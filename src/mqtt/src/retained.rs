@@ -226,7 +226,7 @@ impl Retained {
             if self.messages.borrow().get(&*message.topic).is_some_and(|(_, current)| *current == position) {
                 self.set(&message.topic, Some((message.clone(), position)), now);
             }
-            if index % SCANNED_AT_ONCE == 0 {
+            if index % SCANNED_AT_ONCE == SCANNED_AT_ONCE - 1 {
                 runtime::yield_now().await;
             }
         }
