@@ -24,4 +24,4 @@ if [ ! -d "$tools/bare-root" ]; then
 fi
 "$(dirname "$0")/prepare-systemd.sh" "$tools"
 "$(dirname "$0")/drop-in-layer.sh" "$tools"
-"$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --fast --output "$tools/corelog.deb"
+"$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --output "$tools/corelog.deb"
