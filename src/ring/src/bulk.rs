@@ -1,6 +1,7 @@
 //! Large files that are written or read once, past the page cache (`O_DIRECT`), so that they evict nothing and no page is
 //! allocated for them. Where a file system refuses that, they go through the cache. Blocking, and never simulated.
 
+use crate::file::BLOCK_BYTES;
 use bytes::Bytes;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::fs::File;
@@ -9,8 +10,6 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-/// Of positions, lengths and addresses.
-const ALIGNMENT: usize = 4096;
 /// One write. The kernel splits it, and a network file system sends the pieces at once.
 pub const WRITE_BYTES: usize = 4 << 20;
 /// A shorter read is not worth its padding.
@@ -23,8 +22,8 @@ fn set_direct(file: &File, is_direct: bool) -> bool {
 
 /// Padded so that it has room for `len` bytes at an aligned address.
 fn aligned_buffer(len: usize) -> Vec<u8> {
-    let mut buffer = Vec::<u8>::with_capacity(len + ALIGNMENT);
-    buffer.resize(buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT, 0);
+    let mut buffer = Vec::<u8>::with_capacity(len + BLOCK_BYTES);
+    buffer.resize(buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES, 0);
     buffer
 }
 
@@ -65,8 +64,8 @@ impl BulkWriter {
 
     fn write_buffer(&mut self) -> io::Result<()> {
         let mut rest = &self.buffer[self.padding..];
-        while self.is_direct && rest.len() >= ALIGNMENT {
-            match self.file.write(&rest[..rest.len() / ALIGNMENT * ALIGNMENT]) {
+        while self.is_direct && rest.len() >= BLOCK_BYTES {
+            match self.file.write(&rest[..rest.len() / BLOCK_BYTES * BLOCK_BYTES]) {
                 Ok(written @ 1..) => rest = &rest[written..],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // EINVAL: the device needs a coarser alignment.
@@ -86,7 +85,7 @@ impl BulkWriter {
 /// Exactly the bytes of `range`, or `UnexpectedEof`.
 pub fn read(file: &File, range: Range<u64>) -> io::Result<Bytes> {
     if range.end - range.start >= DIRECT_READ_BYTES_MIN && set_direct(file, true) {
-        let read = read_aligned(file, &range, ALIGNMENT);
+        let read = read_aligned(file, &range, BLOCK_BYTES);
         set_direct(file, false);
         if !read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput) {
             return read;

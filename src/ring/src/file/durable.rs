@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::io;
 use std::path::Path;
 
-/// The alignment of a write's position, length and memory.
+/// Direct I/O needs positions, lengths and addresses that are multiples of this.
 pub const BLOCK_BYTES: usize = 4096;
 /// Large enough to come from the core's pool, whose pages are already mapped.
 const CAPACITY_BYTES_MIN: usize = 128 << 10;
