@@ -12,7 +12,7 @@ pub(super) const EARLIEST: i64 = -2;
 /// With their topics they stay below the lowest `corelog.request.max.elements`.
 const PARTITIONS_PER_REQUEST: usize = 400;
 
-/// What a log has answered. Its end in a leader epoch stands for its content.
+/// The ListOffsets result for one partition. The same end offset and leader epoch mean that its log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Listed {
     pub id: TopicIdPartition,

@@ -29,7 +29,7 @@ type Offsets = BTreeMap<TopicIdPartition, Offset>;
 pub struct Subscribing {
     /// For each core, until when it has a new client.
     new_clients_until: Box<[AtomicU64]>,
-    /// Of registrations. Without one, producers take no lock.
+    /// The number of registrations. While it is zero, producers take no lock.
     count: AtomicUsize,
     filters: RwLock<Trie<Arc<Filter>>>,
 }
@@ -82,7 +82,7 @@ impl Subscribing {
         Registration { subscribing: self, filters, starts }
     }
 
-    /// Those that want a record of `batch`, and have no start in its partition yet.
+    /// The pending subscriptions that match a record of `batch`, and have no start offset in its partition yet.
     pub fn waiting_for(&self, partition: TopicIdPartition, batch: &[u8]) -> Vec<Starts> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();

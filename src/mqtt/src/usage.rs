@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// What a subscription takes, and each level of its filter in the trie.
 const SUBSCRIPTION_BYTES: usize = 200;
 const LEVEL_BYTES: usize = 220;
-/// One such part of the memory, and of each user's share, is kept for sessions that end with their connections.
+/// An eighth of the memory, and of each user's share, is reserved for sessions that are not persistent.
 const RESERVE_PARTS: usize = 8;
 const COUNTERS_PER_ROW: usize = 4096;
 

@@ -16,7 +16,7 @@ pub struct RetentionLimits {
     pub bytes: u64,
 }
 
-/// What takes a walk over all segments of a partition.
+/// Results that need a pass over all of a partition's segments, kept between scans.
 #[derive(Clone, Debug)]
 pub struct Summary {
     /// The first offsets before the local log that neither tier has.
@@ -35,7 +35,7 @@ struct Inputs {
 }
 
 impl<'a> Lineage<'a> {
-    /// Gives `earlier` back, without a walk, if nothing has changed since.
+    /// Returns `earlier` if the segments, the start offsets and the leader epochs are unchanged.
     pub fn summarize(self, log_start: Offset, local_start: Offset, earlier: Option<Summary>) -> Summary {
         let epochs = [self.epochs.entries().first().copied(), self.epochs.latest()];
         let inputs = Inputs { changes: self.segments.changes, starts: [log_start, local_start], epochs };

@@ -7,7 +7,7 @@ use corelog_remote_storage::RemoteSegment;
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 
-/// A partition has room for this part of its segments more.
+/// The list of segments grows by its length divided by this.
 const SPARE_PART: usize = 8;
 
 /// Replicas roll at different offsets, so segments overlap after a change of the leader.

@@ -204,7 +204,7 @@ impl Store {
         self.request(Action::WriteLarge, key, request.boxed()).await
     }
 
-    /// The part of the turns for downloads that is free, from 0 to 1.
+    /// The fraction of the download permits that is unused, from 0 to 1.
     pub fn idle_read_ratio(&self) -> f64 {
         self.reads.available_permits() as f64 / READS_MAX as f64
     }

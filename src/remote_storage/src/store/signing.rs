@@ -8,7 +8,7 @@ use object_store::{Error, Result};
 #[derive(Debug)]
 pub(super) struct Hashes;
 
-/// A context, and what it has given.
+/// A hash context, and its result once it is finished.
 struct Running<Context>(Context, Vec<u8>);
 
 fn unsupported(algorithm: impl std::fmt::Debug) -> Error {

@@ -3,7 +3,7 @@
 use crate::executor::lock;
 use std::sync::{Arc, Mutex};
 
-/// It never has more buffers than uploads have held at once, which their memory bounds.
+/// A pool. It holds no more buffers than were in use at once, so the memory limit of uploads bounds it.
 #[derive(Clone, Default)]
 pub(super) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
 

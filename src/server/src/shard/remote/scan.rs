@@ -12,11 +12,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A log is one step, and so are so many of its remote segments. With fewer than that its summary is not kept.
+/// A log counts as one step, plus one for this many remote segments. The summary of a log with fewer is not cached.
 const SEGMENTS_PER_STEP: usize = 64;
 const STEPS_PER_TURN: usize = 64;
 
-/// What one scan of a core leaves for the next.
+/// The summaries that a core caches from one scan to the next.
 pub(super) type Summaries = BTreeMap<TopicIdPartition, Summary>;
 
 /// What a scan has found. A follower has nothing to do.
