@@ -124,6 +124,7 @@ impl<'a> Emitter<'a> {
             let _ = writeln!(out, "    impl Element for {} {{", it.name);
             let _ = writeln!(out, "        const MIN_SIZE: usize = {};", self.min_sizes[it.name]);
             self.reader(it, out);
+            self.plain_len(it, out);
             self.writer(it, out);
             self.errors(it, out);
             out.push_str("    }\n\n");
@@ -214,6 +215,30 @@ impl<'a> Emitter<'a> {
             out.push_str("            d.skip_tags()?;\n");
         }
         out.push_str("            Ok(it)\n        }\n");
+    }
+
+    /// Only for the elements of lazy arrays that consist of numbers and bytes.
+    fn plain_len(&self, it: &Struct<'_>, out: &mut String) {
+        if !self.message.lazy || self.never_flexible(it) {
+            return;
+        }
+        let mut body = String::new();
+        for field in it.fields.iter().filter(|field| field.tag.is_none()) {
+            let Some(step) = self.view(it, field).position_after() else { return };
+            let condition = field.versions.condition(it.context);
+            match condition {
+                Condition::Always => body += &format!("            let at = {step};\n"),
+                Condition::When(text) => {
+                    body += &format!("            let at = if {text} {{ {step} }} else {{ at }};\n")
+                }
+                Condition::Never => {}
+            }
+        }
+        let version = used("v", &[&body]);
+        out.push_str("        #[inline]\n");
+        let _ = writeln!(out, "        fn plain_len(bytes: &[u8], {version}: i16, flexible: bool) -> Option<usize> {{");
+        let _ =
+            writeln!(out, "            let at = 0;\n{body}            end_of_struct(bytes, at, flexible)\n        }}");
     }
 
     fn never_flexible(&self, it: &Struct<'_>) -> bool {

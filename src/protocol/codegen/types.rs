@@ -158,6 +158,15 @@ impl View<'_> {
         format!("d.{}({})?", self.method(), arguments.join(", "))
     }
 
+    /// The expression for the position behind the field at `at`. `None` for a type whose content has to be checked.
+    pub fn position_after(&self) -> Option<String> {
+        match self.field.ty.as_str() {
+            _ if self.field.array => None,
+            "bytes" | "records" => Some("after_bytes(bytes, at, flexible)?".to_string()),
+            _ => self.scalar().map(|_| format!("at + {}", self.min_size(false, |_| 0))),
+        }
+    }
+
     /// The expression that writes `place` to `e`, a `Result`.
     pub fn write(&self, place: &str) -> String {
         let by_value = self.scalar().is_some() && !self.field.array;

@@ -73,11 +73,20 @@ impl Decoder {
         }
         self.meter.add_elements(count)?;
         for _ in 0..count {
-            let mark = self.meter.enter();
-            T::read(self, version)?;
-            self.meter.leave(mark);
+            if !self.skip_plain::<T>(version) {
+                let mark = self.meter.enter();
+                T::read(self, version)?;
+                self.meter.leave(mark);
+            }
         }
         Ok(())
+    }
+
+    /// Passes over an element without reading its fields, if it needs no other check than its length.
+    #[inline]
+    fn skip_plain<T: Element>(&mut self, version: i16) -> bool {
+        let len = self.frame.get(self.at..).and_then(|rest| T::plain_len(rest, version, self.flexible));
+        len.inspect(|len| self.at += len).is_some()
     }
 
     /// Bytes not read yet.
@@ -340,7 +349,8 @@ impl Decoder {
         }
         let start = self.at;
         let outer = std::mem::replace(&mut self.checking, true);
-        let checked = (0..count).try_for_each(|_| T::read(self, version).map(drop));
+        let checked = (0..count)
+            .try_for_each(|_| if self.skip_plain::<T>(version) { Ok(()) } else { T::read(self, version).map(drop) });
         self.checking = outer;
         checked?;
         let bytes = if outer { Bytes::new() } else { self.frame.slice(start..self.at) };

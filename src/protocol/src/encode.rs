@@ -67,6 +67,12 @@ impl Encoder {
         Self { out: Vec::with_capacity(capacity), ..Self::default() }
     }
 
+    /// The same with room for so many gaps.
+    #[doc(hidden)]
+    pub fn with_gaps(capacity: usize, gaps: usize) -> Self {
+        Self { parts: Vec::with_capacity(gaps), ..Self::with_capacity(capacity) }
+    }
+
     /// An encoder that writes a message of `size` bytes in one piece.
     #[doc(hidden)]
     pub fn contiguous(size: usize) -> Self {

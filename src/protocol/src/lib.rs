@@ -12,6 +12,7 @@ mod footprint;
 pub mod json;
 mod message;
 pub mod messages;
+mod plain_len;
 mod records;
 pub mod shape;
 mod str;
@@ -36,6 +37,7 @@ pub use corelog_base::varint;
 /// What the generated modules use.
 mod generated {
     pub use super::error::lacks;
+    pub use super::plain_len::{after_bytes, end_of_struct};
     pub use super::{Array, DecodeError, Decoder, Element, EncodeError, Encoder, Message, Records, Str};
     pub use bytes::Bytes;
     pub use corelog_base::Uuid;

@@ -20,6 +20,14 @@ pub trait Element: Sized {
     /// Reads one.
     fn read(d: &mut Decoder, version: i16) -> Result<Self, DecodeError>;
 
+    /// The length of the one at the front of `bytes`, if it is valid and has no strings, arrays or tagged fields. `None`
+    /// leaves the verdict to [`Self::read`].
+    #[doc(hidden)]
+    #[inline]
+    fn plain_len(_bytes: &[u8], _version: i16, _flexible: bool) -> Option<usize> {
+        None
+    }
+
     /// Writes one.
     fn write(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError>;
 
