@@ -95,10 +95,13 @@ impl Event {
     #[inline]
     pub fn notify(&self) {
         self.generation.set(self.generation.get() + 1);
-        let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-        for waker in waiting {
-            waker.wake();
+        if !self.waiting.borrow().is_empty() {
+            self.wake_all();
         }
+    }
+
+    fn wake_all(&self) {
+        self.waiting.take().into_iter().for_each(Waker::wake);
     }
 
     /// A future that ends at the next [`notify`](Self::notify) after this call.

@@ -107,7 +107,7 @@ pub fn first(bytes: &[u8]) -> Result<(Record<'_>, usize), RecordError> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;
@@ -131,7 +131,7 @@ impl<'a> Iterator for Records<'a> {
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
-    #[inline]
+    #[inline(always)]
     fn i32(&mut self) -> Result<i32, RecordError> {
         let (value, len) = varint::read_i32(self.0)?;
         self.0 = &self.0[len..];

@@ -24,7 +24,18 @@ impl TopicImage {
         self.partitions.get(&index)
     }
 
+    /// Whether [`Self::partition`] finds one. It needs no search unless an index is missing.
+    #[inline]
+    pub fn has_partition(&self, index: i32) -> bool {
+        let count = self.partition_count();
+        match (self.partitions.first_key_value(), self.partitions.last_key_value()) {
+            (Some((0, _)), Some((last, _))) if *last == count - 1 => (0..count).contains(&index),
+            _ => self.partitions.contains_key(&index),
+        }
+    }
+
     /// How many partitions there are.
+    #[inline]
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
@@ -121,5 +132,20 @@ impl TopicsImage {
         self.dotted.remove(&(metric_name(&topic.name), *id));
         topic.partitions.values().for_each(|partition| self.counts.add(partition, -1));
         Some(topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_is_known_also_where_indexes_are_missing() {
+        let partition = Arc::new(PartitionRegistration::of(&Default::default()));
+        for indexes in [&[][..], &[0, 1, 2], &[0, 2], &[1, 2], &[-1, 1]] {
+            let partitions = indexes.iter().map(|index| (*index, partition.clone())).collect();
+            let topic = TopicImage { name: "t".into(), id: Uuid::ZERO, partitions };
+            assert!((-2..5).filter(|index| topic.has_partition(*index)).eq(indexes.iter().copied()), "{indexes:?}");
+        }
     }
 }
