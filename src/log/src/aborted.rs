@@ -30,7 +30,13 @@ impl Log {
         self.aborted_in(first, from, plan.next_offset.unwrap_or(end).min(end))
     }
 
-    /// The same for records from the remote tier, which end before `upto`, and the markers from `from` on.
+    /// False where no transaction was aborted in the active segment.
+    #[inline]
+    pub fn may_have_recent_aborts(&self) -> bool {
+        self.active().txn_index != TxnIndexState::Entries(0)
+    }
+
+    /// As [`Self::aborted`], for records from the remote tier, which end before `upto`, and the markers from `from` on.
     pub fn aborted_after(&self, from: Offset, upto: Offset) -> Option<AbortedLookup> {
         self.aborted_in(self.segment_index(from), from, upto)
     }

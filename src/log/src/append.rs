@@ -6,18 +6,18 @@ use super::core::Log;
 use super::effort::Effort;
 use super::error::AppendError;
 use super::producers::{self, ProducerBatch, Producers, Undo};
+use super::queue::{Head, Queued, QueuedBatch};
 use super::segment::{BatchMeta, Tail};
 use super::snapshot;
 use super::txn_index::AbortedTxn;
 use super::validate::{Refusal, Stamp, Terms, Validated};
 use super::verification::{Guard, Seen, Verification};
-use super::write::{Queued, QueuedBatch};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use corelog_base::{Instant, LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::control::EndTxnMarker;
 use corelog_record::header::PATCHED_HEAD_LEN;
 use corelog_record::{BatchHeader, BatchView, HEADER_LEN};
-use zerocopy::{FromBytes, IntoBytes};
+use zerocopy::FromBytes;
 
 /// Who appends (`AppendOrigin`): it decides what is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,22 +69,23 @@ impl Incoming {
     }
 
     /// What is written: a patched head, and the rest as it came where it stays so.
-    fn into_parts(mut self, base: Offset, epoch: LeaderEpoch) -> (BatchHeader, Bytes, Bytes) {
+    fn take_parts(&mut self, base: Offset, epoch: LeaderEpoch) -> (Head, Bytes) {
         self.header.assign(base, epoch);
-        if let Some((_, body)) = self.validated.rebuilt {
-            return (self.header, Bytes::copy_from_slice(self.header.as_bytes()), body);
+        if let Some((_, body)) = self.validated.rebuilt.take() {
+            return (Head::Header(Box::new(self.header)), body);
         }
+        let mut rest = std::mem::take(&mut self.bytes);
         let Some(stamp) = self.validated.stamp else {
-            let head = Bytes::copy_from_slice(&self.header.as_bytes()[..PATCHED_HEAD_LEN]);
-            return (self.header, head, self.bytes.slice(PATCHED_HEAD_LEN..));
+            rest.advance(PATCHED_HEAD_LEN);
+            return (Head::assigned(&self.header), rest);
         };
         match stamp {
             Stamp::AppendTime(time) => self.header.stamp(true, time),
             Stamp::MaxTimestamp(max) => self.header.stamp(false, max),
         }
-        let rest = self.bytes.slice(HEADER_LEN..);
+        rest.advance(HEADER_LEN);
         self.header.seal(&rest);
-        (self.header, Bytes::copy_from_slice(self.header.as_bytes()), rest)
+        (Head::Header(Box::new(self.header)), rest)
     }
 }
 
@@ -124,7 +125,7 @@ impl Log {
             return Err(AppendError::DiskFull);
         }
         let terms = Terms { origin, epoch, now: now.wall, effort: Effort::Full };
-        match check(records, terms, &self.config) {
+        match check(&records, terms, &self.config) {
             Ok(checked) => self.append_checked(checked.verified(verification), epoch, now),
             Err(Refusal::Append(error)) => Err(error),
             Err(Refusal::TooMuch) => Err(AppendError::Unexpected("batch validation exceeded its size limit".into())),
@@ -147,7 +148,7 @@ impl Log {
         if self.health.is_full() {
             return Err(AppendError::DiskFull);
         }
-        let Checked { batches: incoming, origin, verification } = checked;
+        let Checked { batches: mut incoming, origin, verification } = checked;
         let total: usize = incoming.iter().map(Incoming::size).sum();
         if total > self.config.segment_bytes as usize {
             return Err(AppendError::LargerThanSegment { size: total, max: self.config.segment_bytes });
@@ -168,13 +169,12 @@ impl Log {
         let first_offset = self.end_offset();
         self.epochs_unwritten |= self.epochs.note(epoch, first_offset);
         let mut append_time = TimestampMs::NONE;
-        for batch in incoming {
-            let (max_timestamp, marker) = (batch.validated.max_timestamp, batch.marker);
-            let (header, head, rest) = batch.into_parts(self.end_offset(), epoch);
+        for batch in &mut incoming {
+            let parts = batch.take_parts(self.end_offset(), epoch);
             if self.config.timestamp_type == TimestampType::LogAppendTime {
-                append_time = header.max_timestamp();
+                append_time = batch.header.max_timestamp();
             }
-            self.accept(&header, (head, rest), max_timestamp, marker, now);
+            self.accept(&batch.header, parts, batch.validated.max_timestamp, batch.marker, now);
         }
         self.check_order();
         Ok(AppendInfo {
@@ -214,12 +214,12 @@ impl Log {
     pub(super) fn accept(
         &mut self,
         header: &BatchHeader,
-        parts: (Bytes, Bytes),
+        (head, rest): (Head, Bytes),
         max_timestamp: TimestampMs,
         marker: Option<(EndTxnMarker, TimestampMs)>,
         now: Now,
     ) {
-        let size = (parts.0.len() + parts.1.len()) as u32;
+        let size = (head.as_slice().len() + rest.len()) as u32;
         let meta = BatchMeta { base: header.base_offset(), last: header.last_offset(), size, max_timestamp };
         if self.accepted.should_roll(self.accepted_base, &meta, &self.config, now.wall) {
             self.accept_roll(meta.base, now.wall);
@@ -227,7 +227,7 @@ impl Log {
         let (undo, aborted) = note_producer(&mut self.producers, header, max_timestamp, marker);
         self.charge_producers();
         self.accepted.advance(&meta, self.config.index_interval_bytes);
-        self.enqueue(QueuedBatch { head: parts.0, rest: parts.1, meta, undo, aborted });
+        self.enqueue(QueuedBatch { head, rest, meta, undo, aborted: aborted.map(Box::new) });
     }
 
     /// Queues a roll: the next batch begins the segment `base`.

@@ -12,6 +12,7 @@ use super::verification::Verification;
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, TimestampMs};
 use corelog_record::{BatchView, batches};
+use std::sync::Arc;
 
 /// Records that were found good, for [`Log::append_checked`].
 pub struct Checked {
@@ -36,7 +37,7 @@ impl Checked {
 /// A client's records that are still to be checked; borrows nothing of the log.
 pub struct Check {
     records: Bytes,
-    config: LogConfig,
+    config: Arc<LogConfig>,
     now: TimestampMs,
 }
 
@@ -48,7 +49,7 @@ impl Check {
     pub fn run(self) -> Result<Checked, AppendError> {
         let terms =
             Terms { origin: AppendOrigin::Client, epoch: LeaderEpoch::UNKNOWN, now: self.now, effort: Effort::Full };
-        check(self.records, terms, &self.config).map_err(|refusal| match refusal {
+        check(&self.records, terms, &self.config).map_err(|refusal| match refusal {
             Refusal::Append(error) => error,
             Refusal::TooMuch => AppendError::InvalidRecords("The batch is too large to validate".into()),
         })
@@ -60,7 +61,7 @@ impl Log {
     ///
     /// # Errors
     /// See [`Refusal`]; [`Self::check_elsewhere`] then tells.
-    pub fn check(&self, records: Bytes, now: TimestampMs) -> Result<Checked, Refusal> {
+    pub fn check(&self, records: &Bytes, now: TimestampMs) -> Result<Checked, Refusal> {
         let (origin, effort) = (AppendOrigin::Client, Effort::Turn);
         check(records, Terms { origin, epoch: LeaderEpoch::UNKNOWN, now, effort }, &self.config)
     }
@@ -72,7 +73,7 @@ impl Log {
 }
 
 /// Checks every batch of a leader's append.
-pub(super) fn check(records: Bytes, terms: Terms, config: &LogConfig) -> Result<Checked, Refusal> {
+pub(super) fn check(records: &Bytes, terms: Terms, config: &LogConfig) -> Result<Checked, Refusal> {
     let mut incoming = Vec::with_capacity(1);
     let mut take = |batch: BatchView<'_>| -> Result<(), Refusal> {
         let validated = validate(&batch, terms, config)?;
@@ -83,8 +84,8 @@ pub(super) fn check(records: Bytes, terms: Terms, config: &LogConfig) -> Result<
         Ok(())
     };
     match terms.origin {
-        AppendOrigin::Client => take(one_batch(&records)?)?,
-        _ => batches(&records).try_for_each(|batch| take(batch.map_err(AppendError::from)?))?,
+        AppendOrigin::Client => take(one_batch(records)?)?,
+        _ => batches(records).try_for_each(|batch| take(batch.map_err(AppendError::from)?))?,
     }
     if incoming.is_empty() {
         return Err(AppendError::NotOneBatch(0).into());

@@ -9,9 +9,9 @@ use super::hints::Hints;
 use super::journal::JournalState;
 use super::mend::Suspects;
 use super::producers::Producers;
+use super::queue::{Queued, QueuedBatch};
 use super::segment::{Segment, Tail};
 use super::tiered::TieredOffsets;
-use super::write::{Queued, QueuedBatch};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition};
 use std::collections::VecDeque;
@@ -23,7 +23,8 @@ use std::sync::Arc;
 pub struct Log {
     pub(super) partition: TopicPartition,
     pub(super) dir: Arc<Path>,
-    pub(super) config: LogConfig,
+    /// Logs with equal settings usually share them.
+    pub(super) config: Arc<LogConfig>,
     /// Ascending by base offset, never empty; the last is the active one.
     pub(super) segments: VecDeque<Segment>,
     /// The log start offset.
@@ -105,7 +106,8 @@ impl Log {
     }
 
     /// Takes new settings; they hold from the next append on.
-    pub fn set_config(&mut self, config: LogConfig) {
+    pub fn set_config(&mut self, config: impl Into<Arc<LogConfig>>) {
+        let config = config.into();
         if self.config.tiered.is_some() && config.tiered.is_none() {
             // The remote segments are given up (KIP-950).
             self.increment_start_offset(self.local_start_offset());
@@ -199,7 +201,7 @@ impl Log {
     /// True while the log holds files open.
     #[inline]
     pub fn holds_files(&self) -> bool {
-        self.segments.iter().any(|s| s.file.is_some()) || self.hints.holds_files()
+        self.segments.iter().rev().any(|s| s.file.is_some()) || self.hints.holds_files()
     }
 
     /// Lets go of open files; they are opened again when they are needed. One that is being written, read or synced
@@ -219,18 +221,19 @@ impl Log {
         !self.writing && !self.flushing && !self.is_replacing()
     }
 
+    /// Most writes have one batch, and a queue would start with room for four.
+    #[inline]
+    pub(super) fn enqueue(&mut self, batch: QueuedBatch) {
+        if self.queue.capacity() == 0 {
+            self.queue = VecDeque::with_capacity(1);
+        }
+        self.queue.push_back(Queued::Batch(batch));
+    }
+
     /// Takes the batches that were accepted and wait to be written, each with the offsets it got. The log then ends where
     /// it is written to.
     pub fn take_queued(&mut self) -> Vec<Bytes> {
-        let whole = |batch: QueuedBatch| match batch.rest.is_empty() {
-            true => batch.head,
-            false => [batch.head, batch.rest].concat().into(),
-        };
-        let batches = self.queue.drain(..).filter_map(|queued| match queued {
-            Queued::Batch(batch) => Some(whole(batch)),
-            Queued::Roll { .. } => None,
-        });
-        let batches = batches.collect();
+        let batches = self.queue.drain(..).filter_map(Queued::into_batch).map(QueuedBatch::into_bytes).collect();
         self.reset_accepted();
         batches
     }

@@ -27,7 +27,7 @@ pub struct Wanted {
     /// The directory the metadata assigned; zero or a reserved id: none.
     pub directory: Uuid,
     /// The settings.
-    pub config: LogConfig,
+    pub config: Arc<LogConfig>,
 }
 
 /// The log directories of this node.

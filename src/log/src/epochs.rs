@@ -57,6 +57,8 @@ impl Epochs {
             }
         }
         self.entries.retain(|e| e.epoch < epoch && e.start < start);
+        // Most logs have one epoch, and a vector would start with room for four.
+        self.entries.reserve_exact(usize::from(self.entries.is_empty()));
         self.entries.push(EpochStart { epoch, start });
         true
     }

@@ -3,9 +3,9 @@
 use super::append::{AppendInfo, header_of, marker_of};
 use super::core::Log;
 use super::error::AppendError;
+use super::queue::{Head, QueuedBatch};
 use super::segment::BatchMeta;
 use super::walk::place_of;
-use super::write::QueuedBatch;
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
@@ -100,7 +100,7 @@ impl Log {
                 continue;
             };
             self.epochs_unwritten |= self.epochs.note(batch.header().leader_epoch(), meta.base);
-            self.accept(batch.header(), (bytes, Bytes::new()), meta.max_timestamp, marker_of(&batch), now);
+            self.accept(batch.header(), (Head::None, bytes), meta.max_timestamp, marker_of(&batch), now);
         }
         self.check_order();
         Ok(AppendInfo {
@@ -119,7 +119,7 @@ impl Log {
             self.accept_roll(self.end_offset().max(meta.last.plus(-i64::from(i32::MAX))), now.wall);
         }
         self.accepted.advance(&meta, self.config.index_interval_bytes);
-        let batch = QueuedBatch { head: bytes, rest: Bytes::new(), meta, undo: None, aborted: None };
+        let batch = QueuedBatch { head: Head::None, rest: bytes, meta, undo: None, aborted: None };
         self.enqueue(batch);
     }
 

@@ -15,6 +15,7 @@ use corelog_base::{Now, Offset, TopicPartition, Uuid};
 use corelog_ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// What a future log is a copy of.
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ pub struct FutureOf {
     /// Its topic.
     pub topic_id: Uuid,
     /// Its settings.
-    pub config: LogConfig,
+    pub config: Arc<LogConfig>,
     /// Where its local segments begin.
     pub start: Offset,
     /// Its log start offset, which is lower if it has records in the remote tier.
@@ -43,7 +44,7 @@ impl FutureOf {
         Self {
             name: log.partition().clone(),
             topic_id,
-            config: log.config().clone(),
+            config: log.config.clone(),
             start: log.local_start_offset(),
             log_start: log.start_offset(),
             dir: log.dir().to_owned(),

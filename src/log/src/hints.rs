@@ -14,6 +14,12 @@ const HINTS_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub struct Hints {
     places: VecDeque<Place>,
+    /// Boxed, because most logs are only read at their end.
+    catch_up: Option<Box<CatchUp>>,
+}
+
+#[derive(Debug, Default)]
+struct CatchUp {
     /// The batches at which catch-up readers stopped, each with its segment.
     batches: VecDeque<(Offset, BatchPlace)>,
     /// The closed segment whose file is kept open.
@@ -54,7 +60,7 @@ impl Hints {
 
     /// A read of `segment` stopped in front of `batch`.
     pub(super) fn note_batch(&mut self, segment: Offset, batch: BatchPlace) {
-        push_bounded(&mut self.batches, (segment, batch));
+        push_bounded(&mut self.catch_up.get_or_insert_default().batches, (segment, batch));
     }
 
     #[inline]
@@ -80,42 +86,47 @@ impl Hints {
 
     /// The batch of `segment` that begins with `offset`, if a read stopped in front of it.
     pub(super) fn batch(&self, segment: Offset, offset: Offset) -> Option<BatchPlace> {
-        self.batches.iter().rev().find(|(of, batch)| *of == segment && batch.base == offset).map(|(_, batch)| *batch)
+        let batches = &self.catch_up.as_ref()?.batches;
+        batches.iter().rev().find(|(of, batch)| *of == segment && batch.base == offset).map(|(_, batch)| *batch)
     }
 
     pub(super) fn keep_index(&mut self, segment: Offset, index: IndexPage) {
-        self.index = Some((segment, index));
+        self.catch_up.get_or_insert_default().index = Some((segment, index));
     }
 
     pub(super) fn index_of(&self, segment: Offset) -> Option<IndexPage> {
-        self.index.as_ref().filter(|(of, _)| *of == segment).map(|(_, index)| index.clone())
+        self.catch_up.as_ref()?.index.as_ref().filter(|(of, _)| *of == segment).map(|(_, index)| index.clone())
     }
 
     /// The closed segment whose file stays open for its reader.
     pub(super) fn reading(&self) -> Option<Offset> {
-        self.reading
+        self.catch_up.as_ref()?.reading
     }
 
     /// Keeps the file of `segment` open. Returns the segment whose file was kept before.
     pub(super) fn replace_reading(&mut self, segment: Offset) -> Option<Offset> {
-        self.reading.replace(segment)
+        self.catch_up.get_or_insert_default().reading.replace(segment)
     }
 
     /// Segments before `start` are gone.
     pub(super) fn forget_before(&mut self, start: Offset) {
         self.places.retain(|place| place.segment >= start);
-        self.batches.retain(|(segment, _)| *segment >= start);
-        self.reading = self.reading.filter(|segment| *segment >= start);
-        self.index = self.index.take().filter(|(segment, _)| *segment >= start);
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up.batches.retain(|(segment, _)| *segment >= start);
+            catch_up.reading.take_if(|segment| *segment < start);
+            catch_up.index.take_if(|(segment, _)| *segment < start);
+        }
     }
 
     pub(super) fn holds_files(&self) -> bool {
-        self.index.is_some()
+        self.catch_up.as_ref().is_some_and(|catch_up| catch_up.index.is_some())
     }
 
     /// Forgets the files; positions stay known.
     pub(super) fn close_files(&mut self) {
-        (self.reading, self.index) = (None, None);
+        if let Some(catch_up) = &mut self.catch_up {
+            (catch_up.reading, catch_up.index) = (None, None);
+        }
     }
 
     pub(super) fn clear(&mut self) {

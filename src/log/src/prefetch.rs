@@ -1,28 +1,58 @@
-//! What an append will touch behind the pointers of a log: see [`corelog_ring::prefetch`].
+//! What an operation will touch behind the pointers of a log: see [`corelog_ring::prefetch`].
 
 use super::core::Log;
 use corelog_base::ProducerId;
+use corelog_record::BatchHeader;
 use corelog_ring::prefetch;
+
+/// What is about to be done with a log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// A batch is accepted, of this producer if it is idempotent.
+    Append(Option<ProducerId>),
+    /// The accepted batches are written.
+    Write,
+    /// Its end is read.
+    Read,
+}
+
+impl Access {
+    /// For the first batch of `records`.
+    #[inline]
+    pub fn append_of(records: &[u8]) -> Self {
+        Self::Append(BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id))
+    }
+}
 
 impl Log {
     /// The first level.
     #[inline]
-    pub fn prefetch_end(&self) {
+    pub fn prefetch_end(&self, access: Access) {
         prefetch::value(self.active());
-        self.epochs.prefetch();
-        self.hints.prefetch();
-        self.suspects.prefetch();
+        match access {
+            Access::Append(_) => self.epochs.prefetch(),
+            Access::Write => {
+                self.queue.front().into_iter().for_each(prefetch::value);
+                self.hints.prefetch();
+            }
+            Access::Read => {
+                self.hints.prefetch();
+                self.suspects.prefetch();
+            }
+        }
     }
 
     /// The second level.
     #[inline]
-    pub fn prefetch_files_and_producer(&self, producer: Option<ProducerId>) {
+    pub fn prefetch_files_and_producer(&self, access: Access) {
+        if let Access::Append(producer) = access {
+            return producer.and_then(|producer| self.producers.get(producer)).into_iter().for_each(prefetch::value);
+        }
         let active = self.active();
         active.file.iter().for_each(|file| file.prefetch());
-        prefetch::next_slot(active.offset_index.tail());
-        prefetch::next_slot(active.time_index.tail());
-        if let Some(entry) = producer.and_then(|producer| self.producers.get(producer)) {
-            prefetch::value(entry);
+        if access == Access::Write {
+            prefetch::next_slot(active.offset_index.tail());
+            prefetch::next_slot(active.time_index.tail());
         }
     }
 }

@@ -90,11 +90,20 @@ impl ProducerEntry {
         }
     }
 
-    fn add(&mut self, batch: ProducerBatch) {
-        if self.batches.is_full() {
-            self.batches.remove(0);
+    /// Returns the oldest batch if it had to make room.
+    fn add(&mut self, batch: ProducerBatch) -> Option<ProducerBatch> {
+        match <&mut [ProducerBatch; BATCHES_KEPT]>::try_from(self.batches.as_mut_slice()) {
+            Ok(all) => {
+                let oldest = all[0];
+                all.copy_within(1.., 0);
+                all[BATCHES_KEPT - 1] = batch;
+                Some(oldest)
+            }
+            Err(_) => {
+                self.batches.push(batch);
+                None
+            }
         }
-        self.batches.push(batch);
     }
 }
 
@@ -115,9 +124,20 @@ pub struct CompletedTxn {
 #[derive(Clone, Debug)]
 pub struct Undo {
     producer: ProducerId,
-    before: Option<ProducerEntry>,
-    /// The epoch and base sequence of a data batch.
-    sequence: Option<(ProducerEpoch, i32)>,
+    before: Before,
+}
+
+/// A producer's entry before an append.
+#[derive(Clone, Debug)]
+enum Before {
+    /// There was none. With the epoch and base sequence, if a data batch made it.
+    Unknown(Option<(ProducerEpoch, i32)>),
+    /// The usual case: the append changed only the last batches and the times.
+    Batches {
+        oldest: Option<ProducerBatch>,
+        last_timestamp: TimestampMs,
+    },
+    Entry(Box<ProducerEntry>),
 }
 
 /// A producer's id and epoch, and the base sequence of the batch that made it known to a log.
@@ -126,7 +146,8 @@ pub type FirstSequence = (ProducerId, ProducerEpoch, i32);
 impl Undo {
     /// `Some` where the log forgets the producer with this batch.
     pub fn first_sequence(&self) -> Option<FirstSequence> {
-        self.sequence.filter(|_| self.before.is_none()).map(|(epoch, sequence)| (self.producer, epoch, sequence))
+        let Before::Unknown(Some((epoch, sequence))) = self.before else { return None };
+        Some((self.producer, epoch, sequence))
     }
 }
 
@@ -293,7 +314,7 @@ impl Producers {
         {
             return Ok(Checked::Duplicate(batch));
         }
-        self.check_epoch(producer, header.producer_epoch(), origin)?;
+        check_epoch(entry, producer, header.producer_epoch(), origin)?;
         if origin == AppendOrigin::Client {
             self.verifying.check_sequence(header, entry)?;
         }
@@ -313,12 +334,7 @@ impl Producers {
         incoming: ProducerEpoch,
         origin: AppendOrigin,
     ) -> Result<(), AppendError> {
-        // A producer that is not known has the epoch -1, as for Kafka.
-        let current = self.entries.get(&producer.0).map_or(ProducerEpoch(-1), |entry| entry.epoch);
-        if incoming < current && origin != AppendOrigin::Replication {
-            return Err(AppendError::InvalidProducerEpoch { producer, incoming, current });
-        }
-        Ok(())
+        check_epoch(self.get(producer), producer, incoming, origin)
     }
 
     /// Whether a marker may be appended: neither its producer epoch nor its coordinator epoch is an old one.
@@ -358,15 +374,24 @@ impl Producers {
     /// Takes note of a data batch at `base`. `timestamp` is its largest.
     pub fn append(&mut self, header: &BatchHeader, base: Offset, timestamp: TimestampMs) -> Undo {
         let producer = header.producer_id();
-        let before = self.get(producer).cloned();
-        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
-        entry.set_epoch(header.producer_epoch());
-        entry.add(ProducerBatch {
+        let batch = ProducerBatch {
             last_sequence: header.last_sequence(),
             last_offset: base.plus(i64::from(header.last_offset_delta())),
             offset_delta: header.last_offset_delta(),
             timestamp,
-        });
+        };
+        let before = match self.entries.get_mut(&producer.0) {
+            Some(entry) if entry.epoch == header.producer_epoch() && !header.is_transactional() => {
+                let before = Before::Batches { oldest: entry.add(batch), last_timestamp: entry.last_timestamp };
+                (entry.last_timestamp, entry.silent_since) = (timestamp, None);
+                return Undo { producer, before };
+            }
+            Some(entry) => Before::Entry(entry.clone()),
+            None => Before::Unknown(Some((header.producer_epoch(), header.base_sequence()))),
+        };
+        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
+        entry.set_epoch(header.producer_epoch());
+        entry.add(batch);
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
         if header.is_transactional() {
             self.verifying.written(header);
@@ -375,7 +400,7 @@ impl Producers {
             entry.txn_first_offset = Some(base);
             self.open.insert(base.0, producer.0);
         }
-        Undo { producer, before, sequence: Some((header.producer_epoch(), header.base_sequence())) }
+        Undo { producer, before }
     }
 
     /// Takes note of the marker at `offset`; gives the transaction it ended, if it had any records here.
@@ -387,7 +412,7 @@ impl Producers {
         timestamp: TimestampMs,
     ) -> (Undo, Option<CompletedTxn>) {
         let producer = header.producer_id();
-        let before = self.get(producer).cloned();
+        let before = self.entries.get(&producer.0).cloned().map_or(Before::Unknown(None), Before::Entry);
         self.verifying.written(header);
         let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
         entry.set_epoch(header.producer_epoch());
@@ -398,23 +423,34 @@ impl Producers {
             self.ended.insert(first.0, offset.0);
             CompletedTxn { producer, first, last: offset, aborted: !marker.commit }
         });
-        (Undo { producer, before, sequence: None }, completed)
+        (Undo { producer, before }, completed)
     }
 
     /// Takes back an append; the newest goes first.
-    pub fn undo(&mut self, undo: Undo) {
-        let now = self.entries.get(&undo.producer.0).and_then(|e| e.txn_first_offset);
-        let then = undo.before.as_ref().and_then(|e| e.txn_first_offset);
-        if let Some(first) = now {
+    pub fn undo(&mut self, Undo { producer, before }: Undo) {
+        let before = match before {
+            Before::Unknown(_) => None,
+            Before::Entry(entry) => Some(entry),
+            Before::Batches { oldest, last_timestamp } => {
+                // The producer may have expired meanwhile.
+                if let Some(entry) = self.entries.get_mut(&producer.0) {
+                    entry.batches.pop();
+                    oldest.into_iter().for_each(|oldest| entry.batches.insert(0, oldest));
+                    entry.last_timestamp = last_timestamp;
+                }
+                return;
+            }
+        };
+        if let Some(first) = self.entries.get(&producer.0).and_then(|e| e.txn_first_offset) {
             self.open.remove(&first.0);
         }
-        if let Some(first) = then {
+        if let Some(first) = before.as_ref().and_then(|e| e.txn_first_offset) {
             self.ended.remove(&first.0);
-            self.open.insert(first.0, undo.producer.0);
+            self.open.insert(first.0, producer.0);
         }
-        match undo.before {
-            Some(entry) => self.entries.insert(undo.producer.0, Box::new(entry)),
-            None => self.entries.remove(&undo.producer.0),
+        match before {
+            Some(entry) => self.entries.insert(producer.0, entry),
+            None => self.entries.remove(&producer.0),
         };
     }
 
@@ -435,7 +471,9 @@ impl Producers {
     /// Forgets ended transactions that the high watermark has passed.
     #[inline]
     pub fn high_watermark_passed(&mut self, high_watermark: Offset) {
-        self.ended.retain(|_, last| *last >= high_watermark.0);
+        if !self.ended.is_empty() {
+            self.ended.retain(|_, last| *last >= high_watermark.0);
+        }
     }
 
     /// The log has been read: its producers have been silent since their last records' timestamps.
@@ -467,6 +505,21 @@ impl Producers {
         self.ended.clear();
         self.verifying.clear();
     }
+}
+
+#[inline]
+fn check_epoch(
+    entry: Option<&ProducerEntry>,
+    producer: ProducerId,
+    incoming: ProducerEpoch,
+    origin: AppendOrigin,
+) -> Result<(), AppendError> {
+    // A producer that is not known has the epoch -1, as for Kafka.
+    let current = entry.map_or(ProducerEpoch(-1), |entry| entry.epoch);
+    if incoming < current && origin != AppendOrigin::Replication {
+        return Err(AppendError::InvalidProducerEpoch { producer, incoming, current });
+    }
+    Ok(())
 }
 
 /// The batch among the last ones that `header` repeats.

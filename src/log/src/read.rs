@@ -162,6 +162,23 @@ impl SegmentView {
 }
 
 impl Log {
+    /// [`Self::read`] and [`Self::remember`] for a reader near the end of the log: all from `from` to `upto`. `None` where
+    /// that is more than `max_bytes`, or a file has to be looked into.
+    pub fn read_recent(&mut self, from: Offset, max_bytes: u32, upto: Offset) -> Option<FileRange> {
+        let active = self.active();
+        if from < active.base.max(self.start) || from >= upto || self.is_offline() {
+            return None;
+        }
+        let file = active.file.as_ref().filter(|file| !file.has_failed_a_read())?;
+        let position = self.hints.position(active.base, from)?;
+        let (end, next) = self.limit_in(active, self.segments.len() - 1, upto)?;
+        let len = end.checked_sub(position).filter(|len| (1..=max_bytes).contains(len))?;
+        let range = FileRange::new(file.clone(), u64::from(position), len);
+        self.hints.note(active.base, next, end);
+        self.used = true;
+        Some(range)
+    }
+
     /// Plans to read from the batch that holds `from`, up to but not including `upto` (a batch boundary below or at
     /// the written end: high watermark, last stable offset or written offset). At most `max_bytes`, which may end
     /// inside a batch; with `at_least_one` the first batch is whole, however large.

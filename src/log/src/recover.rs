@@ -20,13 +20,14 @@ use corelog_ring::fs;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// A partition's directory with its leftovers put right, not yet checked.
 #[derive(Debug)]
 pub struct UnrecoveredLog {
     partition: TopicPartition,
     dir: PathBuf,
-    config: LogConfig,
+    config: Arc<LogConfig>,
     topic_id: Option<Uuid>,
     found: Found,
     created: bool,
@@ -45,11 +46,11 @@ pub struct Recovery {
 
 impl UnrecoveredLog {
     /// Looks into the directory of a partition; creates it when it is not there (its parent is).
-    pub fn open(dir: PathBuf, partition: TopicPartition, config: LogConfig) -> io::Result<Self> {
+    pub fn open(dir: PathBuf, partition: TopicPartition, config: impl Into<Arc<LogConfig>>) -> io::Result<Self> {
         let created = fs::create_dir(&dir)?;
         let found = if created { Found::default() } else { find(&dir)? };
         let topic_id = if created { None } else { files::read_partition_metadata(&dir)? };
-        Ok(Self { partition, dir, config, topic_id, found, created })
+        Ok(Self { partition, dir, config: config.into(), topic_id, found, created })
     }
 
     /// The topic id in `partition.metadata`; `None`: the directory is a stray, or of a time before ids.

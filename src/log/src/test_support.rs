@@ -78,7 +78,7 @@ pub fn write(log: &mut Log) {
 
 pub async fn write_async(log: &mut Log) {
     while let Some(mut job) = log.take_write() {
-        let result = job.run().await;
+        let result = if job.try_run() { Ok(()) } else { job.run().await };
         let Written { failed, .. } = log.complete_write(job, result);
         assert!(failed.is_none(), "{failed:?}");
     }
@@ -100,11 +100,16 @@ pub fn flush(log: &mut Log) {
     });
 }
 
+/// Also checks that [`Log::read_recent`] finds the same range or none.
 pub async fn plan(log: &mut Log, from: i64, max: u32, upto: i64, one: bool) -> Result<ReadPlan, ReadError> {
-    let plan = match log.read(Offset(from), max, Offset(upto), one)? {
+    let read = log.read(Offset(from), max, Offset(upto), one);
+    let recent = log.read_recent(Offset(from), max, Offset(upto)).map(|range| (range.position, range.len));
+    assert!(recent.is_none() || read.is_ok());
+    let plan = match read? {
         Read::Ready(plan) => plan,
         Read::Lookup(lookup) => lookup.run().await?,
     };
+    assert!(recent.is_none() || recent == plan.range.as_ref().map(|range| (range.position, range.len)));
     log.remember(&plan);
     Ok(plan)
 }

@@ -6,58 +6,19 @@ use super::error::WriteError;
 use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use super::index::{OffsetEntry, TimeEntry};
 use super::producers::{FirstSequence, Undo};
-use super::segment::{BatchMeta, Segment, TxnIndexState};
+use super::queue::{Queued, QueuedBatch};
+use super::segment::{Segment, TxnIndexState};
 use super::txn_index::{self, AbortedTxn};
 use bytes::Bytes;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::errno;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::runtime;
+use smallvec::SmallVec;
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Something accepted that waits for a write job.
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all entries are batches, and a box would allocate for each")]
-pub enum Queued {
-    /// A new segment begins.
-    Roll {
-        /// Its base offset.
-        base: Offset,
-        /// The producer snapshot as of it.
-        snapshot: Vec<u8>,
-        /// When.
-        created: TimestampMs,
-    },
-    /// A batch.
-    Batch(QueuedBatch),
-}
-
-impl Queued {
-    fn batch(&mut self) -> Option<&mut QueuedBatch> {
-        match self {
-            Self::Batch(batch) => Some(batch),
-            Self::Roll { .. } => None,
-        }
-    }
-}
-
-/// A batch ready to be written.
-#[derive(Debug)]
-pub struct QueuedBatch {
-    /// The patched front.
-    pub head: Bytes,
-    /// The rest as it was received.
-    pub rest: Bytes,
-    /// What the segment needs to know of it.
-    pub meta: BatchMeta,
-    /// What to restore when it cannot be written.
-    pub undo: Option<Undo>,
-    /// The transaction it aborts.
-    pub aborted: Option<AbortedTxn>,
-}
 
 /// A segment to close and one to open, before the data is written.
 #[derive(Debug)]
@@ -97,15 +58,12 @@ pub struct WriteJob {
     roll: Option<Box<Roll>>,
     file: Option<File>,
     position: u64,
-    parts: Vec<Bytes>,
-    /// The same bytes, if the log uses the journal.
-    for_journal: Option<Vec<Bytes>>,
-    /// The batches, without their bytes. Usually the log's whole queue, so taking them allocates nothing.
+    /// Without rolls. Usually the log's whole queue, so taking them allocates nothing.
     batches: VecDeque<Queued>,
-    /// Transactions aborted in the job's segment.
-    aborted: Vec<AbortedTxn>,
     /// Bytes of the offset and the time index that the prelude writes.
     index_bytes: (usize, usize),
+    /// Of [`Self::try_run`], for [`Self::run`] to handle.
+    error: Option<io::Error>,
 }
 
 /// What became of a write job.
@@ -130,60 +88,60 @@ impl Log {
         self.unsynced.topic_id_first = self.unsynced.created;
     }
 
-    /// Most writes have one batch, and a queue would start with room for four.
-    pub(super) fn enqueue(&mut self, batch: QueuedBatch) {
-        if self.queue.is_empty() {
-            self.queue.reserve_exact(1);
-        }
-        self.queue.push_back(Queued::Batch(batch));
-    }
-
     /// Takes what is queued, up to the next roll, as one job. `None` when nothing is queued or a job is out.
     pub fn take_write(&mut self) -> Option<WriteJob> {
         if self.writing || self.queue.is_empty() || self.backup_hold == BackupHold::SegmentsAndWrites {
             return None;
         }
-        let roll = match self.queue.front() {
-            Some(Queued::Roll { .. }) => match self.queue.pop_front() {
-                Some(Queued::Roll { base, snapshot, created }) => {
-                    Some(Box::new(Roll { dir: self.dir.clone(), base, created, snapshot }))
-                }
-                _ => None,
-            },
-            _ => None,
-        };
-        let next_roll = self.queue.iter().position(|queued| matches!(queued, Queued::Roll { .. }));
-        // The job takes the queue with its allocation, so an idle log holds none.
-        let mut batches = match next_roll {
-            Some(count) => self.queue.drain(..count).collect(),
-            None => std::mem::take(&mut self.queue),
-        };
-        let (mut parts, mut aborted) = (Vec::with_capacity(2 * batches.len()), Vec::new());
-        for batch in batches.iter_mut().filter_map(Queued::batch) {
-            parts.push(std::mem::take(&mut batch.head));
-            if !batch.rest.is_empty() {
-                parts.push(std::mem::take(&mut batch.rest));
-            }
-            aborted.extend(batch.aborted.take());
-        }
-        let for_journal = (self.journal.is_some() && self.flushes_every_write()).then(|| parts.clone());
+        let active = self.active();
         let mut job = WriteJob {
             prelude: None,
-            file: None,
-            position: 0,
-            parts,
-            for_journal,
-            batches,
-            aborted,
+            roll: None,
+            file: active.file.clone(),
+            position: u64::from(active.written.size),
+            batches: VecDeque::new(),
             index_bytes: (0, 0),
-            roll,
+            error: None,
         };
-        job.prelude = self.prepare(&mut job);
+        if self.needs_prelude() {
+            self.take_batches_of_one_segment(&mut job);
+            job.prelude = self.prepare(&mut job);
+        } else {
+            // The job takes the queue with its allocation, so an idle log holds none.
+            job.batches = std::mem::take(&mut self.queue);
+        }
         self.writing = true;
         Some(job)
     }
 
-    /// Decides where the job writes and what must be done before.
+    /// False where all that is queued goes to the open active segment, and no other file changes.
+    fn needs_prelude(&self) -> bool {
+        let active = self.active();
+        active.file.is_none()
+            || active.written.size == 0
+            || active.offset_index.page_due()
+            || active.time_index.page_due()
+            || self.epochs_unwritten
+            || self.epoch_begun
+            || self.queue.iter().any(|queued| queued.batch().is_none_or(|batch| batch.aborted.is_some()))
+    }
+
+    #[cold]
+    fn take_batches_of_one_segment(&mut self, job: &mut WriteJob) {
+        if let Some(Queued::Roll { base, snapshot, created }) = self.queue.front_mut() {
+            let (dir, snapshot) = (self.dir.clone(), std::mem::take(snapshot));
+            job.roll = Some(Box::new(Roll { dir, base: *base, created: *created, snapshot }));
+            (job.file, job.position) = (None, 0);
+            self.queue.pop_front();
+        }
+        job.batches = match self.queue.iter().position(|queued| queued.batch().is_none()) {
+            Some(count) => self.queue.drain(..count).collect(),
+            None => std::mem::take(&mut self.queue),
+        };
+    }
+
+    /// Decides what must be done before the job writes.
+    #[cold]
     fn prepare(&mut self, job: &mut WriteJob) -> Option<Box<Prelude>> {
         let (dir, last) = (&self.dir, self.segments.len() - 1);
         let rolling = job.roll.is_some();
@@ -196,19 +154,18 @@ impl Log {
             job.index_bytes = (active.offset_index.tail().len(), active.time_index.tail().len());
             indexes = index_writes(active, dir, rolling);
         }
-        if !job.aborted.is_empty() {
+        let aborted: Vec<AbortedTxn> = job.batches().filter_map(|batch| batch.aborted.as_deref().copied()).collect();
+        if !aborted.is_empty() {
             let (base, entries) = job.roll.as_ref().map_or((active.base, active.txn_entries()), |roll| (roll.base, 0));
             indexes.push(IndexWrite {
                 path: FileKind::TxnIndex.path(dir, base),
                 at: u64::from(entries) * txn_index::ENTRY_LEN as u64,
-                bytes: txn_index::encode(&job.aborted),
+                bytes: txn_index::encode(&aborted),
             });
         }
         let open = match &job.roll {
             Some(roll) => Some((FileKind::Log.path(dir, roll.base), OpenMode::Create)),
             None => {
-                job.position = u64::from(active.written.size);
-                job.file.clone_from(&active.file);
                 // Creating a segment that was deleted by hand would leave a hole in place of its records.
                 let mode = if job.position == 0 { OpenMode::Create } else { OpenMode::ReadWrite };
                 job.file.is_none().then(|| (active.path(dir), mode))
@@ -252,11 +209,13 @@ impl Log {
         Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled, lost_first_batches }
     }
 
-    fn job_written(&mut self, mut job: WriteJob) {
+    fn job_written(&mut self, job: WriteJob) {
         let interval = self.config.index_interval_bytes;
         let active = self.active_mut();
-        active.offset_index.tail_written::<OffsetEntry>(job.index_bytes.0);
-        active.time_index.tail_written::<TimeEntry>(job.index_bytes.1);
+        if job.index_bytes != (0, 0) {
+            active.offset_index.tail_written::<OffsetEntry>(job.index_bytes.0);
+            active.time_index.tail_written::<TimeEntry>(job.index_bytes.1);
+        }
         if let Some(roll) = &job.roll {
             // The old file stays open until it is synced: a file opened anew may not be told of a write that failed.
             active.modified = None;
@@ -268,27 +227,27 @@ impl Log {
         }
         self.used = true;
         let uses_journal = self.flushes_every_write() && job.roll.is_none();
-        if let Some(journal) = &mut self.journal {
-            match job.for_journal.filter(|_| uses_journal) {
-                Some(parts) => journal.written(job.position, parts),
-                None => journal.release(),
-            }
+        match &mut self.journal {
+            Some(journal) if uses_journal => journal.written(job.position, job.parts()),
+            Some(journal) => journal.release(),
+            None => {}
         }
         let active = self.active_mut();
-        active.file = job.file;
-        if !job.aborted.is_empty() {
-            active.txn_index = TxnIndexState::Entries(active.txn_entries() + job.aborted.len() as u32);
-        }
-        for batch in job.batches.iter_mut().filter_map(Queued::batch) {
+        for batch in job.batches() {
             active.batch_written(&batch.meta, interval);
+            if batch.aborted.is_some() {
+                active.txn_index = TxnIndexState::Entries(active.txn_entries() + 1);
+            }
         }
+        active.file = job.file;
         let (base, next, size) = (active.base, active.written.next, active.written.size);
         self.hints.note_end(base, next, size);
     }
 
+    #[cold]
     fn roll_back(&mut self, job: WriteJob) -> Vec<FirstSequence> {
         let lost = job.batches.into_iter().chain(self.queue.drain(..));
-        let undo: Vec<Undo> = lost.filter_map(|mut queued| queued.batch()?.undo.take()).collect();
+        let undo: Vec<Undo> = lost.filter_map(|queued| queued.into_batch()?.undo).collect();
         let first_batches = undo.iter().filter_map(Undo::first_sequence).collect();
         for one in undo.into_iter().rev() {
             self.producers.undo(one);
@@ -304,16 +263,43 @@ impl Log {
 impl WriteJob {
     /// Bytes the job writes.
     pub fn len(&self) -> usize {
-        self.parts.iter().map(Bytes::len).sum()
+        self.batches().map(|batch| batch.meta.size as usize).sum()
     }
 
     /// True when the job only rolls.
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.batches.is_empty()
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &QueuedBatch> {
+        self.batches.iter().filter_map(Queued::batch)
+    }
+
+    fn parts(&self) -> Vec<Bytes> {
+        let mut parts = Vec::with_capacity(2 * self.batches.len());
+        for batch in self.batches() {
+            parts.extend(Some(batch.head.as_slice()).filter(|head| !head.is_empty()).map(Bytes::copy_from_slice));
+            parts.push(batch.rest.clone());
+        }
+        parts
     }
 
     fn opened_new(&self) -> bool {
         self.roll.is_some() || self.position == 0
+    }
+
+    /// Performs the job if that takes one write on the core. Where this returns false, call [`Self::run`].
+    pub fn try_run(&mut self) -> bool {
+        let (Some(file), None) = (&self.file, &self.prelude) else { return false };
+        let mut parts: SmallVec<[IoSlice<'_>; 8]> = SmallVec::with_capacity(2 * self.batches.len());
+        for batch in self.batches() {
+            parts.push(IoSlice::new(batch.head.as_slice()));
+            parts.push(IoSlice::new(&batch.rest));
+        }
+        let Some(result) = file.try_write_vectored(&parts, self.position) else { return false };
+        drop(parts);
+        self.error = result.err();
+        self.error.is_none()
     }
 
     /// Performs the job. Blocking steps (opening, rolling, index pages) run on the blocking pool. When the disk is
@@ -333,13 +319,16 @@ impl WriteJob {
     }
 
     async fn write(&mut self) -> io::Result<()> {
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
         if let Some(prelude) = self.prelude.take() {
             if let Some(file) = runtime::blocking(move || Prelude::perform(*prelude)).await? {
                 self.file = Some(file);
             }
         }
         let Some(file) = &self.file else { return Err(io::Error::other("the segment is not open")) };
-        file.write_vectored(std::mem::take(&mut self.parts), self.position).await
+        file.write_vectored(self.parts(), self.position).await
     }
 
     async fn cut_torn_tail(&self) -> io::Result<()> {

@@ -47,9 +47,9 @@ impl File {
         }
     }
 
-    /// Whether [`Self::record_read_failure`] was called for this file, through any descriptor.
+    /// Whether a read of this file has failed while it was being sent, through any descriptor.
     #[inline]
-    pub(super) fn has_failed_a_read(&self) -> bool {
+    pub fn has_failed_a_read(&self) -> bool {
         let version = self.device().read_failures.version.load(Ordering::Acquire);
         if version == 0 {
             return false;

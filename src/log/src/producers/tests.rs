@@ -81,13 +81,19 @@ fn sequences_wrap_from_max_to_zero() {
 #[test]
 fn undo_restores_what_was() {
     let mut p = Producers::default();
-    send(&mut p, 0, 0, 0, 1).unwrap();
-    let before = p.entries.clone();
-    let bytes = batch(7, 0, 1, 1);
-    let undo = p.append(BatchHeader::of(&bytes).unwrap(), Offset(1), TimestampMs(1));
-    assert_ne!(p.entries, before);
-    p.undo(undo);
-    assert_eq!(p.entries, before);
+    let mut steps = Vec::new();
+    // More batches than are kept, and then a new epoch.
+    for (offset, (epoch, sequence)) in (0..).zip((0..8).map(|sequence| (0, sequence)).chain([(1, 0), (1, 1)])) {
+        let (before, bytes) = (p.entries.clone(), batch(7, epoch, sequence, 1));
+        let undo = p.append(BatchHeader::of(&bytes).unwrap(), Offset(offset), TimestampMs(offset));
+        assert_ne!(p.entries, before);
+        assert_eq!(undo.first_sequence().is_some(), offset == 0);
+        steps.push((before, undo));
+    }
+    for (before, undo) in steps.into_iter().rev() {
+        p.undo(undo);
+        assert_eq!(p.entries, before);
+    }
 }
 
 #[test]

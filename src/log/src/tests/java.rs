@@ -32,7 +32,7 @@ fn wanted(dir: &Path, topic: &str) -> Wanted {
     let name = corelog_base::TopicPartition::new(topic, 0);
     let topic_id = crate::files::read_partition_metadata(&dir.join(name.to_string())).unwrap().unwrap();
     let config = LogConfig { segment_ms: 2000, index_interval_bytes: 512, ..LogConfig::default() };
-    Wanted { id: TopicIdPartition { topic_id, partition: 0 }, name, directory: Uuid::ZERO, config }
+    Wanted { id: TopicIdPartition { topic_id, partition: 0 }, name, directory: Uuid::ZERO, config: config.into() }
 }
 
 fn open_topic(dir: &Path, topic: &str) -> (LogDirs, Log) {

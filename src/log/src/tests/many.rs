@@ -27,7 +27,7 @@ pub(super) fn wanted(partition: i32) -> Wanted {
         id: TopicIdPartition { topic_id: TOPIC, partition },
         name: TopicPartition::new("t", partition),
         directory: Uuid::ZERO,
-        config: LogConfig { segment_bytes: 100_000, ..LogConfig::default() },
+        config: LogConfig { segment_bytes: 100_000, ..LogConfig::default() }.into(),
     }
 }
 

@@ -36,6 +36,26 @@ fn a_read_begins_with_the_batch_that_holds_the_offset_and_obeys_its_limits() {
 }
 
 #[test]
+fn a_recent_read_takes_only_whole_batches_of_the_open_active_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = filled(dir.path(), &LogConfig::default());
+    let size = batch(5, 100, 0).len() as u32;
+    let recent = |log: &mut crate::Log, from, max, upto| {
+        log.read_recent(Offset(from), max, Offset(upto)).map(|range| (range.position as u32 / size, range.len / size))
+    };
+    assert_eq!(recent(&mut log, 90, 2 * size, 100), Some((18, 2)));
+    assert_eq!(recent(&mut log, 90, 2 * size, 95), Some((18, 1)));
+    assert_eq!(recent(&mut log, 90, 2 * size - 1, 100), None, "more than the limit");
+    assert_eq!(recent(&mut log, 91, u32::MAX, 100), None, "inside a batch");
+    assert_eq!(recent(&mut log, 100, u32::MAX, 100), None);
+    assert!(log.increment_start_offset(Offset(92)));
+    assert_eq!(recent(&mut log, 90, u32::MAX, 100), None, "deleted");
+    assert_eq!(recent(&mut log, 95, u32::MAX, 100), Some((19, 1)));
+    log.close_files();
+    assert_eq!(recent(&mut log, 95, u32::MAX, 100), None);
+}
+
+#[test]
 fn a_reader_at_the_end_needs_no_look_up() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path(), &LogConfig::default(), CLEAN);

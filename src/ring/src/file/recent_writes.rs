@@ -2,8 +2,8 @@
 //! system call per partition.
 
 use crate::buffer::Buffer;
-use bytes::Bytes;
 use std::cell::RefCell;
+use std::io::IoSlice;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// What a core keeps. It is allocated with the first append that has a reader on that core.
@@ -53,7 +53,7 @@ fn this_core() -> usize {
 }
 
 impl RecentWrites {
-    fn push(&mut self, write: Write, parts: &[Bytes]) -> u64 {
+    fn push(&mut self, write: Write, parts: &[IoSlice<'_>]) -> u64 {
         if self.bytes.is_empty() {
             (self.bytes, self.writes) = (vec![0; CAPACITY_BYTES], vec![Write::default(); WRITES_MAX]);
         }
@@ -97,8 +97,8 @@ impl FileTail {
     }
 
     /// `parts` are about to be written at `position`. If that fails, call [`Self::forget`].
-    pub(super) fn record(&self, position: u64, parts: &[Bytes]) {
-        let len = parts.iter().map(Bytes::len).sum();
+    pub(super) fn record(&self, position: u64, parts: &[IoSlice<'_>]) {
+        let len = parts.iter().map(|part| part.len()).sum();
         if len > WRITE_BYTES_MAX || self.reader.load(Relaxed) != this_core() {
             return self.forget();
         }
@@ -139,10 +139,10 @@ mod tests {
     #[test]
     fn only_a_file_with_a_reader_on_this_core_is_kept() {
         let tail = FileTail::new();
-        tail.record(0, &[Bytes::from("one")]);
+        tail.record(0, &[IoSlice::new(b"one")]);
         assert_eq!(read(&tail, 0, 3), None);
-        tail.record(3, &[Bytes::from("t"), Bytes::from("wo")]);
-        tail.record(6, &[Bytes::from("three")]);
+        tail.record(3, &[IoSlice::new(b"t"), IoSlice::new(b"wo")]);
+        tail.record(6, &[IoSlice::new(b"three")]);
         assert_eq!(read(&tail, 4, 5).as_deref(), Some(&b"wothr"[..]));
         assert_eq!((read(&tail, 2, 3), read(&tail, 6, 6)), (None, None));
         std::thread::scope(|scope| drop(scope.spawn(|| assert_eq!(read(&tail, 6, 5), None))));
@@ -165,7 +165,7 @@ mod tests {
                 1..10 => {
                     let len_max = if step / 10_000 % 2 == 0 { 50 } else { [3_000, 30_000][step % 7 / 6] };
                     let bytes: Vec<u8> = (0..random.random_range(1..len_max)).map(|at| (at + step) as u8).collect();
-                    tail.record(content.len() as u64, &[bytes.clone().into()]);
+                    tail.record(content.len() as u64, &[IoSlice::new(&bytes)]);
                     content.extend(bytes);
                 }
                 _ => {

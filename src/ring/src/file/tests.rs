@@ -49,6 +49,24 @@ fn the_ring_and_the_plain_path_write_the_same() {
 }
 
 #[test]
+fn a_write_is_tried_at_once_only_where_one_call_on_the_core_can_do_it() {
+    use crate::fault::{self, Op};
+    use std::io::IoSlice;
+    let parts = [IoSlice::new(b"one "), IoSlice::new(b""), IoSlice::new(b"two")];
+    let (dir, file) = new_file();
+    let file = file.on_device_of_its_own();
+    assert!(file.try_write_vectored(&[IoSlice::new(b"x"); crate::reactor::IOVECS_MAX + 1], 0).is_none());
+    fault::inject(dir.path(), Op::Write, libc::ENOSPC, 1);
+    assert!(errno::is_disk_full(&file.try_write_vectored(&parts, 0).unwrap().unwrap_err()));
+    file.try_write_vectored(&parts, 0).unwrap().unwrap();
+
+    let inner = Arc::try_unwrap(file.0).ok().unwrap();
+    let file = File(Arc::new(Inner::new(inner.file, Arc::new(Device::with_path(AppendPath::Ring)), &inner.path)));
+    assert!(file.try_write_vectored(&parts, 7).is_none());
+    assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one two");
+}
+
+#[test]
 fn where_the_kernel_can_make_no_worker_thread_the_same_is_done_plainly() {
     use crate::fault::{self, Op};
     on_each_backend(async || {

@@ -5,13 +5,13 @@ use crate::AppendPath;
 use crate::descriptor::Descriptor;
 use crate::errno;
 use crate::process::limits;
-use crate::reactor::{Core, FileCall, Keep, SendParts};
+use crate::reactor::{Core, FileCall, IOVECS_MAX, Keep, SendParts};
 use crate::watchdog;
 use bytes::Bytes;
 use corelog_base::Instant;
 use smallvec::SmallVec;
 use std::cell::Cell;
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -35,7 +35,35 @@ fn waits_before_write(now: Instant) -> i64 {
     known.map_or_else(limits::thread_waits, |(_, waits)| waits)
 }
 
+fn io_slices(parts: &[Bytes]) -> SmallVec<[IoSlice<'_>; 8]> {
+    parts.iter().map(|part| IoSlice::new(part)).collect()
+}
+
 impl File {
+    /// [`Self::write_vectored`] with one system call on the core. `None` where the write has to leave the core, or was
+    /// short: the caller then passes all parts to that method.
+    pub fn try_write_vectored(&self, parts: &[IoSlice<'_>], pos: u64) -> Option<io::Result<()>> {
+        if matches!(self.0.file, Descriptor::Simulated(_)) || parts.len() > IOVECS_MAX {
+            return None;
+        }
+        let (begun, len) = (crate::clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
+        if self.0.device.path(begun) == AppendPath::Ring {
+            return None;
+        }
+        #[cfg(any(test, feature = "test-support"))]
+        if let Err(e) = crate::fault::check(&self.0.path, crate::fault::Op::Write) {
+            return Some(Err(e));
+        }
+        self.0.tail.record(pos, parts);
+        match self.timed_write(parts, pos, begun) {
+            Ok(written) if written == len => Some(Ok(())),
+            incomplete => {
+                self.0.tail.forget();
+                incomplete.err().filter(|e| !errno::is_passing(e)).map(Err)
+            }
+        }
+    }
+
     /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`]).
     /// Short writes, EINTR and EAGAIN are continued.
     ///
@@ -48,7 +76,7 @@ impl File {
             file.wait_if_busy().await;
             return file.write_at(&parts.concat(), pos);
         }
-        self.0.tail.record(pos, &parts);
+        self.0.tail.record(pos, &io_slices(&parts));
         self.write_parts(parts, pos).await.inspect_err(|_| self.0.tail.forget())
     }
 
@@ -67,11 +95,11 @@ impl File {
                     let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
                     parts = vectors.rest(0);
                     match errno::of(result) {
-                        Err(e) if errno::is_without_worker(&e) => self.plain_write(&parts, pos),
+                        Err(e) if errno::is_without_worker(&e) => self.plain_write(&io_slices(&parts), pos),
                         result => result,
                     }
                 }
-                None => self.timed_write(&parts, pos, begun),
+                None => self.timed_write(&io_slices(&parts), pos, begun),
             };
             let done = match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -86,11 +114,11 @@ impl File {
     }
 
     /// A write on the core. Its duration tells the device whether the next ones have to leave the core.
-    fn timed_write(&self, parts: &[Bytes], pos: u64, begun: Instant) -> io::Result<usize> {
+    fn timed_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
         let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
         let result = watchdog::watched(self.fd(), || {
             if self.0.device.reserves_blocks {
-                self.reserve_ahead(pos, parts.iter().map(Bytes::len).sum());
+                self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
             }
             self.plain_write(parts, pos)
         });
@@ -114,12 +142,12 @@ impl File {
         self.0.reserved_to.store(reserved, Ordering::Relaxed);
     }
 
-    fn plain_write(&self, parts: &[Bytes], pos: u64) -> io::Result<usize> {
+    fn plain_write(&self, parts: &[IoSlice<'_>], pos: u64) -> io::Result<usize> {
         // It may take long: who waits for this core's turn to end does not wait for it.
         Core::try_with(|core| core.ring_others());
-        let iovecs: SmallVec<[libc::iovec; 8]> = SendParts::describe(parts).collect();
-        // SAFETY: the vectors point into `parts`, which outlives the call.
-        let n = unsafe { libc::pwritev(self.fd(), iovecs.as_ptr(), iovecs.len() as i32, pos as i64) };
+        let count = parts.len().min(IOVECS_MAX) as i32;
+        // SAFETY: an `IoSlice` has the layout of an `iovec`, and `parts` outlives the call.
+        let n = unsafe { libc::pwritev(self.fd(), parts.as_ptr().cast(), count, pos as i64) };
         errno::of_call(n)
     }
 

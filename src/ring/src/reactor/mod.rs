@@ -12,5 +12,5 @@ mod workers;
 pub(crate) use self::core::Core;
 pub(crate) use buffers::Lease;
 pub(crate) use mapping::Mapping;
-pub(crate) use op::{Completion, Keep, Op, Owner, SendParts};
+pub(crate) use op::{Completion, IOVECS_MAX, Keep, Op, Owner, SendParts};
 pub(crate) use request::{FileCall, Outcome, Request, SocketCall};

@@ -64,7 +64,7 @@ impl SendParts {
     }
 
     /// The vectors for the first [`IOVECS_MAX`] of `parts`. They are valid as long as the parts are.
-    pub(crate) fn describe(parts: &[Bytes]) -> impl Iterator<Item = libc::iovec> {
+    fn describe(parts: &[Bytes]) -> impl Iterator<Item = libc::iovec> {
         let describe = |part: &Bytes| libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() };
         parts.iter().take(IOVECS_MAX).map(describe)
     }

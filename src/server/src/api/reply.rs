@@ -5,7 +5,6 @@ use corelog_base::request_budget::OverLimit;
 use corelog_log::FileRange;
 use corelog_protocol::{self as protocol, DecodeError, EncodeError, Encoder};
 pub use corelog_security::transport::Part;
-use std::collections::VecDeque;
 
 /// Holds the produce or fetch response for a few partitions.
 const USUAL_BYTES: usize = 256;
@@ -117,19 +116,15 @@ impl Response {
     }
 
     /// Encodes a message whose records are file ranges, in the order of the message's gaps.
-    pub fn with_files<M: protocol::Message>(
-        message: &M,
-        version: i16,
-        mut files: VecDeque<FileRange>,
-    ) -> Result<Self, Close> {
-        let mut encoder = Encoder::with_capacity(USUAL_BYTES + files.len() * PARTITION_BYTES);
+    pub fn with_files<M: protocol::Message>(message: &M, version: i16, files: Vec<FileRange>) -> Result<Self, Close> {
+        let mut encoder = Encoder::with_gaps(USUAL_BYTES + files.len() * PARTITION_BYTES, files.len());
         message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
-        let mut parts = Vec::with_capacity(files.len() * 2 + 1);
+        let (mut parts, mut files) = (Vec::with_capacity(files.len() * 2 + 1), files.into_iter());
         for part in encoder.finish() {
             match part {
                 protocol::Part::Bytes(bytes) => parts.push(Part::Bytes(bytes)),
                 protocol::Part::Gap(len) => {
-                    if let Some(FileRange { file, position, .. }) = files.pop_front() {
+                    if let Some(FileRange { file, position, .. }) = files.next() {
                         parts.push(Part::File { file, position, len });
                     }
                 }

@@ -55,17 +55,30 @@ impl Acks {
     pub fn wait_for(&mut self, required: Offset, acks: RequiredAcks, deadline: Instant) -> Receiver<AckResult> {
         let waiting = if acks == RequiredAcks::All { &mut self.committed } else { &mut self.written };
         let (answer, receiver) = local::oneshot();
-        // Duplicates of batches still in flight may ask for less than those before them.
-        let place = waiting.iter().rposition(|w| w.required <= required).map_or(0, |i| i + 1);
-        waiting.insert(place, Waiting { required, deadline, written_at: None, answer });
+        let new = Waiting { required, deadline, written_at: None, answer };
+        if waiting.capacity() == 0 {
+            // Most partitions have one waiting batch at a time, and a queue would start with room for four.
+            waiting.reserve_exact(1);
+        }
+        match waiting.back() {
+            // Duplicates of batches still in flight may ask for less than those before them.
+            Some(last) if last.required > required => {
+                waiting.insert(waiting.partition_point(|w| w.required <= required), new);
+            }
+            _ => waiting.push_back(new),
+        }
         receiver
     }
 
     /// Acknowledges what these offsets have passed. Batches that wait only for followers from now on are marked with `now`.
     pub fn complete(&mut self, written: Offset, high_watermark: Offset, now: impl Fn() -> Instant) {
         for (waiting, reached) in [(&mut self.written, written), (&mut self.committed, high_watermark)] {
-            let done = waiting.partition_point(|w| w.required <= reached);
-            waiting.drain(..done).for_each(|w| w.answer(Ok(())));
+            while waiting.front().is_some_and(|w| w.required <= reached) {
+                waiting.pop_front().into_iter().for_each(|w| w.answer(Ok(())));
+            }
+        }
+        if self.committed.is_empty() {
+            return;
         }
         let replicating = self.committed.partition_point(|w| w.required <= written);
         for waiting in self.committed.range_mut(..replicating).rev().take_while(|w| w.written_at.is_none()) {
@@ -96,9 +109,11 @@ impl Acks {
         }
     }
 
+    /// The first that waits or, as far as can be told, the place for it.
     pub fn prefetch(&self) {
-        prefetch::next_slot(self.written.as_slices().0);
-        prefetch::next_slot(self.committed.as_slices().0);
+        for waiting in [&self.written, &self.committed] {
+            prefetch::next_slot(&waiting.as_slices().0[..0]);
+        }
     }
 
     /// Everyone who waits, with the way to answer them.

@@ -1,4 +1,4 @@
-//! Producing in two steps: accept in order, answer when written or committed.
+//! Step 1 of producing: accepts batches in order. They are answered when written or committed.
 
 use super::Partition;
 use super::acks::AckResult;
@@ -8,10 +8,8 @@ use super::state::State;
 use bytes::Bytes;
 use corelog_base::local::Receiver;
 use corelog_base::{ErrorCode, Instant, Now, Offset};
-use corelog_log::{AppendInfo, AppendOrigin, Checked, Verification, WriteError};
+use corelog_log::{AppendError, AppendInfo, AppendOrigin, Checked, Verification};
 use corelog_record::{BatchHeader, Compression};
-use corelog_ring::{clock, errno};
-use std::rc::Rc;
 
 /// An append that is accepted or refused; [`finish`](Self::finish) waits for its acknowledgement.
 pub struct Appending {
@@ -54,26 +52,24 @@ impl Appending {
 
     /// True where the coordinator of its transaction has to be asked first.
     pub fn is_unsure(&self) -> bool {
-        self.outcome.guard.is_some()
+        self.outcome.is_unverified()
     }
 
     /// The answer, once it is due.
     pub async fn finish(mut self) -> AppendOutcome {
-        match self.queued.take() {
-            None => self.acknowledged().await,
-            Some(told) => match told.await {
-                Ok(appending) => appending.acknowledged().await,
-                Err(_) => self.outcome,
-            },
+        if let Some(told) = self.queued.take()
+            && let Ok(appending) = told.await
+        {
+            self = appending;
         }
-    }
-
-    async fn acknowledged(self) -> AppendOutcome {
-        let Some(waiting) = self.waiting else { return self.outcome };
-        let AckResult { result, written_at } = waiting.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower).into());
-        let mut outcome = result.map_or_else(AppendOutcome::failed, |()| self.outcome);
-        outcome.written_at = written_at;
-        outcome
+        if let Some(waiting) = self.waiting {
+            let AckResult { result, written_at } = waiting.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower).into());
+            if let Err(error) = result {
+                self.outcome = AppendOutcome::failed(error);
+            }
+            self.outcome.written_at = written_at;
+        }
+        self.outcome
     }
 }
 
@@ -91,7 +87,7 @@ impl Partition {
     }
 
     /// What stands against an append whatever its records are.
-    #[expect(clippy::result_large_err, reason = "the caller returns this outcome by value anyway")]
+    #[inline]
     pub(super) fn may_append_ask(&self, ask: &AppendAsk) -> Result<(), AppendOutcome> {
         let state = self.state.borrow();
         if let Err(error) = self.may_append(&state, ask.acks) {
@@ -120,11 +116,11 @@ impl Partition {
                 Appending { outcome, waiting, queued: None }
             }
             Err(error) => {
-                let outcome = append_outcome(&error, &self.name, state.log.start_offset());
-                Appending::failed(AppendOutcome {
-                    unverified: outcome.guard.map(|_| Box::new(ask.records.clone())),
-                    ..outcome
-                })
+                let mut outcome = append_outcome(&error, &self.name, state.log.start_offset());
+                if let (AppendError::Unverified(guard), Some(details)) = (error, &mut outcome.details) {
+                    details.unverified = Some((guard, ask.records.clone()));
+                }
+                Appending::failed(outcome)
             }
         }
     }
@@ -158,85 +154,6 @@ impl Partition {
         }
         Ok(())
     }
-
-    /// Step 2: writes all that is accepted, moves the high watermark, tells who waits. Returns when
-    /// nothing is left to write; a second call meanwhile returns at once. The error is a failed
-    /// disk: the log dir goes offline.
-    pub async fn write_accepted(self: Rc<Self>) -> Result<(), std::io::Error> {
-        if self.writing.replace(true) {
-            return Ok(());
-        }
-        let result = self.write_all().await;
-        self.writing.set(false);
-        result
-    }
-
-    async fn write_all(&self) -> Result<(), std::io::Error> {
-        loop {
-            if self.held.get() {
-                return Ok(());
-            }
-            let job = self.state.borrow_mut().log.take_write();
-            let Some(mut job) = job else { return Ok(()) };
-            let outcome = self.count_wait(std::pin::pin!(job.run())).await;
-            let written = self.state.borrow_mut().log.complete_write(job, outcome);
-            self.flush_due.set(self.flush_due.get() || written.rolled);
-            match written.failed {
-                None => self.stored(),
-                Some(WriteError::DiskFull(e)) => {
-                    // Of a full disk whoever sees to it tells, once.
-                    if !errno::is_disk_full(&e) {
-                        tracing::error!(
-                            topic = %self.name.topic, partition = %self.name, error = %e,
-                            "cannot write to the log"
-                        );
-                    }
-                    self.state.borrow_mut().acks.fail_unwritten(written.end);
-                    if self.update_isr(|isr| isr.log_rolled_back(written.end)).is_some() {
-                        self.state.borrow_mut().lost_first_batches.extend(written.lost_first_batches);
-                    }
-                }
-                Some(WriteError::Failed(e)) => {
-                    self.close(ErrorCode::KafkaStorageError);
-                    return Err(e);
-                }
-            }
-        }
-    }
-
-    /// Counts a write in its log dir while it waits, so that a stall is noticed. Most writes complete in the first poll.
-    fn count_wait<F: Future + Unpin>(&self, mut write: F) -> impl Future<Output = F::Output> {
-        let mut waiting = None;
-        std::future::poll_fn(move |cx| {
-            let poll = std::pin::Pin::new(&mut write).poll(cx);
-            if poll.is_pending() {
-                waiting.get_or_insert_with(|| self.with_log(|log| log.health().begin_wait()));
-            }
-            poll
-        })
-    }
-
-    /// Records were written or flushed: followers may fetch them.
-    pub(super) fn stored(&self) {
-        self.committed();
-        self.write_watches.fire();
-    }
-
-    /// Moves the high watermark, and tells who waited for it or for a write.
-    pub(super) fn committed(&self) {
-        let mut state = self.state.borrow_mut();
-        // A failed directory acknowledges nothing, though this write went well.
-        if state.log.is_offline() {
-            return;
-        }
-        let moved = state.advance();
-        let (written, high_watermark) = (state.log.committable_offset(), state.high_watermark);
-        state.acks.complete(written, high_watermark, clock::io_completed);
-        drop(state);
-        if moved {
-            self.watches.fire();
-        }
-    }
 }
 
 /// First produce version that may carry zstd (KIP-110).
@@ -265,11 +182,8 @@ fn outcome(info: &AppendInfo) -> AppendOutcome {
         base_offset: info.first_offset.0,
         log_append_time_ms: info.log_append_time.0,
         log_start_offset: info.log_start_offset.0,
-        record_errors: Vec::new(),
-        message: None,
         current_leader: None,
-        guard: None,
-        unverified: None,
         written_at: None,
+        details: None,
     }
 }

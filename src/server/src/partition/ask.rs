@@ -57,18 +57,23 @@ pub struct AppendOutcome {
     pub log_append_time_ms: i64,
     /// The partition's log start offset, -1 where unknown.
     pub log_start_offset: i64,
-    /// Index in the batch and reason, for each record refused.
-    pub record_errors: Vec<(i32, String)>,
-    /// The reason in words.
-    pub message: Option<String>,
     /// Who leads, where that is the error.
     pub current_leader: Option<(BrokerId, LeaderEpoch)>,
-    /// Nothing is appended before the transaction coordinator was asked under this guard.
-    pub guard: Option<Guard>,
-    /// With a guard: the batch, to be appended again.
-    pub unverified: Option<Box<Bytes>>,
     /// When the leader had written the batch, if it then had to wait for followers.
     pub written_at: Option<Instant>,
+    /// Boxed, because the outcomes of a request are moved several times and few have any.
+    pub details: Option<Box<ErrorDetails>>,
+}
+
+/// More about a refused batch than its error code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ErrorDetails {
+    /// The reason in words.
+    pub message: String,
+    /// Index in the batch and reason, for each record refused.
+    pub record_errors: Vec<(i32, String)>,
+    /// The batch may be appended again once the transaction coordinator was asked under this guard.
+    pub unverified: Option<(Guard, Bytes)>,
 }
 
 impl AppendOutcome {
@@ -79,13 +84,21 @@ impl AppendOutcome {
             base_offset: -1,
             log_append_time_ms: -1,
             log_start_offset: -1,
-            record_errors: Vec::new(),
-            message: None,
             current_leader: None,
-            guard: None,
-            unverified: None,
             written_at: None,
+            details: None,
         }
+    }
+
+    /// The same with a message, and the reasons for single records.
+    pub fn explained(error: ErrorCode, message: String, record_errors: Vec<(i32, String)>) -> Self {
+        let details = ErrorDetails { message, record_errors, unverified: None };
+        Self { details: Some(Box::new(details)), ..Self::failed(error) }
+    }
+
+    /// True where the coordinator of the batch's transaction has to be asked first.
+    pub fn is_unverified(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.unverified.is_some())
     }
 }
 
@@ -147,7 +160,7 @@ pub struct Fetched {
     /// Instead of `records`, for an offset in the remote tier: whole batches, or none while they are being downloaded.
     pub remote: Option<Box<Bytes>>,
     /// Where the reader's log leaves ours: epoch and its end offset.
-    pub diverging: Option<(i32, i64)>,
+    pub diverging: Option<Box<(i32, i64)>>,
     /// Aborted transactions in the range: producer id and first offset; `None` unless asked for.
     pub aborted: Option<Vec<(i64, i64)>>,
     /// Who leads, where that is the error.

@@ -171,10 +171,10 @@ impl Partition {
         if let Err(refused) = self.may_append_ask(ask) {
             return Some(Appending::failed(refused));
         }
-        if (ask.is_deferred && !is_cheap(&ask.records)) || self.checks.too_long.predicts(ask.records.len()) {
+        if (ask.is_deferred && !ask.is_cheap()) || self.checks.too_long.predicts(ask.records.len()) {
             return None;
         }
-        let checked = self.with_log(|log| log.check(ask.records.clone(), now.wall));
+        let checked = self.with_log(|log| log.check(&ask.records, now.wall));
         match checked {
             Ok(checked) if !self.checks.knows_schemas(&checked) => None,
             Ok(checked) => Some(self.append_checked(ask, checked, now)),
@@ -187,11 +187,14 @@ impl Partition {
     }
 }
 
-/// Whether checking the batch costs less than sending it to another thread. The queues of all partitions of a request
-/// take their turns in a row, so a deferred batch must not take the usual millisecond.
-fn is_cheap(records: &[u8]) -> bool {
-    const BYTES_MAX: usize = 4 << 10;
-    records.len() <= BYTES_MAX && BatchHeader::of(records).is_none_or(|it| it.compression() == Some(Compression::None))
+impl AppendAsk {
+    /// Whether checking the batch costs less than sending it to another thread. The queues of all partitions of a request
+    /// take their turns in a row, so a deferred batch must not take the usual millisecond.
+    pub fn is_cheap(&self) -> bool {
+        const BYTES_MAX: usize = 4 << 10;
+        let header = BatchHeader::of(&self.records);
+        self.records.len() <= BYTES_MAX && header.is_none_or(|it| it.compression() == Some(Compression::None))
+    }
 }
 
 #[cfg(test)]

@@ -70,15 +70,8 @@ pub fn append_outcome(error: &AppendError, partition: &TopicPartition, log_start
         AppendError::InvalidTimestamps(faults) => faults.iter().map(told).collect(),
         _ => Vec::new(),
     };
-    let guard = if let AppendError::Unverified(guard) = error { Some(*guard) } else { None };
     let log_start_offset = if tells_log_start(error) { log_start.0 } else { -1 };
-    AppendOutcome {
-        record_errors,
-        message: Some(message),
-        guard,
-        log_start_offset,
-        ..AppendOutcome::failed(append_code(error))
-    }
+    AppendOutcome { log_start_offset, ..AppendOutcome::explained(append_code(error), message, record_errors) }
 }
 
 /// As Java prints them.

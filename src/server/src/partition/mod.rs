@@ -36,6 +36,7 @@ mod tracked;
 mod transfer;
 mod unreadable;
 mod watch;
+mod write;
 
 pub use acks::{AckResult, PendingAck};
 pub use append::Appending;
@@ -139,7 +140,7 @@ impl Partition {
     }
 
     /// Takes the topic's new settings; they hold from the next append on.
-    pub fn reconfigure(&self, config: LogConfig, min_isr: i32) {
+    pub fn reconfigure(&self, config: Arc<LogConfig>, min_isr: i32) {
         let mut state = self.state.borrow_mut();
         state.log.set_config(config);
         state.min_isr = min_isr;
@@ -167,6 +168,11 @@ impl Partition {
     /// Notes whether the partition waits for its turn to be written; says whether it did.
     pub fn set_dirty(&self, dirty: bool) -> bool {
         self.dirty.replace(dirty)
+    }
+
+    /// Whether the core watches the files this partition holds open.
+    pub fn is_counted(&self) -> bool {
+        self.counted.get()
     }
 
     /// Notes whether the core watches the files this partition holds open; says whether it did.

@@ -2,26 +2,35 @@
 
 use super::Partition;
 use arrayvec::ArrayVec;
-use corelog_base::ProducerId;
+use corelog_log::Access;
 use corelog_ring::prefetch;
 
 /// So many partitions fit the second-level cache together with their batches.
 pub const PREFETCHED_MAX: usize = 64;
 
-/// Prepares an append of the given producer, a write or a read. Each pass needs what the one before has loaded.
-pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Option<ProducerId>)>) {
-    let first_pass = partitions.take(PREFETCHED_MAX).inspect(|(partition, _)| prefetch::value(*partition));
-    let partitions: ArrayVec<_, PREFETCHED_MAX> = first_pass.collect();
-    for (partition, _) in &partitions {
-        let state = partition.state.borrow();
-        state.log.prefetch_end();
-        state.acks.prefetch();
-        state.registration().into_iter().for_each(prefetch::value);
-        state.isr().into_iter().for_each(|isr| prefetch::value(isr.followers()));
-        partition.watches.prefetch();
-        partition.write_watches.prefetch();
+/// Each pass needs what the one before has loaded.
+pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Access)>) {
+    let mut loaded = ArrayVec::<_, PREFETCHED_MAX>::new();
+    for (partition, access) in partitions.take(PREFETCHED_MAX) {
+        prefetch::value(partition);
+        loaded.push((partition, access));
     }
-    for (partition, producer) in &partitions {
-        partition.state.borrow().log.prefetch_files_and_producer(*producer);
+    for &(partition, access) in &loaded {
+        let state = partition.state.borrow();
+        state.log.prefetch_end(access);
+        state.registration().into_iter().for_each(prefetch::value);
+        match access {
+            Access::Append(_) => state.acks.prefetch(),
+            Access::Write => {
+                state.acks.prefetch();
+                state.isr().into_iter().for_each(|isr| prefetch::value(isr.followers()));
+                partition.watches.prefetch();
+                partition.write_watches.prefetch();
+            }
+            Access::Read => partition.watches.prefetch(),
+        }
+    }
+    for &(partition, access) in &loaded {
+        partition.state.borrow().log.prefetch_files_and_producer(access);
     }
 }

@@ -21,7 +21,28 @@ impl Partition {
         self.read_replica(ask, at_least_one, false).await
     }
 
-    /// The same for a consumer, which may read from a follower or be sent to one.
+    /// [`Self::read`] without a wait, for a reader near the end of the log. `None` where that method is needed.
+    #[inline]
+    pub fn try_read(&self, ask: &ReadAsk, or_follower: bool) -> Option<Fetched> {
+        let state = self.state.borrow();
+        if state.log.is_replacing() || refusal(&state, ask, or_follower).is_some() {
+            return None;
+        }
+        let (fetched, upto) = (told(&state, ask.reader), readable_end(&state, ask.reader));
+        if ask.offset >= upto {
+            return Some(fetched);
+        }
+        if ask.reader == Reader::CommittedConsumer && state.log.may_have_recent_aborts() {
+            return None;
+        }
+        drop(state);
+        let records = self.with_log(|log| log.read_recent(ask.offset, ask.max_bytes, upto))?;
+        self.note_served(ask.offset);
+        self.note_read(Place::Offset(ask.offset));
+        Some(Fetched { records: Some(records), ..fetched })
+    }
+
+    /// [`Self::read`] for a consumer, which may read from a follower or be sent to one.
     pub async fn read_for_consumer(&self, ask: ConsumerAsk, at_least_one: bool) -> Fetched {
         let ConsumerAsk { read, or_follower, same_rack } = ask;
         let preferred_replica =
@@ -110,6 +131,7 @@ impl Partition {
     }
 
     /// Says that the log can be read again, the first time.
+    #[inline]
     pub(super) fn note_read(&self, place: Place) {
         if self.unreadable.read(place) {
             tracing::info!(topic = %self.name.topic, partition = %self.name, "the log can be read again");
@@ -121,12 +143,7 @@ impl Partition {
         if let Some(refusal) = refusal(&state, ask, or_follower) {
             return Begin::Answer(refusal);
         }
-        let (base, end) = (told(&state, ask.reader), state.log.written_offset());
-        let upto = match ask.reader {
-            Reader::Consumer => state.high_watermark,
-            Reader::CommittedConsumer => state.last_stable_offset(),
-            Reader::Replica { .. } => end,
-        };
+        let (base, upto) = (told(&state, ask.reader), readable_end(&state, ask.reader));
         if ask.offset >= upto || (ask.max_bytes == 0 && !at_least_one) {
             return Begin::Answer(base);
         }
@@ -138,6 +155,14 @@ impl Partition {
             Ok(Read::Lookup(lookup)) => Begin::Look(lookup, base),
             Err(error) => Begin::Answer(Fetched::failed(read_code(&error))),
         }
+    }
+}
+
+fn readable_end(state: &State, reader: Reader) -> Offset {
+    match reader {
+        Reader::Consumer => state.high_watermark,
+        Reader::CommittedConsumer => state.last_stable_offset(),
+        Reader::Replica { .. } => state.log.written_offset(),
     }
 }
 
@@ -159,7 +184,7 @@ pub(super) fn refusal(state: &State, ask: &ReadAsk, or_follower: bool) -> Option
         }
     }
     if let Some(diverging) = diverging(state, ask) {
-        return Some(Fetched { diverging: Some(diverging), ..told(state, ask.reader) });
+        return Some(Fetched { diverging: Some(Box::new(diverging)), ..told(state, ask.reader) });
     }
     if matches!(ask.reader, Reader::Replica { .. }) && state.log.is_remote(ask.offset) {
         return Some(moved(state, ask.reader));

@@ -164,9 +164,9 @@ fn delete_records_answers_as_kafka() {
         }
         assert_eq!(partition.delete_records(-1), Ok(Offset(4)));
         let compacted = LogConfig { compact: true, delete: false, ..LogConfig::default() };
-        partition.reconfigure(compacted.clone(), 1);
+        partition.reconfigure(compacted.clone().into(), 1);
         assert_eq!(partition.delete_records(4), Err(ErrorCode::PolicyViolation));
-        partition.reconfigure(LogConfig { delete: true, ..compacted }, 1);
+        partition.reconfigure(LogConfig { delete: true, ..compacted }.into(), 1);
         assert_eq!(partition.delete_records(4), Ok(Offset(4)));
     });
 }

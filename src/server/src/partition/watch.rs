@@ -77,7 +77,14 @@ impl Watches {
     }
 
     /// Something a fetch may wait for happened: tells and forgets all watches.
+    #[inline]
     pub fn fire(&self) {
+        if !self.is_empty() {
+            self.fire_all();
+        }
+    }
+
+    fn fire_all(&self) {
         let mut waiting = self.waiting.take();
         for (watch, slot) in waiting.drain(..) {
             if let Some(watch) = watch.upgrade() {

@@ -65,6 +65,7 @@ use corelog_base::local::Event;
 use corelog_base::state_budget::StateKind;
 use corelog_base::{IdMap, Now, TopicIdPartition};
 use corelog_config::{LiveSettings, Role};
+use corelog_log::LogConfig;
 use corelog_metadata::MetadataImage;
 use corelog_ring as ring;
 use corelog_ring::mailbox::Sender;
@@ -103,6 +104,7 @@ pub(crate) struct Shard {
     pub key_readers: security::signing_keys::KeyReaders,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
+    last_log_config: RefCell<Arc<LogConfig>>,
     partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
     offline: RefCell<HashSet<TopicIdPartition>>,
     /// Which cores own the partitions, and their moves.
@@ -176,6 +178,7 @@ impl Shard {
             key_readers: security::signing_keys::KeyReaders::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
+            last_log_config: RefCell::default(),
             partitions: RefCell::default(),
             offline: RefCell::default(),
             maintenance: maintenance::Maintenance::default(),

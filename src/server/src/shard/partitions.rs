@@ -5,16 +5,15 @@ use super::{Produces, Shard, registry};
 use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, TopicIdPartition};
-use corelog_log::{AppendOrigin, Verification};
+use corelog_log::{Access, AppendOrigin, Verification};
 use corelog_record::BatchHeader;
 use corelog_ring::runtime;
 use std::rc::Rc;
 
-/// Prepares appends of these batches, or reads where they are empty: see [`corelog_ring::prefetch`].
-pub fn prefetch_partitions<'a>(shard: &Shard, batches: impl Iterator<Item = (TopicIdPartition, &'a [u8])>) {
+/// Prepares the use of these partitions: see [`corelog_ring::prefetch`].
+pub fn prefetch_partitions(shard: &Shard, ids: impl Iterator<Item = (TopicIdPartition, Access)>) {
     let partitions = shard.partitions.borrow();
-    let producer = |records| BatchHeader::of(records).filter(|it| it.has_producer()).map(BatchHeader::producer_id);
-    prefetch_all(batches.filter_map(|(id, records)| Some((&**partitions.get(&id)?, producer(records)))));
+    prefetch_all(ids.filter_map(|(id, access)| Some((&**partitions.get(&id)?, access))));
 }
 
 impl Shard {
@@ -55,7 +54,7 @@ impl Shard {
         let bytes = ask.records.len();
         self.placement.meter.record(&partition, bytes);
         let appending = partition.append(ask, now);
-        if !appending.is_queued() {
+        if !appending.is_accepted() && !appending.is_queued() {
             admission::note_outcome(self, id, header, appending.error(), now.mono);
         }
         self.note_append(&partition, &appending, bytes);

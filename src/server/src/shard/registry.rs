@@ -105,14 +105,12 @@ pub(super) async fn refusal(
         }
         Err(error) => error,
     };
-    let message = Some(error.to_string());
+    let message = error.to_string();
     Some(match error {
         ValidationError::Invalid(record_errors) => {
-            AppendOutcome { message, record_errors, ..AppendOutcome::failed(ErrorCode::InvalidRecord) }
+            AppendOutcome::explained(ErrorCode::InvalidRecord, message, record_errors)
         }
         // All clients retry this code. Kafka also uses it when a transaction cannot be verified.
-        ValidationError::Unavailable(_) => {
-            AppendOutcome { message, ..AppendOutcome::failed(ErrorCode::NotEnoughReplicas) }
-        }
+        ValidationError::Unavailable(_) => AppendOutcome::explained(ErrorCode::NotEnoughReplicas, message, Vec::new()),
     })
 }

@@ -73,8 +73,8 @@ impl Shard {
         config
     }
 
-    /// The part of them that a log acts on.
-    pub(super) fn log_config(&self, topic: &TopicConfig) -> LogConfig {
+    /// The part of them that a log acts on. Logs that are opened one after the other mostly have the same, and share it.
+    pub(super) fn log_config(&self, topic: &TopicConfig) -> Arc<LogConfig> {
         let config = LogConfig {
             segment_bytes: topic.segment_bytes.unsigned_abs(),
             // A compacted log closes its segments in time for max.compaction.lag.ms.
@@ -115,7 +115,12 @@ impl Shard {
             producer_id_expiration_ms: self.live.borrow().settings.number("producer.id.expiration.ms"),
             producer_budget: self.shared.state_budget.of(StateKind::Producers).clone(),
         };
-        if topic.remote_storage_enable { with_tiering(config, topic) } else { config }
+        let config = if topic.remote_storage_enable { with_tiering(config, topic) } else { config };
+        let mut last = self.last_log_config.borrow_mut();
+        if **last != config {
+            *last = Arc::new(config);
+        }
+        last.clone()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::topic::{is_internal, is_mqtt_state};
 use corelog_base::{ErrorCode, TopicIdPartition};
-use corelog_log::{Verification, check_produced};
+use corelog_log::{Access, Verification, check_produced};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use corelog_protocol::messages::produce_response::{
@@ -41,6 +41,7 @@ const WITH_LEADER: i16 = 10;
 const RECORD_ERRORS_MAX: usize = 1_000;
 /// How long the batches of one request may be checked on a core. Further ones are queued, which costs more.
 const CHECKS_ON_CORE_MAX: Duration = Duration::from_millis(20);
+const CHEAP_BATCHES_PER_CLOCK_READ: usize = 32;
 
 /// Answers one produce request. The frame is dropped before the wait for followers, which may be long.
 pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
@@ -149,9 +150,7 @@ impl Appends {
                 if id.is_none() && is_transactional(&records) {
                     return Err(ErrorCode::TransactionalIdAuthorizationFailed);
                 }
-                let known = named.map(|topic_id| TopicIdPartition { topic_id, partition: index });
-                let known =
-                    known.and_then(|id| image.partition(&id).map(|_| id).ok_or(ErrorCode::UnknownTopicOrPartition));
+                let known = named.and_then(|topic| partition_id(topic, index));
                 if let Ok(id) = known {
                     items.push(Item { slot: outcomes.len(), id, ask: AppendAsk { records, ..terms } });
                 }
@@ -197,12 +196,10 @@ fn refuse_acks(ctx: &RequestContext, request: &ProduceRequest) -> Vec<AppendOutc
     for topic in request.topic_data.iter() {
         let named = resolve(ctx, &image, &topic);
         for partition in topic.partition_data.iter() {
-            let id = named.map(|topic_id| TopicIdPartition { topic_id, partition: partition.index });
-            let error = match id {
+            let error = match named.and_then(|topic| partition_id(topic, partition.index)) {
                 // What is internal is looked at only when it is written to.
                 Err(ErrorCode::InvalidTopicException) => ErrorCode::InvalidRequiredAcks,
                 Err(error) => error,
-                Ok(id) if image.partition(&id).is_none() => ErrorCode::UnknownTopicOrPartition,
                 Ok(_) => match check_produced(&records_of(&partition)) {
                     Ok(()) => ErrorCode::InvalidRequiredAcks,
                     Err(error) => append_code(&error),
@@ -248,11 +245,16 @@ fn records_of(partition: &PartitionProduceData) -> Bytes {
     partition.records.clone().unwrap_or_default()
 }
 
-fn resolve(
+fn partition_id(topic: &TopicImage, partition: i32) -> Result<TopicIdPartition, ErrorCode> {
+    let id = TopicIdPartition { topic_id: topic.id, partition };
+    topic.has_partition(partition).then_some(id).ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+fn resolve<'a>(
     ctx: &RequestContext,
-    image: &MetadataImage,
+    image: &'a MetadataImage,
     topic: &TopicProduceData,
-) -> Result<corelog_base::Uuid, ErrorCode> {
+) -> Result<&'a TopicImage, ErrorCode> {
     let found = find(ctx, image, topic);
     // A denied name gets the same answer whether or not the topic exists.
     let name: &str = match found {
@@ -267,7 +269,7 @@ fn resolve(
     {
         return Err(ErrorCode::InvalidTopicException);
     }
-    Ok(found.id)
+    Ok(found)
 }
 
 fn find<'a>(
@@ -288,16 +290,23 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
     // The order of a partition's batches forbids a yield, so what exceeds the time slice is queued.
     let (has_several, mut pace) = (items.len() > 1, Pace::default());
     let mut begun = Vec::with_capacity(items.len());
-    let load =
-        |group: &[Item<AppendAsk>]| prefetch_partitions(&shard, group.iter().map(|it| (it.id, &*it.ask.records)));
-    for mut item in prefetch::in_groups(items, PREFETCHED_MAX, load) {
-        item.ask.is_deferred = has_several && pace.has_run_for(CHECKS_ON_CORE_MAX);
+    let load = |group: &[Item<AppendAsk>]| {
+        prefetch_partitions(&shard, group.iter().map(|item| (item.id, Access::append_of(&item.ask.records))));
+    };
+    let mut is_late = false;
+    for (step, mut item) in prefetch::in_groups(items, PREFETCHED_MAX, load).enumerate() {
+        if has_several && (step % CHEAP_BATCHES_PER_CLOCK_READ == 0 || !item.ask.is_cheap()) {
+            is_late = pace.has_run_for(CHECKS_ON_CORE_MAX);
+        }
+        item.ask.is_deferred = is_late;
         begun.push((item.slot, item.id, shard.append(&item.id, item.ask, now)));
     }
     let mut outcomes = Vec::with_capacity(begun.len());
     for (slot, id, appending) in begun {
         let mut outcome = appending.finish().await;
-        outcome.current_leader = outcome.current_leader.or_else(|| current_leader(&shard, &id, outcome.error));
+        if outcome.error != ErrorCode::None && outcome.current_leader.is_none() {
+            outcome.current_leader = current_leader(&shard, &id, outcome.error);
+        }
         outcomes.push((slot, outcome));
     }
     outcomes
@@ -327,13 +336,13 @@ fn set_result(ctx: &RequestContext, response: &mut PartitionProduceResponse, out
     response.base_offset = outcome.base_offset;
     response.log_append_time_ms = outcome.log_append_time_ms;
     response.log_start_offset = outcome.log_start_offset;
-    if ctx.api_version >= 8 && outcome.error != ErrorCode::None {
+    if let Some(details) = outcome.details.filter(|_| ctx.api_version >= 8) {
         let record_error = |(batch_index, message): (i32, String)| BatchIndexAndErrorMessage {
             batch_index,
             batch_index_error_message: Some(message.into()),
         };
-        response.error_message = outcome.message.map(Str::from);
-        response.record_errors = outcome.record_errors.into_iter().map(record_error).collect();
+        response.error_message = Some(Str::from(details.message));
+        response.record_errors = details.record_errors.into_iter().map(record_error).collect();
     }
     if let Some((leader, epoch)) = outcome.current_leader.filter(|_| ctx.api_version >= WITH_LEADER) {
         response.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };

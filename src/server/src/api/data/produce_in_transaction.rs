@@ -47,7 +47,7 @@ impl Transaction {
             ctx.connection.holds_up.set(true);
         }
         let mut outcomes = produce::append(ctx, items, outcomes).await;
-        if outcomes.iter().any(|outcome| outcome.guard.is_some()) {
+        if outcomes.iter().any(AppendOutcome::is_unverified) {
             ctx.marks.begin_wait_now();
             let verified = self.verify(ctx, &partitions, &mut outcomes).await;
             outcomes = produce::append(ctx, verified, outcomes.into_iter().map(Some).collect()).await;
@@ -69,14 +69,13 @@ impl Transaction {
     ) -> Vec<Item<AppendAsk>> {
         let (image, mut unverified) = (ctx.shard.image(), Vec::new());
         for &(slot, id) in partitions {
-            let (Some(guard), Some(records)) = (outcomes[slot].guard, outcomes[slot].unverified.take()) else {
+            let Some((guard, records)) = outcomes[slot].details.as_mut().and_then(|it| it.unverified.take()) else {
                 continue;
             };
             outcomes[slot] = AppendOutcome::failed(ErrorCode::NotLeaderOrFollower);
             match image.topic_by_id(&id.topic_id) {
                 Some(topic) => {
-                    let ask =
-                        AppendAsk { records: *records, verification: Verification::Given(Some(guard)), ..self.terms };
+                    let ask = AppendAsk { records, verification: Verification::Given(Some(guard)), ..self.terms };
                     unverified.push((TopicPartition::new(topic.name.clone(), id.partition), Item { slot, id, ask }));
                 }
                 None => outcomes[slot].error = ErrorCode::UnknownTopicOrPartition,
@@ -160,11 +159,11 @@ fn kind(ctx: &RequestContext) -> AddKind {
 
 fn refusal(error: ErrorCode, told: ErrorCode) -> AppendOutcome {
     let message = match told {
-        ErrorCode::InvalidTxnState => Some("Partition was not added to the transaction".to_owned()),
+        ErrorCode::InvalidTxnState => "Partition was not added to the transaction".to_owned(),
         ErrorCode::NotEnoughReplicas => {
-            Some(format!("Unable to verify the partition has been added to the transaction. Underlying error: {error}"))
+            format!("Unable to verify the partition has been added to the transaction. Underlying error: {error}")
         }
-        _ => None,
+        _ => return AppendOutcome::failed(told),
     };
-    AppendOutcome { message, ..AppendOutcome::failed(told) }
+    AppendOutcome::explained(told, message, Vec::new())
 }

@@ -6,14 +6,13 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-pub use session::{Answer, Cached, Key, Pending, Session};
+pub use session::{Answer, Cached, Key, Pending, Session, TopicKey};
 
 use super::fetch_watch::FetchWatch;
 use super::slots::{Slot, Slots};
 use crate::partition::Reader;
 use corelog_base::state_budget::{Budget, Claim, Exceeded};
-use corelog_base::{Instant, Offset};
-use std::collections::HashMap;
+use corelog_base::{IdMap, Instant, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,9 +65,10 @@ pub struct SessionWatch {
 
 /// The sessions of one core.
 pub struct SessionCache {
-    sessions: HashMap<i32, Session>,
+    /// The broker chooses the ids.
+    sessions: IdMap<i32, Session>,
     /// A running fetch has taken its session's, so one that is cancelled leaves none.
-    watches: HashMap<i32, Option<SessionWatch>>,
+    watches: IdMap<i32, Option<SessionWatch>>,
     slots: Arc<Slots>,
     budget: Budget,
     look_again_at: Instant,
@@ -105,8 +105,8 @@ impl SessionCache {
     /// An empty cache; `slots` are those of all cores (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: Arc<Slots>, budget: Budget) -> Self {
         Self {
-            sessions: HashMap::new(),
-            watches: HashMap::new(),
+            sessions: IdMap::default(),
+            watches: IdMap::default(),
             slots,
             budget,
             look_again_at: Instant::default(),

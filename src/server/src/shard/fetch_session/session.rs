@@ -9,27 +9,63 @@ use corelog_base::state_budget::Charge;
 use corelog_base::{IdMap, Instant, Offset, Uuid, footprint};
 use corelog_ring::prefetch;
 use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// What a partition's core holds for a watch, twice: see `REGISTRATIONS_PER_PARTITION`.
 const WATCH_BYTES: usize = 32;
 
-/// How a session knows a partition: by id where the client uses ids, else by name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+/// How a client names a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicKey {
+    /// Never zero.
+    Id(Uuid),
+    /// Empty where the client sent the id zero.
+    Name(Arc<str>),
+}
+
+impl TopicKey {
+    /// Of a request, whose version has only one of the two fields.
+    pub fn new(id: Uuid, name: &str) -> Self {
+        if id.is_zero() { Self::Name(name.into()) } else { Self::Id(id) }
+    }
+
+    /// Zero for a name.
+    pub fn id(&self) -> Uuid {
+        if let Self::Id(id) = self { *id } else { Uuid::ZERO }
+    }
+
+    /// Empty for an id.
+    pub fn name(&self) -> &str {
+        if let Self::Name(name) = self { name } else { "" }
+    }
+}
+
+/// How a session knows a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// The topic's name; empty while an id is unknown to the broker.
-    pub topic: Arc<str>,
-    /// The topic's id; zero where the client fetches by name.
-    pub topic_id: Uuid,
+    /// The topic.
+    pub topic: TopicKey,
     /// The partition's index.
     pub partition: i32,
+}
+
+impl Hash for Key {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match &self.topic {
+            TopicKey::Id(id) => state.write_u128(u128::from_ne_bytes(id.0)),
+            TopicKey::Name(name) => state.write(name.as_bytes()),
+        }
+        state.write_i32(self.partition);
+    }
 }
 
 impl Key {
     /// The memory of the partition in a session. Each partition may have come with its own copy of the name.
     pub(super) fn bytes(&self) -> usize {
         let tables = [size_of::<(Self, usize)>(), size_of::<(usize, Entry)>(), size_of::<(u64, usize)>()];
-        tables.map(footprint::slot).iter().sum::<usize>() + WATCH_BYTES + self.topic.len()
+        tables.map(footprint::slot).iter().sum::<usize>() + WATCH_BYTES + self.topic.name().len()
     }
 }
 
@@ -218,14 +254,18 @@ impl Session {
         slots.iter().take(PREFETCHED_MAX).filter_map(|slot| self.entries.get(slot)).for_each(prefetch::value);
     }
 
-    /// The partition in `slot` has reported a change. False if it was forgotten meanwhile.
-    pub fn note_changed(&mut self, slot: usize) -> bool {
-        self.change(slot, |entry| entry.is_watched = false).is_some()
+    /// The partition in `slot` has reported a change. It may have been forgotten meanwhile.
+    pub fn note_changed(&mut self, slot: usize) {
+        self.change(slot, |entry| entry.is_watched = false);
     }
 
-    /// The partition in `slot`.
-    pub fn get(&self, slot: usize) -> Option<Pending> {
-        Some(self.entries.get(&slot)?.pending(slot))
+    /// The same for a fetch that reads it now.
+    #[inline]
+    pub fn take_changed(&mut self, slot: usize) -> Option<Pending> {
+        self.change(slot, |entry| {
+            entry.is_watched = false;
+            entry.pending(slot)
+        })
     }
 
     /// Makes all partitions pending. Without `keeps_watch` they have to be registered again.

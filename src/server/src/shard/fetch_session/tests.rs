@@ -2,7 +2,7 @@ use super::*;
 use corelog_base::Uuid;
 
 fn key(partition: i32) -> Key {
-    Key { topic: "t".into(), topic_id: Uuid::ZERO, partition }
+    Key { topic: TopicKey::new(Uuid::ZERO, "t"), partition }
 }
 
 fn asked(offset: i64) -> Cached {
@@ -187,7 +187,7 @@ fn a_partition_is_pending_unless_it_is_watched_and_read_to_its_end() {
     assert!(cache.begin(SessionRequest { asked, ..request(77, 1, &[], &[1, 2]) }, 0, at(0)).is_ok());
     assert_eq!(order(&mut cache, 77), [4], "a new epoch has to be checked");
     let session = cache.get_mut(77).expect("still open");
-    assert_eq!([3, 1].map(|slot| session.note_changed(slot)), [true, false]);
+    assert_eq!([3, 1].map(|slot| session.take_changed(slot).is_some()), [true, false]);
     assert_eq!(order(&mut cache, 77), [3, 4]);
     let session = cache.get_mut(77).expect("still open");
     session.refresh(true);

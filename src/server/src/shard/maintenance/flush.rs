@@ -12,9 +12,11 @@ use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use corelog_base::local::Event;
 use corelog_base::{Instant, TopicIdPartition};
+use corelog_log::Access;
 use corelog_ring::{prefetch, runtime};
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::io;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
 use std::time::Duration;
@@ -50,26 +52,33 @@ impl Flusher {
     /// Writes what `partition` accepted, after `OpenFiles::begin_write`.
     /// A write that has to wait goes on in its own task.
     pub(in crate::shard) async fn write(&self, shard: &Rc<Shard>, partition: Rc<Partition>) {
+        shard.stats.writes.set(shard.stats.writes.get() + 1);
+        let job = match partition.begin_writes() {
+            Ok(Some(job)) => job,
+            ended => return self.end_write(shard, &partition, ended.map(drop)),
+        };
         let (owner, id) = (shard.clone(), partition.id);
         let mut writing = Box::pin(async move {
-            owner.stats.writes.set(owner.stats.writes.get() + 1);
-            let written = partition.clone().write_accepted().await;
-            owner.maintenance.open_files.track(&owner.shared, &partition);
-            owner.maintenance.open_files.end_write();
-            if let Err(e) = written {
-                disk_failed(&owner, &partition, &e);
-            } else {
-                owner.maintenance.flusher.flush_as_asked(&owner, &partition);
-                handle_disk_full(&owner, &partition);
-                if partition.has_waiting_acks() {
-                    owner.maintenance.flusher.sweep_acks(&owner, &partition);
-                }
-            }
+            let written = partition.finish_writes(job).await;
+            owner.maintenance.flusher.end_write(&owner, &partition, written);
         });
         let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;
         if !done {
             runtime::spawn(writing).detach();
             shard.partition(&id).inspect(|partition| self.sweep_acks(shard, partition));
+        }
+    }
+
+    fn end_write(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, written: io::Result<()>) {
+        shard.maintenance.open_files.track(&shard.shared, partition);
+        shard.maintenance.open_files.end_write();
+        if let Err(e) = written {
+            return disk_failed(shard, partition, &e);
+        }
+        self.flush_as_asked(shard, partition);
+        handle_disk_full(shard, partition);
+        if partition.has_waiting_acks() {
+            self.sweep_acks(shard, partition);
         }
     }
 
@@ -138,7 +147,7 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
         }
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
-        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, None)));
+        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, Access::Write)));
         for partition in prefetch::in_groups(shard.maintenance.flusher.dirty.take(), PREFETCHED_WRITES, load) {
             shard.maintenance.open_files.begin_write(&shard).await;
             partition.set_dirty(false);

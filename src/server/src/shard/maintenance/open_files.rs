@@ -69,7 +69,7 @@ impl OpenFiles {
 
     /// `partition` may have opened files: they count, and idle ones are closed where there are too many.
     pub fn track(&self, shared: &SharedServices, partition: &Rc<Partition>) {
-        if partition.with_log(|log| log.holds_files()) {
+        if !partition.is_counted() && partition.with_log(|log| log.holds_files()) {
             self.add(partition);
         }
         let max = shared.open_files_max;

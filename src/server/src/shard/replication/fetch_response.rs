@@ -13,7 +13,7 @@ use corelog_base::local::Event;
 use corelog_base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::peer::{Connection, PeerError};
 use corelog_cluster::replication::FetchPosition;
-use corelog_log::{EpochEnd, Truncation};
+use corelog_log::{Access, EpochEnd, Truncation};
 use corelog_protocol::Records;
 use corelog_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -49,7 +49,7 @@ impl Fetcher {
             let id_of =
                 |data: &PartitionData| TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
             let load = |group: &[PartitionData]| {
-                prefetch_partitions(shard, group.iter().map(|it| (id_of(it), records_of(it))))
+                prefetch_partitions(shard, group.iter().map(|it| (id_of(it), Access::append_of(records_of(it)))))
             };
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {

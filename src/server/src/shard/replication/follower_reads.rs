@@ -13,6 +13,7 @@ use crate::shard::{Shard, ShardIndex, prefetch_partitions};
 use corelog_base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
 use corelog_cluster::replication::{FetchPosition, FollowerFetch};
 use corelog_config::ReplicaSelector;
+use corelog_log::Access;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -146,7 +147,7 @@ impl Entries {
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
                 let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| self.by_slot.get(slot));
-                prefetch_partitions(shard, next.map(|entry| (entry.id, &[][..])));
+                prefetch_partitions(shard, next.map(|entry| (entry.id, Access::Read)));
             }
             let Some(entry) = self.by_slot.get_mut(&slot) else { continue };
             let Some((position, max_bytes)) = entry.fetch else {

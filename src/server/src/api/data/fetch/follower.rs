@@ -5,9 +5,9 @@ use crate::api::RequestContext;
 use crate::api::reply::Reply;
 use crate::api::throttle::FetchAllowance;
 use crate::partition::Fetched;
-use crate::shard::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, Key, NO_SESSION};
+use crate::shard::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, Key, NO_SESSION, TopicKey};
 use crate::shard::replication::{FollowerRequest, FollowerSession, PartitionUpdate};
-use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::replication::FetchPosition;
 use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
 use std::sync::Arc;
@@ -26,15 +26,13 @@ pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: Broker
     let super::Limits { min_bytes, max_bytes, deadline } = limits(ctx, &request, FetchAllowance::Unlimited);
     let request = FollowerRequest { replica, broker_epoch, min_bytes, max_bytes, received: ctx.now.mono, deadline };
     let mut results = session.fetch(request, || ctx.marks.begin_wait_now()).await;
-    let mut response = respond::ResponseBuilder::new(session.id);
+    let mut response = respond::ResponseBuilder::new(session.id, results.len());
     for (key, id) in named {
         let fetched = id.and_then(|id| results.remove(&id));
-        response.add(ctx, &key, fetched.unwrap_or(Fetched::failed(ErrorCode::UnknownTopicOrPartition)));
+        response.add(ctx, &key, &mut fetched.unwrap_or(Fetched::failed(ErrorCode::UnknownTopicOrPartition)));
     }
-    let mut key = Key { topic: Arc::default(), topic_id: Uuid::ZERO, partition: 0 };
-    for (id, fetched) in results {
-        (key.topic_id, key.partition) = (id.topic_id, id.partition);
-        response.add(ctx, &key, fetched);
+    for (id, fetched) in &mut results {
+        response.add(ctx, &Key { topic: TopicKey::Id(id.topic_id), partition: id.partition }, fetched);
     }
     ctx.connection.follower_session.set(Some(session).filter(|session| session.id != NO_SESSION));
     response.finish(ctx)
@@ -76,7 +74,7 @@ fn update(
         for asked in topic.partitions.iter() {
             let partition = asked.partition;
             let id = topic_id.map(|topic_id| TopicIdPartition { topic_id, partition });
-            named.extend(name.clone().map(|topic| (Key { topic, topic_id: Uuid::ZERO, partition }, id)));
+            named.extend(name.clone().map(|name| (Key { topic: TopicKey::Name(name), partition }, id)));
             if let Some(id) = id {
                 let max_bytes = asked.partition_max_bytes.max(0) as u32;
                 session.update(PartitionUpdate { id, fetch: Some((position(&asked), max_bytes)) });

@@ -9,14 +9,16 @@ use crate::partition::{ConsumerAsk, Fetched, ReadAsk, Reader};
 use crate::router::Item;
 use crate::shard::fetch_session::{
     Cached, Key, NO_SESSION, Pending, Session, SessionCache, SessionError, SessionPlan, SessionRequest, SessionWatch,
+    TopicKey,
 };
 use crate::shard::fetch_watch::FetchWatch;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::topic::validate_topic_name;
-use corelog_base::{BrokerId, ErrorCode, IdMap, LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use corelog_base::{BrokerId, ErrorCode, IdMap, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_config::ReplicaSelector;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::FetchRequest;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 /// First version in which a consumer may fetch from a follower (KIP-392).
@@ -67,13 +69,12 @@ pub struct Plan {
 impl Plan {
     /// Applies the request to its session.
     pub fn make(ctx: &RequestContext, request: &FetchRequest) -> Result<Self, SessionError> {
-        let by_id = ctx.api_version >= BY_TOPIC_ID;
         let session_request = SessionRequest {
             id: request.session_id,
             epoch: request.session_epoch,
-            uses_ids: by_id,
-            asked: asked(request, by_id),
-            forgotten: forgotten(request, by_id),
+            uses_ids: ctx.api_version >= BY_TOPIC_ID,
+            asked: asked(request),
+            forgotten: forgotten(request),
         };
         let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
         let fresh =
@@ -125,11 +126,11 @@ impl Plan {
 
     /// Finds the partitions from the index `first` on in the metadata. The others get their error. True if there are such.
     pub fn resolve(&mut self, ctx: &RequestContext, first: usize) -> bool {
-        let (image, mut access) = (ctx.shard.borrow_image(), ReadAccess::new(ctx, self.reader));
+        let image = ctx.shard.borrow_image();
+        let mut access = ReadAccess::new(ctx, &image, self.reader);
         let mut has_errors = false;
         for Planned { key, id, answer, .. } in self.partitions.iter_mut().skip(first) {
-            let key = &*key;
-            match access.check(&image, key).and_then(|()| resolve(&image, key)) {
+            match access.resolve(key) {
                 Ok(found) => *id = Some(found),
                 Err(error) => (*answer, has_errors) = (Fetched::failed(error), true),
             }
@@ -144,7 +145,7 @@ impl Plan {
         let failed = self.partitions.iter().rev().take(self.added).filter(|planned| planned.id.is_none());
         let is_refused = failed.enumerate().any(|(count, Planned { key, answer, .. })| {
             answer.error == ErrorCode::TopicAuthorizationFailed
-                || (key.topic_id.is_zero() && validate_topic_name(&key.topic).is_err())
+                || matches!(&key.topic, TopicKey::Name(name) if validate_topic_name(name).is_err())
                 || count >= UNKNOWN_PARTITIONS_MAX
         });
         if !is_refused {
@@ -184,6 +185,7 @@ impl Plan {
     }
 
     /// `None` where the partition has moved to another core.
+    #[inline]
     pub fn set_answer(&mut self, index: usize, answer: Option<Fetched>) {
         let Some(planned) = self.partitions.get_mut(index) else { return };
         // A partition that was not there is not registered.
@@ -215,14 +217,14 @@ impl Plan {
         let has_memory = ctx.try_charge(changed.len() * ELEMENT_BYTES).is_ok();
         let mut due = Vec::with_capacity(changed.len());
         for &slot in changed {
-            if let Some(index) = self.by_slot.get(&slot) {
-                due.push(*index);
-            } else if let Some(pending) =
-                session.note_changed(slot).then(|| session.get(slot)).flatten().filter(|_| has_memory)
-            {
-                due.push(self.partitions.len());
-                self.by_slot.insert(slot, self.partitions.len());
-                self.partitions.push(pending.into());
+            match self.by_slot.entry(slot) {
+                Entry::Occupied(known) => due.push(*known.get()),
+                Entry::Vacant(place) => {
+                    if let Some(pending) = session.take_changed(slot).filter(|_| has_memory) {
+                        due.push(*place.insert(self.partitions.len()));
+                        self.partitions.push(pending.into());
+                    }
+                }
             }
         }
         drop(sessions);
@@ -263,24 +265,13 @@ fn ask(cached: &Cached, reader: Reader) -> ReadAsk {
     }
 }
 
-fn resolve(image: &MetadataImage, key: &Key) -> Result<TopicIdPartition, ErrorCode> {
-    let topic = if key.topic_id.is_zero() {
-        image.topic_by_name(&key.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?
-    } else {
-        image.topic_by_id(&key.topic_id).ok_or(ErrorCode::UnknownTopicId)?
-    };
-    let id = TopicIdPartition { topic_id: topic.id, partition: key.partition };
-    topic.partition(key.partition).map(|_| id).ok_or(ErrorCode::UnknownTopicOrPartition)
-}
-
-fn asked(request: &FetchRequest, by_id: bool) -> Vec<(Key, Cached)> {
+fn asked(request: &FetchRequest) -> Vec<(Key, Cached)> {
     let mut asked = Vec::new();
     for topic in request.topics.iter() {
-        let name: Arc<str> = if by_id { "".into() } else { Arc::from(&*topic.topic) };
-        let topic_id = if by_id { topic.topic_id } else { Uuid::ZERO };
+        let topic_key = TopicKey::new(topic.topic_id, &topic.topic);
         asked.reserve(topic.partitions.len());
         for p in topic.partitions.iter() {
-            let key = Key { topic: name.clone(), topic_id, partition: p.partition };
+            let key = Key { topic: topic_key.clone(), partition: p.partition };
             let cached = Cached {
                 fetch_offset: Offset(p.fetch_offset),
                 max_bytes: p.partition_max_bytes,
@@ -296,13 +287,12 @@ fn asked(request: &FetchRequest, by_id: bool) -> Vec<(Key, Cached)> {
     asked
 }
 
-fn forgotten(request: &FetchRequest, by_id: bool) -> Vec<Key> {
+fn forgotten(request: &FetchRequest) -> Vec<Key> {
     let mut forgotten = Vec::new();
     for topic in request.forgotten_topics_data.iter() {
-        let name: Arc<str> = if by_id { "".into() } else { Arc::from(&*topic.topic) };
-        let topic_id = if by_id { topic.topic_id } else { Uuid::ZERO };
+        let topic_key = TopicKey::new(topic.topic_id, &topic.topic);
         for partition in topic.partitions.iter() {
-            forgotten.push(Key { topic: name.clone(), topic_id, partition });
+            forgotten.push(Key { topic: topic_key.clone(), partition });
         }
     }
     forgotten

@@ -4,17 +4,16 @@ use super::plan::{Plan, Planned};
 use crate::api::RequestContext;
 use crate::api::reply::{Reply, Response};
 use crate::partition::Fetched;
-use crate::shard::fetch_session::{Answer, Key, SessionWatch};
+use crate::shard::fetch_session::{Answer, Key, SessionWatch, TopicKey};
 use bytes::Bytes;
 use corelog_base::logging::REQUEST;
-use corelog_base::{BrokerId, ErrorCode, Uuid};
+use corelog_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use corelog_log::FileRange;
 use corelog_protocol::messages::FetchResponse;
 use corelog_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use corelog_protocol::{Records, Str};
-use std::collections::VecDeque;
 
 /// First version that tells endpoints of the current leader (KIP-951).
 const WITH_ENDPOINTS: i16 = 16;
@@ -49,13 +48,15 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 /// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
 pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> Reply {
     trim(&mut plan, max_bytes);
-    let mut builder = ResponseBuilder::new(plan.session_id);
+    let mut builder =
+        ResponseBuilder::new(plan.session_id, plan.partitions.iter().filter(|it| !it.answer.is_empty()).count());
     let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
     let mut session = plan.session(&mut sessions).map(|(session, kept)| {
         *kept = watch;
         session
     });
-    for Planned { key, slot, is_watched, answer: mut fetched, .. } in std::mem::take(&mut plan.partitions) {
+    let mut partitions = std::mem::take(&mut plan.partitions);
+    for Planned { key, slot, id, is_watched, answer: fetched, .. } in &mut partitions {
         // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
         fetched.records.iter_mut().for_each(FileRange::drop_known_partial_batch);
         let answer = Answer {
@@ -63,12 +64,12 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>,
             log_start: fetched.log_start_offset,
             has_data: !fetched.is_empty(),
             is_urgent: fetched.is_urgent(),
-            is_watched,
-            idle_at: plan.idle_at(&fetched),
+            is_watched: *is_watched,
+            idle_at: plan.idle_at(fetched),
         };
-        if session.as_mut().is_none_or(|session| session.note_answer(slot, answer)) || !plan.incremental {
-            count(ctx, &key, &fetched);
-            builder.add(ctx, &key, fetched);
+        if session.as_mut().is_none_or(|session| session.note_answer(*slot, answer)) || !plan.incremental {
+            count(ctx, *id, fetched);
+            builder.add(ctx, key, fetched);
         }
     }
     drop(sessions);
@@ -79,28 +80,52 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>,
 /// A response, and the file ranges for its gaps.
 pub struct ResponseBuilder {
     response: FetchResponse,
-    files: VecDeque<FileRange>,
+    files: Vec<FileRange>,
     leaders: Vec<BrokerId>,
 }
 
 impl ResponseBuilder {
-    pub fn new(session_id: i32) -> Self {
+    /// With room for so many `partitions`.
+    pub fn new(session_id: i32, partitions: usize) -> Self {
         let response = FetchResponse { session_id, ..FetchResponse::default() };
-        Self { response, files: VecDeque::new(), leaders: Vec::new() }
+        Self { response, files: Vec::with_capacity(partitions), leaders: Vec::new() }
     }
 
-    pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: Fetched) {
+    /// Takes the records out of `fetched`.
+    #[inline]
+    pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: &mut Fetched) {
         tracing::debug!(
             target: REQUEST,
-            partition = format_args!("{}-{}", key.topic, key.partition),
+            partition = format_args!("{}-{}", key.topic.name(), key.partition),
             bytes = fetched.len(),
             high_watermark = fetched.high_watermark,
             error = fetched.error.name(),
             "fetch result"
         );
-        self.leaders.extend(fetched.current_leader.map(|(leader, _)| leader));
-        push(&mut self.response.responses, key, partition_data(ctx, key, &fetched));
-        self.files.extend(fetched.records.filter(|range| range.len > 0));
+        if let Some((leader, _)) = fetched.current_leader {
+            self.leaders.push(leader);
+        }
+        self.partitions_of(&key.topic).push(partition_data(ctx, key, fetched));
+        if let Some(range) = fetched.records.take().filter(|range| range.len > 0) {
+            self.files.push(range);
+        }
+    }
+
+    /// The list at the end of the response, or a new one for another topic.
+    #[inline]
+    fn partitions_of(&mut self, topic: &TopicKey) -> &mut Vec<PartitionData> {
+        let topics = &mut self.response.responses;
+        let is_same = |last: &FetchableTopicResponse| match topic {
+            TopicKey::Id(id) => last.topic_id == *id,
+            TopicKey::Name(name) => last.topic_id.is_zero() && last.topic == **name,
+        };
+        if !topics.last().is_some_and(is_same) {
+            // Most responses have one topic.
+            let partitions = Vec::with_capacity(if topics.is_empty() { self.files.capacity() } else { 1 });
+            topics.push(FetchableTopicResponse { topic: Str::from(topic.name()), topic_id: topic.id(), partitions });
+        }
+        let last = topics.len() - 1;
+        &mut topics[last].partitions
     }
 
     pub fn finish(mut self, ctx: &RequestContext) -> Reply {
@@ -117,14 +142,8 @@ impl ResponseBuilder {
 }
 
 /// Counts what is answered for a partition. A topic that does not exist gets no counter: clients name what they like.
-fn count(ctx: &RequestContext, key: &Key, fetched: &Fetched) {
-    let topic = match fetched.error {
-        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => {
-            Uuid::ZERO
-        }
-        _ if !key.topic_id.is_zero() => key.topic_id,
-        _ => ctx.shard.borrow_image().topic_by_name(&key.topic).map_or(Uuid::ZERO, |topic| topic.id),
-    };
+fn count(ctx: &RequestContext, id: Option<TopicIdPartition>, fetched: &Fetched) {
+    let topic = id.filter(|_| fetched.error != ErrorCode::UnknownTopicOrPartition).map_or(Uuid::ZERO, |id| id.topic_id);
     let failed = fetched.error != ErrorCode::None;
     ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
 }
@@ -189,7 +208,7 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
         ..PartitionData::default()
     };
     if ctx.api_version >= WITH_LEADER {
-        if let Some((epoch, end_offset)) = fetched.diverging {
+        if let Some(&(epoch, end_offset)) = fetched.diverging.as_deref() {
             data.diverging_epoch = EpochEndOffset { epoch, end_offset };
         }
         if let Some((leader, epoch)) = fetched.current_leader {
@@ -197,15 +216,4 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
         }
     }
     data
-}
-
-fn push(responses: &mut Vec<FetchableTopicResponse>, key: &Key, partition: PartitionData) {
-    match responses.last_mut() {
-        Some(last) if last.topic_id == key.topic_id && *last.topic == *key.topic => last.partitions.push(partition),
-        _ => responses.push(FetchableTopicResponse {
-            topic: Str::from(&*key.topic),
-            topic_id: key.topic_id,
-            partitions: vec![partition],
-        }),
-    }
 }

@@ -5,7 +5,7 @@
 use super::plan::Plan;
 use crate::api::RequestContext;
 use crate::api::pace::Pace;
-use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Reader, Watch};
+use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::router::{self, Item, Share};
 use crate::shard::fetch_watch::FetchWatch;
 use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
@@ -14,7 +14,8 @@ use crate::shard::replication::current_leader;
 use crate::shard::{CallFuture, Shard, prefetch_partitions};
 use corelog_base::Instant;
 use corelog_base::local::join_all;
-use corelog_ring::{clock, prefetch, runtime};
+use corelog_log::Access;
+use corelog_ring::{clock, runtime};
 use futures_lite::future;
 use std::rc::Rc;
 
@@ -114,7 +115,9 @@ async fn read(
         }
         let mut moved = Vec::new();
         for (index, fetched) in round(shard, items, watch.as_deref_mut(), limits.max_bytes).await {
-            moved.extend(fetched.is_none().then_some(index));
+            if fetched.is_none() {
+                moved.push(index);
+            }
             plan.set_answer(index, fetched);
         }
         if moved.is_empty() {
@@ -163,29 +166,32 @@ async fn read_here(
     let (mut left, mut pending_bytes_left, mut nothing_yet) = (max_bytes, max_bytes, true);
     let mut answers = Vec::with_capacity(items.len());
     let mut pace = Pace::default();
-    let load = |group: &[Item<PartitionRead>]| prefetch_partitions(shard, group.iter().map(|it| (it.id, &[][..])));
-    for (step, Item { slot: index, id, ask: read }) in prefetch::in_groups(items, PREFETCHED_MAX, load).enumerate() {
+    for (step, Item { slot: index, id, ask: read }) in items.iter().enumerate() {
         pace.yield_if_due_at_step(step).await;
-        let Some(partition) = shard.partition(&id) else {
+        if step % PREFETCHED_MAX == 0 && items.len() > step + 1 {
+            prefetch_partitions(shard, items[step..].iter().map(|item| (item.id, Access::Read)));
+        }
+        let Some(partition) = shard.partition(id) else {
             let absent = || {
-                let error = shard.why_absent(&id);
-                Fetched { current_leader: current_leader(shard, &id, error), ..Fetched::failed(error) }
+                let error = shard.why_absent(id);
+                Fetched { current_leader: current_leader(shard, id, error), ..Fetched::failed(error) }
             };
-            answers.push((index, (!shard.placement.has_moved_away(shard, &id)).then(absent)));
+            answers.push((*index, (!shard.placement.has_moved_away(shard, id)).then(absent)));
             continue;
         };
         if let Some((watch, slot)) = watch.as_ref().zip(read.watch_as) {
             partition.watches.add(watch, slot);
         }
-        let mut ask = read.ask;
-        ask.read.max_bytes = ask.read.max_bytes.min(left);
-        let (asked, or_follower) = (ask.read.clone(), ask.or_follower);
-        let mut fetched = partition.read_for_consumer(ask, nothing_yet).await;
-        if fetched.is_moved() && !matches!(asked.reader, Reader::Replica { .. }) {
-            let limits =
-                ReadLimits { at_least_one: nothing_yet, or_follower, pending_bytes_left: &mut pending_bytes_left };
-            fetched = Box::pin(read_remote(shard, &partition, asked, fetched, limits)).await;
-        }
+        let ConsumerAsk { read: ask, or_follower, same_rack } = &read.ask;
+        let ask = ReadAsk { max_bytes: ask.max_bytes.min(left), ..*ask };
+        let fetched = match same_rack.is_none().then(|| partition.try_read(&ask, *or_follower)).flatten() {
+            Some(fetched) => fetched,
+            None => {
+                let ask = ConsumerAsk { read: ask, ..read.ask.clone() };
+                // Boxed, so that the future of a fetch at the end of its logs stays small.
+                Box::pin(read_from_any_tier(shard, &partition, ask, nothing_yet, &mut pending_bytes_left)).await
+            }
+        };
         shard.placement.meter.record(&partition, fetched.len() as usize);
         shard.maintenance.open_files.track(&shard.shared, &partition);
         repair_damaged_indexes(shard, &partition);
@@ -195,7 +201,23 @@ async fn read_here(
         }
         nothing_yet &= fetched.is_empty();
         left = left.saturating_sub(fetched.len());
-        answers.push((index, Some(fetched)));
+        answers.push((*index, Some(fetched)));
     }
     answers
+}
+
+async fn read_from_any_tier(
+    shard: &Rc<Shard>,
+    partition: &Rc<Partition>,
+    ask: ConsumerAsk,
+    at_least_one: bool,
+    pending_bytes_left: &mut u32,
+) -> Fetched {
+    let (read, or_follower) = (ask.read.clone(), ask.or_follower);
+    let fetched = partition.read_for_consumer(ask, at_least_one).await;
+    if !fetched.is_moved() || matches!(read.reader, Reader::Replica { .. }) {
+        return fetched;
+    }
+    let limits = ReadLimits { at_least_one, or_follower, pending_bytes_left };
+    Box::pin(read_remote(shard, partition, read, fetched, limits)).await
 }

@@ -10,7 +10,7 @@ use corelog_protocol::messages::ShareFetchResponse;
 use corelog_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 
 /// A share fetch that fails as a whole.
 pub fn failed(ctx: &RequestContext, error: ErrorCode) -> Reply {
@@ -30,7 +30,7 @@ pub fn answer(
     fetched: Vec<(TopicIdPartition, ShareFetched)>,
     mut acknowledged: HashMap<TopicIdPartition, Result<(), ShareError>>,
 ) -> Reply {
-    let mut files = VecDeque::new();
+    let mut files = Vec::new();
     let mut response =
         ShareFetchResponse { acquisition_lock_timeout_ms: lock_timeout_ms, ..ShareFetchResponse::default() };
     for (id, fetched) in fetched {

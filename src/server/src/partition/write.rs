@@ -1,0 +1,119 @@
+//! Step 2 of producing: writes what is accepted, moves the high watermark, and tells who waits.
+//!
+//! An error is a failed disk: the log dir goes offline.
+
+use super::Partition;
+use corelog_base::ErrorCode;
+use corelog_log::{WriteError, WriteJob, Written};
+use corelog_ring::{clock, errno};
+use std::io;
+use std::rc::Rc;
+
+impl Partition {
+    /// Returns when nothing is left to write, and at once if another call is writing.
+    pub async fn write_accepted(self: Rc<Self>) -> io::Result<()> {
+        match self.begin_writes()? {
+            Some(job) => self.finish_writes(job).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes as long as that needs no wait, which is usually to the end. A job that remains has to be passed to
+    /// [`Self::finish_writes`].
+    pub fn begin_writes(&self) -> io::Result<Option<Box<WriteJob>>> {
+        while !self.writing.get() && !self.held.get() {
+            let Some(mut job) = self.state.borrow_mut().log.take_write() else { break };
+            if !job.try_run() {
+                self.writing.set(true);
+                return Ok(Some(Box::new(job)));
+            }
+            if !self.complete_write(job, Ok(()))? {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Runs `job`, and writes what is accepted meanwhile.
+    pub async fn finish_writes(&self, job: Box<WriteJob>) -> io::Result<()> {
+        let mut next = Some(job);
+        while let Some(mut job) = next {
+            let result = self.count_wait(std::pin::pin!(job.run())).await;
+            self.writing.set(false);
+            self.complete_write(*job, result)?;
+            next = self.begin_writes()?;
+        }
+        Ok(())
+    }
+
+    /// True if more is queued.
+    #[inline]
+    fn complete_write(&self, job: WriteJob, result: Result<(), WriteError>) -> io::Result<bool> {
+        let written = self.state.borrow_mut().log.complete_write(job, result);
+        self.flush_due.set(self.flush_due.get() || written.rolled);
+        if written.failed.is_some() {
+            return self.handle_failed_write(written).map(|()| false);
+        }
+        self.stored();
+        Ok(written.more)
+    }
+
+    #[cold]
+    fn handle_failed_write(&self, written: Written) -> io::Result<()> {
+        match written.failed {
+            None => {}
+            Some(WriteError::DiskFull(e)) => {
+                // Of a full disk whoever sees to it tells, once.
+                if !errno::is_disk_full(&e) {
+                    tracing::error!(
+                        topic = %self.name.topic, partition = %self.name, error = %e,
+                        "cannot write to the log"
+                    );
+                }
+                self.state.borrow_mut().acks.fail_unwritten(written.end);
+                if self.update_isr(|isr| isr.log_rolled_back(written.end)).is_some() {
+                    self.state.borrow_mut().lost_first_batches.extend(written.lost_first_batches);
+                }
+            }
+            Some(WriteError::Failed(e)) => {
+                self.close(ErrorCode::KafkaStorageError);
+                return Err(e);
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts a write in its log dir while it waits, so that a stall is noticed.
+    fn count_wait<F: Future + Unpin>(&self, mut write: F) -> impl Future<Output = F::Output> {
+        let mut waiting = None;
+        std::future::poll_fn(move |cx| {
+            let poll = std::pin::Pin::new(&mut write).poll(cx);
+            if poll.is_pending() {
+                waiting.get_or_insert_with(|| self.with_log(|log| log.health().begin_wait()));
+            }
+            poll
+        })
+    }
+
+    /// Records were written or flushed: followers may fetch them.
+    pub(super) fn stored(&self) {
+        self.committed();
+        self.write_watches.fire();
+    }
+
+    /// Moves the high watermark, and tells who waited for it or for a write.
+    pub(super) fn committed(&self) {
+        let mut state = self.state.borrow_mut();
+        // A failed directory acknowledges nothing, though this write went well.
+        if state.log.is_offline() {
+            return;
+        }
+        let moved = state.advance();
+        let (written, high_watermark) = (state.log.committable_offset(), state.high_watermark);
+        state.acks.complete(written, high_watermark, clock::io_completed);
+        drop(state);
+        if moved {
+            self.watches.fire();
+        }
+    }
+}
