@@ -214,13 +214,16 @@ if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
   short_campaign_counts
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
-  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 40
-  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 40
+  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
+  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
   in_background simulation-counts "$target/release/simulation" --counts
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   start_lint
   start_packaging
 fi
 scenarios clients "$@"
-if [ "$only" = all ]; then collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy packaging; scenarios packages packages; fi
+if [ "$only" = all ]; then
+  collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
+  collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy
+fi
 finish

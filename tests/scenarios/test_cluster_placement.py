@@ -8,6 +8,7 @@ from kafka.record.memory_records import MemoryRecordsBuilder
 
 from harness.cluster import CORELOG, JAVA, wait_for
 from harness.observe import metric
+from harness.variants import long
 from harness.wire import Connection
 
 pytestmark = pytest.mark.corelog
@@ -43,7 +44,7 @@ def moved(broker):
     return metric(broker, "corelog_partitions_moved_total")
 
 
-@pytest.mark.parametrize("replicas", [[1, 2, 3], [3, 1, 2]])
+@pytest.mark.parametrize("replicas", [[1, 2, 3], *long([3, 1, 2])])
 def test_a_light_topic_gathers_on_each_replica_without_an_error(cluster, replicas):
     topic, requests, brokers = f"light-{replicas[0]}", 0, [cluster[1], cluster[2]]
     cluster.create_topic(topic, [replicas] * PARTITIONS)

@@ -14,6 +14,7 @@ from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
 from harness.paths import SCRATCH
 from harness.process import run
+from harness.variants import long
 
 pytestmark = pytest.mark.corelog
 KAFKA_STORAGE_ERROR = 56
@@ -100,7 +101,7 @@ def wait_for_repair(cluster, topic):
 
 
 @pytest.mark.loop_mount
-@pytest.mark.parametrize("controller", [CORELOG, JAVA])
+@pytest.mark.parametrize("controller", [CORELOG, *long(JAVA)])
 def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, controller):
     cluster = start_with_disk(make_cluster(CORELOG, CORELOG, CORELOG, controllers=[controller], **NEVER_LAGS), disk)
     for topic, replicas in {"led": [1, 2, 3], "followed": [2, 3, 1], "idle": [1, 2, 3], "single": [1]}.items():
@@ -195,7 +196,7 @@ DAMAGE = {
 }
 
 
-@pytest.mark.parametrize("controller", [CORELOG, JAVA])
+@pytest.mark.parametrize("controller", [CORELOG, *long(JAVA)])
 def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(make_cluster, controller):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[controller]).start()
     segments = {topic: with_segments(cluster, topic, min_insync_replicas=2) for topic in DAMAGE}

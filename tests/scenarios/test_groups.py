@@ -9,6 +9,7 @@ import pytest
 from harness import clients
 from harness.clients import tool
 from harness.process import Late, Running
+from harness.variants import long
 
 PROPERTIES = {"session_timeout_ms": 6000, "heartbeat_interval_ms": 300, "partition_assignment_strategy": "range"}
 
@@ -106,7 +107,7 @@ def lags(broker, group):
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])
+@pytest.mark.parametrize("strategy", [*long("range"), "cooperative-sticky"])
 def test_four_consumers_over_twelve_partitions_while_members_join_leave_and_are_killed(broker, seed, strategy):
     topic, group, partitions = f"churn-{strategy}", f"churners-{strategy}", 12
     clients.create_topic(broker, topic, partitions=partitions)

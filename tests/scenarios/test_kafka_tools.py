@@ -8,6 +8,7 @@ import pytest
 from harness import clients
 from harness.clients import tool, tool_command
 from harness.process import Running
+from harness.variants import long
 
 
 def test_topics_create_list_describe_alter_delete(broker):
@@ -199,7 +200,7 @@ def test_kafka_dump_log_reads_the_files_on_disk(make_broker):
     assert "producerId" in tool("kafka-dump-log", "--files", snapshots[0]).out
 
 
-@pytest.mark.parametrize("kept", ["uncompressed", "gzip", "snappy", "lz4", "zstd"])
+@pytest.mark.parametrize("kept", ["lz4", *long("uncompressed", "gzip", "snappy", "zstd")])
 def test_a_topic_with_a_codec_of_its_own_keeps_every_batch_in_it(make_broker, kept):
     """Whatever producers compress with, `compression.type` decides what is on disk, and Java reads it."""
     broker = make_broker(offsets_topic_compression_codec=4, offsets_topic_num_partitions=1).start()

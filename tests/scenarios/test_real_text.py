@@ -10,6 +10,7 @@ from harness import clients, corpus
 from harness.clients import CODECS, kcat
 from harness.paths import LONG, SCRATCH
 from harness.process import die_with_us, run
+from harness.variants import long
 
 BYTES_MIN = int(os.environ.get("REAL_TEXT_BYTES", 200_000_000 if LONG else 30_000_000))
 PARTITIONS = 4
@@ -44,7 +45,7 @@ def test_keyed_lines_come_back_equal_per_partition(broker, text, codec):
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.parametrize("codec", [CODECS[0], *long(*CODECS[1:])])
 def test_unkeyed_lines_come_back_equal_per_partition(broker, text, codec):
     """One kcat for each partition, all at once."""
     topic = f"unkeyed-{codec}"
