@@ -67,7 +67,8 @@ pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
     }
     runtime::spawn_background(async move {
         runtime::sleep(delay).await;
-        if let Err(e) = runtime::blocking(move || paths.iter().try_for_each(|path| fs::remove_file(path))).await {
+        let remove = move || paths.iter().try_for_each(|path| fs::remove_file(path));
+        if let Err(e) = runtime::blocking_for_deletions(remove).await {
             tracing::warn!(error = %e, "cannot remove deleted segment files; the next start removes them");
         }
     })

@@ -53,6 +53,7 @@ struct Group {
     reads: Pool,
     /// For the file calls of the epoll backend.
     files: Pool,
+    deletions: Pool,
 }
 
 thread_local! {
@@ -76,6 +77,7 @@ impl Group {
                 requests: Pool::new(request_threads(limits::part_of_memory(groups))),
                 reads: Pool::new(THREADS_MAX),
                 files: Pool::new(THREADS_MAX),
+                deletions: Pool { gives_way: true, ..Pool::new(1) },
             })
         })
     }
@@ -197,6 +199,12 @@ pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send +
     run_on(&Group::current().requests, job)
 }
 
+/// Runs `job`, which removes files that nobody uses any more, after all earlier such jobs. Freeing pages and blocks is slow,
+/// and a topic's files are due together: at once they would take every CPU, the disk, and the threads that logs wait for.
+pub fn blocking_for_deletions<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_on(&Group::current().deletions, job)
+}
+
 /// Runs `job`, which reads records into the page cache.
 pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     run_on(&Group::current().reads, job)
@@ -262,6 +270,23 @@ mod tests {
             .await;
             let threads: std::collections::HashSet<_> = corelog_base::local::join_all(jobs).await.into_iter().collect();
             assert!(threads.len() <= PATTERN_THREADS_MAX);
+        });
+    }
+
+    #[test]
+    fn deletions_run_in_turn_and_hold_up_no_other_jobs() {
+        runtime::on_each_backend(async || {
+            let (open, gate) = std::sync::mpsc::channel();
+            let first = blocking_for_deletions(move || gate.recv().unwrap());
+            let done = Arc::new(Mutex::new(Vec::new()));
+            let lists = vec![done.clone(); THREADS_MAX].into_iter().enumerate();
+            let rest = lists.map(|(n, done)| blocking_for_deletions(move || done.lock().unwrap().push(n))).collect();
+            blocking(|| ()).await;
+            assert!(done.lock().unwrap().is_empty(), "they wait for the first");
+            open.send(()).unwrap();
+            first.await;
+            corelog_base::local::join_all(rest).await;
+            assert_eq!(*done.lock().unwrap(), Vec::from_iter(0..THREADS_MAX));
         });
     }
 

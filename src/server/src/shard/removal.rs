@@ -91,7 +91,7 @@ async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, was_o
         Ok(None) => {}
         Ok(Some(path)) => runtime::spawn_background(async move {
             runtime::sleep(Duration::from_millis(u64::try_from(delay).unwrap_or(0))).await;
-            if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
+            if let Err(e) = runtime::blocking_for_deletions(move || delete_dir(&path)).await {
                 tracing::warn!(
                     topic = %name.topic, partition = %name, error = %e,
                     "cannot remove the files of a deleted partition"

@@ -330,7 +330,7 @@ impl Move {
             retired.await.map_err(|e| Ended::Failed(format!("cannot remove the old partition directory: {e}")))?;
         runtime::spawn_background(async move {
             runtime::sleep(Duration::from_millis(delay)).await;
-            if let Err(e) = runtime::blocking(move || delete_dir(&path)).await {
+            if let Err(e) = runtime::blocking_for_deletions(move || delete_dir(&path)).await {
                 tracing::warn!(error = %e, "cannot remove the old files of a partition that moved to another log dir");
             }
         })

@@ -89,7 +89,7 @@ impl ReplicaFaults {
 }
 
 fn delete_in_background(path: PathBuf) {
-    drop(runtime::blocking_in_background(move || {
+    drop(runtime::blocking_for_deletions(move || {
         if let Err(error) = delete_dir(&path) {
             tracing::warn!(dir = %path.display(), %error, "cannot delete the old log of a rebuilt replica");
         }
