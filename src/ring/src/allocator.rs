@@ -142,9 +142,19 @@ pub(super) fn set_caching(enabled: bool) {
     });
 }
 
+/// The process's resident memory. `None` for a simulated node, which shares the process with others.
+pub fn resident_bytes() -> Option<u64> {
+    if super::sim::is_active() { None } else { super::process::limits::resident_bytes().ok() }
+}
+
+/// Gives the blocks that the calling core has cached back to the heap.
+pub fn clear_cache() {
+    CACHE.with(Cache::clear);
+}
+
 /// Returns free pages to the kernel. By itself glibc does so only at the end of its heap.
 pub async fn release_free_memory() {
-    CACHE.with(Cache::clear);
+    clear_cache();
     #[cfg(target_env = "gnu")]
     if !super::sim::is_active() {
         shrink_own_heap();

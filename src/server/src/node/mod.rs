@@ -10,6 +10,7 @@ mod bind;
 mod controller;
 mod cores;
 mod handle;
+mod heap;
 mod initial_topics;
 mod member;
 mod notify;

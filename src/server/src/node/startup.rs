@@ -1,7 +1,7 @@
 //! The steps of a start that the roles share.
 
 use super::controller::QuorumEvent;
-use super::{Failure, Hooks};
+use super::{Failure, Hooks, heap};
 use crate::local::LocalNode;
 use crate::network::{self, BoundListener};
 use crate::shard::maintenance::{hold_reserves, release_reserves};
@@ -12,7 +12,7 @@ use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
 use corelog_ring::mailbox::Receiver;
-use corelog_ring::{allocator, clock, runtime};
+use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::fmt::Display;
 use std::path::Path;
@@ -151,8 +151,7 @@ impl Startup {
         }
         shard.maintenance.cleaner.start(shard);
         remote::start_manager(shard);
-        // Opening the logs has left free pages in the heaps of several threads.
-        runtime::spawn_background(allocator::release_free_memory()).detach();
+        runtime::spawn_background(heap::release_after_growth(shard.clone())).detach();
         Ok(())
     }
 
