@@ -1,4 +1,4 @@
-"""An incremental fetch reads only the partitions that changed, and misses none of them."""
+"""A fetch, with a session or without, reads only the partitions that changed, and misses none of them."""
 
 import struct
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +35,15 @@ def produce(node, partitions):
     assert {result["ErrorCode"] for result in results} == {0}
 
 
+def after_batches(records, offset):
+    """The offset behind the whole batches in `records`, which must begin at `offset`."""
+    records = records or b""
+    while len(records) >= 12 and (size := 12 + struct.unpack_from(">i", records, 8)[0]) <= len(records):
+        assert struct.unpack_from(">q", records)[0] == offset
+        offset, records = offset + 1, records[size:]
+    return offset
+
+
 class Consumer:
     """Names in each fetch the partitions whose offset has changed. Every batch has one record."""
 
@@ -54,12 +63,9 @@ class Consumer:
         self.session, self.epoch, self.changed, self.forgotten = response["SessionId"], self.epoch + 1, set(), set()
         answers = {it["PartitionIndex"]: it for topic in response["Responses"] for it in topic["Partitions"]}
         for index, answer in answers.items():
-            records = answer["Records"] or b""
-            while len(records) >= 12 and (size := 12 + struct.unpack_from(">i", records, 8)[0]) <= len(records):
-                assert struct.unpack_from(">q", records)[0] == self.offsets[index]
-                self.offsets[index] += 1
+            if (offset := after_batches(answer["Records"], self.offsets[index])) > self.offsets[index]:
+                self.offsets[index] = offset
                 self.changed.add(index)
-                records = records[size:]
         return answers
 
 
@@ -114,3 +120,67 @@ def test_an_idle_partition_reports_deleted_records_and_a_deleted_topic(node):
         admin.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)
         assert waiting.result()
     assert [answer["ErrorCode"] for answer in consumer.fetch().values()] == [UNKNOWN_TOPIC] * (PARTITIONS - 1)
+
+
+def fetch_without_session(connection, offsets, wait_ms=FOREVER_MS, max_bytes=1 << 20, isolation=0):
+    """Names all partitions of `offsets`, as librdkafka does, and returns their answers."""
+    asked = [{"Partition": index, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20} for index, offset in offsets.items()]
+    response = connection.ask(
+        1, 11, MaxWaitMs=wait_ms, MinBytes=1, MaxBytes=max_bytes, IsolationLevel=isolation, SessionId=0, SessionEpoch=-1,
+        Topics=[{"Topic": "t", "Partitions": asked}],
+    )
+    assert (response["ErrorCode"], response["SessionId"]) == (0, 0)
+    answers = [it for topic in response["Responses"] for it in topic["Partitions"]]
+    assert [it["PartitionIndex"] for it in answers] == list(offsets)
+    return dict(zip(offsets, answers))
+
+
+def test_a_fetch_without_a_session_asks_only_the_cores_that_have_new_records(node):
+    offsets, rounds = dict.fromkeys(range(PARTITIONS), 0), 40
+    with Connection(node.address) as connection:
+        fetch_without_session(connection, offsets, wait_ms=1)
+        before = metric(node, "corelog_core_hops_total")
+        for index in range(rounds):
+            produce(node, [index])
+            answers = fetch_without_session(connection, offsets)
+            assert [it for it in answers if answers[it]["Records"]] == [index]
+            offsets[index] += 1
+        assert (metric(node, "corelog_core_hops_total") - before) / rounds < 5
+    assert metric(node, "kafka_server_fetchsessioncache_numincrementalfetchsessions") == 0
+
+
+@pytest.mark.parametrize("isolation", [0, 1])
+def test_a_connection_without_a_session_gets_every_record_and_the_answers_of_a_new_one(node, seed, isolation):
+    offsets, ends = dict.fromkeys(range(PARTITIONS), 0), dict.fromkeys(range(PARTITIONS), 0)
+    with Connection(node.address) as connection, Connection(node.address) as other, ThreadPoolExecutor(1) as producer:
+        for _ in range(40):
+            first, paused = seed.randrange(PARTITIONS), set(seed.sample(range(PARTITIONS), seed.choice([0, 0, 3, 200])))
+            named = [index for index in [*range(first, PARTITIONS), *range(first)] if index not in paused]
+            rewound = seed.choice(named)
+            offsets[rewound] = seed.randint(0, offsets[rewound])
+            written = seed.sample(range(PARTITIONS), seed.choice([1, 5, 100]))
+            producing = producer.submit(produce, node, written)
+            for index in written:
+                ends[index] += 1
+            while any(offsets[index] < ends[index] for index in named):
+                asked, max_bytes = {index: offsets[index] for index in named}, seed.choice([2000, 1 << 20])
+                for index, answer in fetch_without_session(connection, asked, max_bytes=max_bytes, isolation=isolation).items():
+                    offsets[index] = after_batches(answer["Records"], offsets[index])
+            producing.result()
+            asked = {index: offsets[index] for index in named}
+            # A fetch that may not wait reads all its partitions.
+            expected = fetch_without_session(other, asked, wait_ms=0, isolation=isolation)
+            assert fetch_without_session(connection, asked, wait_ms=1, isolation=isolation) == expected
+
+
+def test_a_fetch_without_a_session_reports_a_wrong_offset_and_a_deleted_topic(node):
+    offsets = dict.fromkeys(range(PARTITIONS), 0)
+    with Connection(node.address) as connection, Connection(node.address) as admin, ThreadPoolExecutor(1) as background:
+        fetch_without_session(connection, offsets, wait_ms=1)
+        for _ in range(2):
+            assert fetch_without_session(connection, offsets | {7: 1})[7]["ErrorCode"] == OFFSET_OUT_OF_RANGE
+        waiting = background.submit(fetch_without_session, connection, offsets)
+        wait_for(lambda: metric(node, "corelog_core_waiting_fetches") == 1, "the fetch waits", 30)
+        admin.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)
+        assert any(answer["ErrorCode"] for answer in waiting.result().values())
+        assert {answer["ErrorCode"] for answer in fetch_without_session(connection, offsets).values()} == {UNKNOWN_TOPIC}

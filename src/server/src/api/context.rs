@@ -6,6 +6,7 @@ use super::throttle::Throttle;
 use super::timeline::Marks;
 use super::traffic::Traffic;
 use crate::shard::Shard;
+use crate::shard::fetch_session::ImplicitSession;
 use crate::shard::replication::FollowerSession;
 use corelog_base::logging::REQUEST;
 use corelog_base::request_budget::MemoryAccount;
@@ -65,6 +66,8 @@ pub struct ConnectionInfo {
     pub traffic: Traffic,
     /// The fetch session of a follower.
     pub follower_session: Cell<Option<Box<FollowerSession>>>,
+    /// What it remembers of a consumer that fetches without a session.
+    pub implicit_session: Cell<Option<Box<ImplicitSession>>>,
     /// Where the transaction of its producer is open.
     pub transaction: KnownOpen,
     /// Set by a request that begins where those behind it have to wait for its answer.
@@ -115,6 +118,7 @@ impl ConnectionInfo {
             ending: Ending::default(),
             traffic: Traffic::default(),
             follower_session: Cell::default(),
+            implicit_session: Cell::default(),
             transaction: KnownOpen::default(),
             holds_up: Cell::default(),
             throttle: Throttle::default(),

@@ -2,10 +2,12 @@
 //! sends what changed, the broker answers what changed. One cache per core, whose sessions take their slots from
 //! those of the whole broker. A client whose session does not fit the state budget fetches without one.
 
+mod implicit;
 mod session;
 #[cfg(test)]
 mod tests;
 
+pub use implicit::{AnswerSource, IdleAnswer, ImplicitSession};
 pub use session::{Answer, Cached, Key, Pending, Session, TopicKey};
 
 use super::fetch_watch::FetchWatch;
@@ -118,6 +120,11 @@ impl SessionCache {
     /// How many sessions this core has, and how many all cores may have together.
     pub fn used_and_slots(&self) -> (usize, usize) {
         (self.sessions.len(), self.slots.max())
+    }
+
+    /// The memory of all sessions.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// Applies `request`; a new session gets `fresh_id` (not 0), unless all slots are taken by

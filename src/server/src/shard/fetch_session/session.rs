@@ -13,7 +13,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// What a partition's core holds for a watch, twice: see `REGISTRATIONS_PER_PARTITION`.
-const WATCH_BYTES: usize = 32;
+pub(super) const WATCH_BYTES: usize = 32;
 
 /// How a client names a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 use super::*;
 use corelog_base::Uuid;
 
-fn key(partition: i32) -> Key {
+pub(super) fn key(partition: i32) -> Key {
     Key { topic: TopicKey::new(Uuid::ZERO, "t"), partition }
 }
 
-fn asked(offset: i64) -> Cached {
+pub(super) fn asked(offset: i64) -> Cached {
     Cached {
         fetch_offset: Offset(offset),
         max_bytes: 100,

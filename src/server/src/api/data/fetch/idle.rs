@@ -38,18 +38,33 @@ pub fn wake_partitions(ctx: &RequestContext, request: &FetchRequest) -> usize {
         session.refresh(false);
         return session.pending_max();
     };
-    // A report from another core may be on its way, and a fetch that does not wait would miss committed records.
-    let may_wait = request.max_wait_ms > 0 && request.min_bytes > 0;
-    let conditions = conditions(ctx, request);
-    if !may_wait || conditions != kept.conditions || ctx.now.mono.since(kept.refreshed_at) >= REFRESH_INTERVAL {
+    if renew_if_stale(ctx, request, kept) {
         session.refresh(true);
-        (kept.conditions, kept.refreshed_at) = (conditions, ctx.now.mono);
     }
     session.pending_max()
 }
 
+/// A report from another core may be on its way, so a fetch that does not wait would miss committed records of idle partitions.
+pub fn may_wait(request: &FetchRequest) -> bool {
+    request.max_wait_ms > 0 && request.min_bytes > 0
+}
+
+/// True where the request has to read all partitions. `kept` then notes that it did.
+pub fn renew_if_stale(ctx: &RequestContext, request: &FetchRequest, kept: &mut SessionWatch) -> bool {
+    let conditions = conditions(ctx, request);
+    let is_old = ctx.now.mono.since(kept.refreshed_at) >= REFRESH_INTERVAL;
+    let is_stale = is_old || !may_wait(request) || conditions != kept.conditions;
+    if is_stale {
+        (kept.conditions, kept.refreshed_at) = (conditions, ctx.now.mono);
+    }
+    is_stale
+}
+
 /// The watch of the plan's session, or a new one. `respond::answer` gives it back.
 pub fn take_watch(ctx: &RequestContext, request: &FetchRequest, plan: &mut Plan) -> Option<SessionWatch> {
+    if let Some(session) = &mut plan.implicit {
+        return session.watch.take().or_else(|| Some(new_watch(ctx, request)));
+    }
     let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
     let (session, kept) = plan.session(&mut sessions)?;
     if kept.is_some() {
@@ -60,9 +75,13 @@ pub fn take_watch(ctx: &RequestContext, request: &FetchRequest, plan: &mut Plan)
         session.refresh(false);
         plan.partitions.iter_mut().for_each(|planned| planned.is_watched = false);
     }
-    Some(SessionWatch {
+    Some(new_watch(ctx, request))
+}
+
+fn new_watch(ctx: &RequestContext, request: &FetchRequest) -> SessionWatch {
+    SessionWatch {
         watch: FetchWatch::new(&ctx.shard),
         conditions: conditions(ctx, request),
         refreshed_at: ctx.now.mono,
-    })
+    }
 }

@@ -3,6 +3,7 @@
 mod access;
 mod follower;
 mod idle;
+mod implicit;
 mod plan;
 mod respond;
 mod wait;
@@ -65,7 +66,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     }
     let limits = limits(&ctx, &request, allowance);
     // Without partitions there is nothing to wait for.
-    let is_empty = plan.partitions.is_empty() && plan.session_id == NO_SESSION;
+    let is_empty = plan.partitions.is_empty() && plan.session_id == NO_SESSION && plan.implicit.is_none();
     let limits = if has_errors || is_empty { Limits { min_bytes: 0, ..limits } } else { limits };
     ctx.connection.traffic.fetches::<()>(&ctx.shard, &[], plan.session_id);
     let mut kept = idle::take_watch(&ctx, &request, &mut plan);

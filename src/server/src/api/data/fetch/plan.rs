@@ -8,8 +8,8 @@ use crate::api::limits::ELEMENT_BYTES;
 use crate::partition::{ConsumerAsk, Fetched, ReadAsk, Reader};
 use crate::router::Item;
 use crate::shard::fetch_session::{
-    Cached, Key, NO_SESSION, Pending, Session, SessionCache, SessionError, SessionPlan, SessionRequest, SessionWatch,
-    TopicKey,
+    Cached, ImplicitSession, Key, NO_SESSION, Pending, Session, SessionCache, SessionError, SessionPlan,
+    SessionRequest, SessionWatch, TopicKey,
 };
 use crate::shard::fetch_watch::FetchWatch;
 use crate::shard::{Shard, ShardIndex};
@@ -53,6 +53,8 @@ pub struct Plan {
     pub session_id: i32,
     /// The session's epoch after this request. It has another one if a later request has overtaken this.
     session_epoch: i32,
+    /// Without a session: has the partitions that are not read.
+    pub implicit: Option<Box<ImplicitSession>>,
     /// Only what changed is answered.
     pub incremental: bool,
     pub partitions: Vec<Planned>,
@@ -60,7 +62,7 @@ pub struct Plan {
     pub added: usize,
     /// The indexes in `partitions`, made when a session's partition first changes.
     by_slot: IdMap<usize, usize>,
-    reader: Reader,
+    pub reader: Reader,
     or_follower: bool,
     same_rack: Option<Arc<[BrokerId]>>,
     is_traffic_noted: bool,
@@ -90,6 +92,7 @@ impl Plan {
         let mut plan = Self {
             session_id: NO_SESSION,
             session_epoch: 0,
+            implicit: None,
             incremental: false,
             partitions: Vec::new(),
             added: 0,
@@ -101,8 +104,8 @@ impl Plan {
         };
         let (session_id, added) = match planned? {
             SessionPlan::Sessionless(partitions) => {
-                let planned = |(slot, (key, cached))| Planned::from(Pending { slot, key, cached, is_watched: false });
-                plan.partitions = partitions.into_iter().enumerate().map(planned).collect();
+                drop(sessions);
+                plan.without_session(ctx, request, partitions);
                 return Ok(plan);
             }
             SessionPlan::Full(id) => (id, None),
@@ -116,6 +119,15 @@ impl Plan {
         }
         (plan.incremental, plan.added) = (added.is_some(), added.unwrap_or(plan.partitions.len()));
         Ok(plan)
+    }
+
+    fn without_session(&mut self, ctx: &RequestContext, request: &FetchRequest, asked: Vec<(Key, Cached)>) {
+        if let Some((session, pending)) = super::implicit::begin(ctx, request, &asked) {
+            (self.implicit, self.partitions) = (Some(session), pending.into_iter().map(Planned::from).collect());
+        } else {
+            let planned = |(slot, (key, cached))| Planned::from(Pending { slot, key, cached, is_watched: false });
+            self.partitions = asked.into_iter().enumerate().map(planned).collect();
+        }
     }
 
     /// This fetch's session and the place of its watch, unless it has ended or a later request has used it.
@@ -197,7 +209,21 @@ impl Plan {
 
     /// The indexes of the partitions in the `changed` slots. Idle ones join the plan. `None` where the fetch has to end.
     pub fn take_changes(&mut self, ctx: &RequestContext, changed: &[usize]) -> Option<Vec<usize>> {
-        let mut due = if self.session_id == NO_SESSION { changed.to_vec() } else { self.join(ctx, changed)? };
+        let first = self.partitions.len();
+        let mut due = match &mut self.implicit {
+            Some(session) => {
+                let join = |slot: &usize| {
+                    self.partitions.extend(session.note_changed(*slot, self.partitions.len()).map(Planned::from));
+                    session.read_as(*slot)
+                };
+                changed.iter().filter_map(join).collect()
+            }
+            None if self.session_id == NO_SESSION => changed.to_vec(),
+            None => self.join(ctx, changed)?,
+        };
+        if self.partitions.len() > first {
+            self.resolve(ctx, first);
+        }
         due.sort_unstable();
         due.dedup();
         for index in &due {
@@ -212,7 +238,7 @@ impl Plan {
         session.prefetch(changed);
         self.partitions.reserve(changed.len());
         self.by_slot.reserve(changed.len());
-        let (first, indexed) = (self.partitions.len(), self.by_slot.len());
+        let indexed = self.by_slot.len();
         self.by_slot.extend(self.partitions.iter().enumerate().skip(indexed).map(|(index, it)| (it.slot, index)));
         let has_memory = ctx.try_charge(changed.len() * ELEMENT_BYTES).is_ok();
         let mut due = Vec::with_capacity(changed.len());
@@ -227,8 +253,6 @@ impl Plan {
                 }
             }
         }
-        drop(sessions);
-        self.resolve(ctx, first);
         Some(due)
     }
 

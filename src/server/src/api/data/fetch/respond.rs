@@ -48,6 +48,12 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 /// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
 pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> Reply {
     trim(&mut plan, max_bytes);
+    // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
+    plan.partitions.iter_mut().flat_map(|it| &mut it.answer.records).for_each(FileRange::drop_known_partial_batch);
+    if let Some(mut session) = plan.implicit.take() {
+        session.watch = watch;
+        return super::implicit::answer(ctx, plan, session);
+    }
     let mut builder =
         ResponseBuilder::new(plan.session_id, plan.partitions.iter().filter(|it| !it.answer.is_empty()).count());
     let mut sessions = ctx.shard.fetch_sessions.borrow_mut();
@@ -57,8 +63,6 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>,
     });
     let mut partitions = std::mem::take(&mut plan.partitions);
     for Planned { key, slot, id, is_watched, answer: fetched, .. } in &mut partitions {
-        // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
-        fetched.records.iter_mut().for_each(FileRange::drop_known_partial_batch);
         let answer = Answer {
             high_watermark: fetched.high_watermark,
             log_start: fetched.log_start_offset,
@@ -73,8 +77,7 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>,
         }
     }
     drop(sessions);
-    ctx.throttle(&mut builder.response);
-    builder.finish(ctx)
+    builder.throttle_and_finish(ctx)
 }
 
 /// A response, and the file ranges for its gaps.
@@ -128,6 +131,11 @@ impl ResponseBuilder {
         &mut topics[last].partitions
     }
 
+    pub fn throttle_and_finish(mut self, ctx: &RequestContext) -> Reply {
+        ctx.throttle(&mut self.response);
+        self.finish(ctx)
+    }
+
     pub fn finish(mut self, ctx: &RequestContext) -> Reply {
         if ctx.api_version >= WITH_ENDPOINTS {
             self.response.node_endpoints = ctx
@@ -142,7 +150,8 @@ impl ResponseBuilder {
 }
 
 /// Counts what is answered for a partition. A topic that does not exist gets no counter: clients name what they like.
-fn count(ctx: &RequestContext, id: Option<TopicIdPartition>, fetched: &Fetched) {
+#[inline]
+pub fn count(ctx: &RequestContext, id: Option<TopicIdPartition>, fetched: &Fetched) {
     let topic = id.filter(|_| fetched.error != ErrorCode::UnknownTopicOrPartition).map_or(Uuid::ZERO, |id| id.topic_id);
     let failed = fetched.error != ErrorCode::None;
     ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
