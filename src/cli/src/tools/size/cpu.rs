@@ -18,8 +18,8 @@ const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, sm
 const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.03, large: 0.50 };
 
 /// With TLS, less the same in plaintext.
-const TLS_RECEIVE: f64 = 0.73 - 0.41;
-const TLS_SEND: f64 = 0.66 - 0.15;
+const TLS_RECEIVE: f64 = 0.75 - 0.41;
+const TLS_SEND: f64 = 0.65 - 0.15;
 
 /// CPU time to append one more batch in a produce request, or to return one more in a fetch response.
 ///
