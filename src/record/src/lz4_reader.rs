@@ -1,7 +1,7 @@
 //! Reads the lz4 frames that Kafka's clients write, block by block. The library's frame decoder, which reads all others,
 //! allocates and clears two blocks for each frame.
 
-use super::scratch::{SCRATCH_BYTES, Scratch};
+use super::scratch::{LZ4_BLOCK_BYTES, Scratch};
 use std::io::{self, Read};
 use std::ops::Range;
 
@@ -13,41 +13,52 @@ const UNCOMPRESSED: u32 = 1 << 31;
 /// See the module.
 pub(super) struct Lz4Reader<'a> {
     blocks: &'a [u8],
-    block: Scratch,
+    /// Only for a caller whose buffer is smaller than a block.
+    block: Option<Scratch>,
     unread: Range<usize>,
 }
 
 impl<'a> Lz4Reader<'a> {
     /// `None` for a frame with another header.
     pub(super) fn new(frame: &'a [u8]) -> Option<Self> {
-        Some(Self { blocks: frame.strip_prefix(&USUAL_HEADER)?, block: Scratch::take(), unread: 0..0 })
+        Some(Self { blocks: frame.strip_prefix(&USUAL_HEADER)?, block: None, unread: 0..0 })
     }
+}
 
-    /// False at the end mark.
-    fn next_block(&mut self) -> io::Result<bool> {
-        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid size of an lz4 block");
-        let (size, rest) = self.blocks.split_first_chunk().ok_or_else(invalid)?;
+/// Decompresses the next block that is not empty into `out`, which has room for any, and returns its length; 0 at the end mark.
+fn next_block(blocks: &mut &[u8], out: &mut [u8]) -> io::Result<usize> {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid size of an lz4 block");
+    loop {
+        let (size, rest) = blocks.split_first_chunk().ok_or_else(invalid)?;
         let size = u32::from_le_bytes(*size);
         let len = (size & !UNCOMPRESSED) as usize;
         if len == 0 {
-            return Ok(false);
+            return Ok(0);
         }
-        let (stored, rest) = rest.split_at_checked(len).filter(|_| len <= SCRATCH_BYTES).ok_or_else(invalid)?;
+        let (stored, rest) = rest.split_at_checked(len).filter(|_| len <= LZ4_BLOCK_BYTES).ok_or_else(invalid)?;
         let filled = if size & UNCOMPRESSED == 0 {
-            lz4_flex::block::decompress_into(stored, &mut self.block).map_err(io::Error::other)?
+            lz4::block::decompress_to_buffer(stored, Some(LZ4_BLOCK_BYTES as i32), out)?
         } else {
-            self.block[..len].copy_from_slice(stored);
+            out[..len].copy_from_slice(stored);
             len
         };
-        (self.blocks, self.unread) = (rest, 0..filled);
-        Ok(true)
+        *blocks = rest;
+        if filled > 0 {
+            return Ok(filled);
+        }
     }
 }
 
 impl Read for Lz4Reader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.unread.is_empty() && self.next_block()? {}
-        let read = (&self.block[self.unread.clone()]).read(into)?;
+        if self.unread.is_empty() && into.len() >= LZ4_BLOCK_BYTES {
+            return next_block(&mut self.blocks, into);
+        }
+        let block = self.block.get_or_insert_with(Scratch::take);
+        if self.unread.is_empty() {
+            self.unread = 0..next_block(&mut self.blocks, block)?;
+        }
+        let read = (&block[self.unread.clone()]).read(into)?;
         self.unread.start += read;
         Ok(read)
     }
@@ -81,10 +92,37 @@ mod tests {
             assert_eq!(read_all(Lz4Reader::new(&frame[..frame.len() - 1]).unwrap()), None);
             let at = random.random_range(USUAL_HEADER.len()..frame.len());
             frame[at] ^= 1 << random.random_range(0..7);
-            // Another batch's bytes are still in the buffer, and must not show.
-            if let Some(ours) = read_all(Lz4Reader::new(&frame).unwrap()) {
-                assert!(read_all(FrameDecoder::new(&frame[..])).is_some_and(|theirs| theirs == ours), "round {round}");
+            let ours = read_all(Lz4Reader::new(&frame).unwrap());
+            assert!(read_blocks(&frame, random.random()) == ours, "round {round}");
+            if let Some((ours, theirs)) = ours.zip(read_all(FrameDecoder::new(&frame[..]))) {
+                assert!(theirs == ours, "round {round}");
             }
+        }
+    }
+
+    /// Through a buffer that holds a whole block, and has `stale` bytes in it from its last user.
+    fn read_blocks(frame: &[u8], stale: u8) -> Option<Vec<u8>> {
+        let (mut reader, mut all) = (Lz4Reader::new(frame).unwrap(), Vec::new());
+        loop {
+            let mut buffer = vec![stale; LZ4_BLOCK_BYTES + 9];
+            match reader.read(&mut buffer).ok()? {
+                0 => return Some(all),
+                len => all.extend(&buffer[..len]),
+            }
+            assert!(reader.block.is_none(), "the block was copied");
+        }
+    }
+
+    #[test]
+    fn a_match_never_shows_what_the_buffer_held_before() {
+        for (offset, match_len) in [0, 1, 2, 9].into_iter().flat_map(|it| [(it, 0), (it, 14), (it, 15)]) {
+            // One literal, a match, and twelve literals.
+            let extension: &[u8] = if match_len == 15 { &[200] } else { &[] };
+            let block = [&[0x10 | match_len, b'x', offset, 0], extension, &[0xc0], &[b'y'; 12]].concat();
+            let frame = [&USUAL_HEADER[..], &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
+            let content = read_blocks(&frame, 0xee);
+            assert!(content.as_ref().is_none_or(|it| !it.contains(&0xee)), "offset {offset}: {content:?}");
+            assert!(offset == 0 || content.is_some() == (offset == 1), "offset {offset}: {content:?}");
         }
     }
 }

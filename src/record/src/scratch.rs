@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
-/// The size of a [`Scratch`], and of an lz4 block as Kafka's clients write it.
-pub(super) const SCRATCH_BYTES: usize = 64 << 10;
-/// A record stream over an lz4 frame uses two.
+/// The size of an lz4 block as Kafka's clients write it.
+pub(super) const LZ4_BLOCK_BYTES: usize = 64 << 10;
+/// A block fits behind the beginning of a field that the block before it has cut.
+pub(super) const SCRATCH_BYTES: usize = LZ4_BLOCK_BYTES + 64;
 const KEPT_MAX: usize = 2;
 
 thread_local! {

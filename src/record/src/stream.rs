@@ -4,12 +4,12 @@ use super::batch::BatchView;
 use super::compression::{self, DecompressError};
 use super::records::{self, RecordError};
 use super::schema_id::{HEADERS, PREFIX_BYTES_MAX, SchemaId};
-use super::scratch::Scratch;
+use super::scratch::{SCRATCH_BYTES, Scratch};
 use corelog_base::varint;
 use std::io::Read;
 
 /// Bytes unpacked ahead. Longer keys and values are skipped piece by piece.
-const WINDOW: usize = 32 << 10;
+const WINDOW: usize = SCRATCH_BYTES;
 /// The longest varint.
 const VARINT_MAX: usize = 10;
 
