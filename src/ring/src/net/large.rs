@@ -26,6 +26,9 @@ const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// While a large frame arrives, the core is woken only for so much of it (or its end): a peer on this machine, or a fast
 /// network, would else wake it for each 64 KiB.
 const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
+/// Up to this size the rest of a frame has often arrived with its head. A plain call then saves a turn, and two calls for
+/// the socket's threshold.
+const TRIED_AT_ONCE_BYTES_MAX: usize = 128 << 10;
 /// An encrypted frame is received in pieces of this size, which stay in the CPU's cache until they are decrypted ...
 const ENCRYPTED_PIECE_BYTES_MAX: usize = 256 << 10;
 /// ... if it is at least this large. For less, stopping the multishot receive costs more than it saves.
@@ -157,16 +160,33 @@ impl Stream {
             let Some(chunk) = self.receive().take_chunk() else { break };
             self.take_from(&mut buffer, chunk.freeze(), len);
         }
+        let (mut tries_at_once, mut has_threshold) = (len - buffer.len() <= TRIED_AT_ONCE_BYTES_MAX, false);
         while buffer.len() < len {
             let piece = poll_fn(|cx| ticket.poll_piece(cx)).await;
             if !buffer.make_room(len) {
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
             let want = piece.min(buffer.spare().1).min(len - buffer.len());
-            buffer = self.recv_into(&core, &ticket, buffer, want, want.min(WOKEN_FOR_BYTES_MAX)).await?;
+            if std::mem::take(&mut tries_at_once) {
+                self.recv_now(&mut buffer, want)?;
+            } else {
+                has_threshold = true;
+                buffer = self.recv_into(&core, &ticket, buffer, want, want.min(WOKEN_FOR_BYTES_MAX)).await?;
+            }
         }
-        self.socket().readable_from(1);
+        if has_threshold {
+            self.socket().readable_from(1);
+        }
         Ok(buffer.freeze())
+    }
+
+    /// Takes up to `want` of the bytes that have arrived. No receive may be in flight.
+    fn recv_now(&self, buffer: &mut Buffer, want: usize) -> io::Result<()> {
+        let (room, spare) = buffer.spare();
+        // SAFETY: the kernel writes within the buffer's spare room, and during the call only.
+        let result = unsafe { libc::recv(self.socket().fd(), room.cast(), want.min(spare), libc::MSG_DONTWAIT) };
+        // SAFETY: the kernel has written as many bytes as the result says.
+        unsafe { note_received(buffer, errno::of_call(result)) }
     }
 
     /// One receive of up to `want` bytes, which begins when `awaited` are there. The peer must still owe that many, and
@@ -186,13 +206,8 @@ impl Stream {
         let receive = Op::new(core, request, Keep::Buffer(buffer), Owner::socket(self.socket().clone()));
         let (result, keep) = self.unless_stalled(receive, ticket).await?;
         let Keep::Buffer(mut buffer) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
-        match errno::of(result) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            // SAFETY: the kernel wrote `n` bytes into the spare room it was given.
-            Ok(n) => unsafe { buffer.filled(n) },
-            Err(e) if errno::is_passing(&e) => {}
-            Err(e) => return Err(e),
-        }
+        // SAFETY: the kernel has written as many bytes as the result says.
+        unsafe { note_received(&mut buffer, errno::of(result)) }?;
         Ok(buffer)
     }
 
@@ -245,4 +260,17 @@ impl Stream {
             buffer.extend(&chunk);
         }
     }
+}
+
+/// # Safety
+/// `result` is that of a receive into the spare room of `buffer`.
+unsafe fn note_received(buffer: &mut Buffer, result: io::Result<usize>) -> io::Result<()> {
+    match result {
+        Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+        // SAFETY: the kernel wrote `n` bytes into the spare room.
+        Ok(n) => unsafe { buffer.filled(n) },
+        Err(e) if errno::is_passing(&e) => {}
+        Err(e) => return Err(e),
+    }
+    Ok(())
 }

@@ -185,10 +185,23 @@ fn large_frames_between_small_ones_arrive_whole_and_in_order() {
 #[test]
 fn a_peer_that_leaves_within_a_large_frame_is_an_error() {
     on_each_backend(async || {
-        let (stream, client) = accept_from(|mut socket| socket.write_all(&[1; 1000]).unwrap()).await;
-        let result = stream.recv_exact(1 << 20, Vec::new()).await;
-        assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+        for (sent, len) in [(1000, 1 << 20), (1000, 50_000), (0, 50_000)] {
+            let (stream, client) = accept_from(move |mut socket| socket.write_all(&vec![1; sent]).unwrap()).await;
+            client.await;
+            let result = stream.recv_exact(len, Vec::new()).await;
+            assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+        }
+    });
+}
+
+#[test]
+fn a_large_frame_that_has_arrived_is_taken_without_waiting_and_what_follows_it_stays() {
+    on_each_backend(async || {
+        let (stream, client) = accept_from(|mut socket| socket.write_all(&pattern(5010)).unwrap()).await;
         client.await;
+        let frame = futures_lite::future::poll_once(stream.recv_exact(5000, Vec::new())).await;
+        assert!(frame.expect("it waited").unwrap() == pattern(5010)[..5000]);
+        assert_eq!(stream.recv().await.unwrap(), pattern(5010)[5000..]);
     });
 }
 
