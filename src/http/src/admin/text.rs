@@ -88,15 +88,16 @@ impl Family<'_> {
 
     /// One sample of a histogram's `_bucket`, `_sum` or `_count`.
     pub fn sample_of(&mut self, suffix: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
-        let _ = write!(self.out, "{}{suffix}", self.name);
+        self.out.push_str(self.name);
+        self.out.push_str(suffix);
         for (at, (label, text)) in labels.iter().enumerate() {
-            let label = (self.label_name)(label);
-            let _ = write!(self.out, "{}{label}=\"", if at == 0 { '{' } else { ',' });
+            self.out.push_str(if at == 0 { "{" } else { "\"," });
+            self.out.push_str((self.label_name)(label));
+            self.out.push_str("=\"");
             let _ = write!(Escaped(self.out), "{text}");
-            self.out.push('"');
         }
-        let end = if labels.is_empty() { "" } else { "}" };
-        let _ = writeln!(self.out, "{end} {value}");
+        self.out.push_str(if labels.is_empty() { " " } else { "\"} " });
+        let _ = writeln!(self.out, "{value}");
     }
 }
 
@@ -105,6 +106,9 @@ struct Escaped<'a>(&'a mut String);
 
 impl Write for Escaped<'_> {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
+        if !text.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+            return self.0.write_str(text);
+        }
         for c in text.chars() {
             match c {
                 '\\' => self.0.push_str("\\\\"),

@@ -9,9 +9,9 @@ use crate::shard::security::authentication::AuthenticationCounts;
 use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
 use crate::shard::{ClientSoftware, Fetches, ListenerCounts, Produces, RequestKind, RequestTimes, Shard, ShardIndex};
 use crate::telemetry::ClientSeries;
+use corelog_base::Uuid;
 use corelog_base::histogram::Distribution;
 use corelog_base::local::join_all;
-use corelog_base::{TopicIdPartition, Uuid};
 use corelog_coordinator::group::GroupFacts;
 use corelog_protocol::ApiKey;
 use corelog_ring::runtime;
@@ -104,7 +104,8 @@ pub struct CoreFacts {
     pub fetch_session_evictions: u64,
     pub waiting_fetches: usize,
     pub partitions: Vec<PartitionFacts>,
-    pub replicas: Vec<(TopicIdPartition, ReplicationFacts)>,
+    /// In the order of `partitions`.
+    pub replicas: Vec<ReplicationFacts>,
     pub replication_counts: ReplicationStats,
     pub fetchers: Vec<FetcherFacts>,
     pub offline_partitions: usize,
@@ -212,13 +213,13 @@ fn client(one: ClientSeries) -> ClientFacts {
     }
 }
 
-async fn partitions(shard: &Rc<Shard>) -> (Vec<PartitionFacts>, Vec<(TopicIdPartition, ReplicationFacts)>) {
+async fn partitions(shard: &Rc<Shard>) -> (Vec<PartitionFacts>, Vec<ReplicationFacts>) {
     // By id: a partition that the stop closes meanwhile must not be held.
     let ids: Vec<_> = shard.open_partitions().iter().map(|partition| partition.id).collect();
     let mut facts = (Vec::with_capacity(ids.len()), Vec::with_capacity(ids.len()));
     for ids in ids.chunks(PARTITIONS_AT_ONCE) {
         let open = ids.iter().filter_map(|id| shard.partition(id));
-        facts.extend(open.map(|partition| (partition.facts(), (partition.id, partition.replication_facts()))));
+        facts.extend(open.map(|partition| (partition.facts(), partition.replication_facts())));
         runtime::yield_now().await;
     }
     facts

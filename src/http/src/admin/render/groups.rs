@@ -1,10 +1,12 @@
 //! Consumer groups: state, members, committed offsets, lag.
 
+use super::replication::Replica;
 use super::topics::OTHERS;
+use super::topics::per_topic;
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupFacts;
 use corelog_server::monitor::{CoreFacts, GROUPS_MAX};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
 /// Committed offsets with lines of their own, in all groups.
@@ -31,7 +33,7 @@ struct TopicSum<'a> {
 }
 
 /// All cores together.
-pub fn write(cores: &[CoreFacts], out: &mut Text) {
+pub fn write(cores: &[CoreFacts], replicas: &[Replica], out: &mut Text) {
     let mut groups: Vec<&GroupFacts> = cores.iter().flat_map(|core| &core.groups).collect();
     groups.sort_by(|a, b| a.id.cmp(&b.id));
     let count: usize = cores.iter().map(|core| core.group_count).sum();
@@ -50,13 +52,14 @@ pub fn write(cores: &[CoreFacts], out: &mut Text) {
 
     let mut family = out.family("kafka_consumergroup_members", Kind::Gauge, "Members of the group.");
     groups.iter().for_each(|group| family.sample(&[("consumergroup", &group.id)], group.members));
-    offsets(cores, &groups, out);
+    offsets(cores, replicas, &groups, out);
 }
 
-fn offsets(cores: &[CoreFacts], groups: &[&GroupFacts], out: &mut Text) {
-    let partitions = cores.iter().flat_map(|core| &core.partitions);
+fn offsets(cores: &[CoreFacts], replicas: &[Replica], groups: &[&GroupFacts], out: &mut Text) {
+    let consumed: HashSet<&str> = groups.iter().flat_map(|group| &group.offsets).map(|it| &*it.0).collect();
+    let partitions = per_topic(replicas).filter(|topic| consumed.contains(&*topic[0].0.name.topic)).flatten();
     let mut ends: HashMap<(&str, i32), Option<i64>> =
-        partitions.map(|p| ((&*p.name.topic, p.name.partition), Some(p.high_watermark.0))).collect();
+        partitions.map(|(p, _)| ((&*p.name.topic, p.name.partition), Some(p.high_watermark.0))).collect();
     // A follower's own high watermark can be far behind its leader's.
     let remote = cores.iter().flat_map(|core| &core.coordinators.remote_ends);
     ends.extend(remote.map(|(name, end)| ((&*name.topic, name.partition), *end)));

@@ -6,7 +6,6 @@ use super::topics::{BROKER_TOPIC_METRICS, write_summable};
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Kind, Text};
 use corelog_server::monitor::{PartitionFacts, ReplicationFacts, ReplicationStats};
-use std::collections::HashMap;
 
 type Meter = (MBean, &'static str, fn(&ReplicationStats) -> u64);
 
@@ -22,24 +21,19 @@ const METERS: [Meter; 5] = [
     (BROKER_TOPIC_METRICS.meter("ReplicationBytesOutPerSec"), "Bytes replicated to followers.", |s| s.bytes_out.get()),
 ];
 
-type Replica<'a> = (&'a PartitionFacts, &'a ReplicationFacts);
+pub type Replica<'a> = (&'a PartitionFacts, &'a ReplicationFacts);
 
-/// The first `shown` of `partitions` have series of their own.
-pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: usize, recent: &mut Recent, out: &mut Text) {
-    let by_id: HashMap<_, _> =
-        snapshot.cores.iter().flat_map(|core| &core.replicas).map(|(id, it)| (*id, it)).collect();
-    let unknown = ReplicationFacts::default();
-    let replicas: Vec<Replica> =
-        partitions.iter().map(|p| (*p, by_id.get(&p.id).copied().unwrap_or(&unknown))).collect();
+/// The first `shown` of `replicas` have series of their own.
+pub fn write(snapshot: &Snapshot, replicas: &[Replica], shown: usize, recent: &mut Recent, out: &mut Text) {
     let led = || replicas.iter().filter(|(p, _)| p.leads).map(|(_, it)| it);
     let under_replicated = led().filter(|it| it.in_sync < it.replicas).count();
-    let under_min_isr = partitions.iter().filter(|p| p.leads && p.under_min_isr).count();
+    let under_min_isr = replicas.iter().filter(|(p, _)| p.leads && p.under_min_isr).count();
     let at_min_isr = led().filter(|it| it.in_sync == it.min_isr).count();
     let reassigning = led().filter(|it| it.reassigning).count();
     let offline = snapshot.cores.iter().map(|core| core.offline_partitions).sum();
     for (name, help, value) in [
-        ("partitioncount", "Partitions hosted by this broker.", partitions.len()),
-        ("leadercount", "Partitions led by this broker.", partitions.iter().filter(|p| p.leads).count()),
+        ("partitioncount", "Partitions hosted by this broker.", replicas.len()),
+        ("leadercount", "Partitions led by this broker.", led().count()),
         ("offlinereplicacount", "Partitions on failed log directories.", offline),
         ("underreplicatedpartitions", "Leader partitions with a replica out of sync.", under_replicated),
         ("underminisrpartitioncount", "Leader partitions with an ISR below min.insync.replicas.", under_min_isr),
@@ -48,7 +42,7 @@ pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: usize, 
         (
             "produceridcount",
             "Producer ids with state on this broker, summed over partitions.",
-            partitions.iter().map(|p| p.producers).sum(),
+            replicas.iter().map(|(p, _)| p.producers).sum(),
         ),
     ] {
         out.gauge(&format!("kafka_server_replicamanager_{name}"), help, value);
@@ -64,7 +58,7 @@ pub fn write(snapshot: &Snapshot, partitions: &[&PartitionFacts], shown: usize, 
     let listed =
         if snapshot.member.is_some() || out.follows_jmx() { replicas.split_at(shown) } else { Default::default() };
     by_partition(listed, out);
-    lags(&replicas, listed.0, out);
+    lags(replicas, listed.0, out);
     min_fetch_rate(snapshot, recent, out);
 }
 

@@ -2,11 +2,13 @@
 
 use super::mbean::MBeanType;
 use super::recent::Recent;
+use super::replication::Replica;
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
 use corelog_base::Uuid;
-use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces};
+use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces, ReplicationFacts};
 use std::collections::{BTreeMap, HashMap};
+use std::iter::repeat;
 use std::sync::Arc;
 
 type TopicFamily = (&'static str, &'static str, u64, fn(&TopicSum) -> u64);
@@ -36,33 +38,43 @@ impl TopicSum {
 }
 
 /// All of it.
-pub fn write(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
-    let mut partitions: Vec<&PartitionFacts> = snapshot.cores.iter().flat_map(|core| &core.partitions).collect();
-    partitions.sort_by(|a, b| a.name.cmp(&b.name));
-    traffic(snapshot, &partitions, out);
+pub fn write(snapshot: &Snapshot, replicas: &[Replica], recent: &mut Recent, out: &mut Text) {
+    let partitions: Vec<&PartitionFacts> = replicas.iter().map(|(partition, _)| *partition).collect();
+    traffic(snapshot, replicas, out);
     let shown = with_own_series(&partitions);
     by_partition(snapshot, shown, &partitions[shown.len()..], out);
     let help = "Partitions omitted from per-partition metrics; topic totals still include them.";
     out.gauge("corelog_metrics_partitions_left_out", help, partitions.len() - shown.len());
-    super::replication::write(snapshot, &partitions, shown.len(), recent, out);
+    super::replication::write(snapshot, replicas, shown.len(), recent, out);
 }
 
-fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Arc<str>, TopicSum>, usize) {
+/// By topic name and partition. Names are compared once per topic, not per partition.
+pub fn sorted_replicas<'a>(cores: &'a [CoreFacts], unknown: &'a ReplicationFacts) -> Vec<Replica<'a>> {
+    let of_core = |core: &'a CoreFacts| core.partitions.iter().zip(core.replicas.iter().chain(repeat(unknown)));
+    let mut by_id: Vec<Replica> = cores.iter().flat_map(of_core).collect();
+    by_id.sort_unstable_by_key(|(p, _)| (u128::from_be_bytes(p.id.topic_id.0), p.id.partition));
+    let mut topics: Vec<&[Replica]> = per_topic(&by_id).collect();
+    topics.sort_by_key(|replicas| &replicas[0].0.name.topic);
+    topics.concat()
+}
+
+/// The replicas of each topic.
+pub fn per_topic<'a, 'b>(sorted: &'a [Replica<'b>]) -> impl Iterator<Item = &'a [Replica<'b>]> {
+    sorted.chunk_by(|a, b| a.0.id.topic_id == b.0.id.topic_id)
+}
+
+fn by_topic(snapshot: &Snapshot, replicas: &[Replica]) -> (BTreeMap<Arc<str>, TopicSum>, usize) {
     let mut topics: BTreeMap<Arc<str>, TopicSum> = BTreeMap::new();
     let mut names: HashMap<Uuid, Arc<str>> = HashMap::new();
-    for facts in partitions {
-        names.entry(facts.id.topic_id).or_insert_with(|| facts.name.topic.clone());
-        let sum = TopicSum {
-            produced: Produces {
-                produces: facts.produces,
-                bytes: facts.bytes_in,
-                records: facts.records_in,
-                failed: 0,
-            },
-            fetched: Fetches::default(),
-            size_bytes: facts.size_bytes,
-        };
-        topics.entry(facts.name.topic.clone()).or_default().add(&sum);
+    for replicas in per_topic(replicas) {
+        let (first, _) = replicas[0];
+        names.insert(first.id.topic_id, first.name.topic.clone());
+        let sum = topics.entry(first.name.topic.clone()).or_default();
+        for (facts, _) in replicas {
+            let (produces, bytes, records) = (facts.produces, facts.bytes_in, facts.records_in);
+            sum.produced = sum.produced.plus(Produces { produces, bytes, records, failed: 0 });
+            sum.size_bytes += facts.size_bytes;
+        }
     }
     for (id, fetched) in snapshot.cores.iter().flat_map(|core| &core.fetched_by_topic) {
         if let Some(topic) = names.get(id).and_then(|name| topics.get_mut(name)) {
@@ -85,8 +97,8 @@ fn by_topic(snapshot: &Snapshot, partitions: &[&PartitionFacts]) -> (BTreeMap<Ar
     (topics, summed)
 }
 
-fn traffic(snapshot: &Snapshot, partitions: &[&PartitionFacts], out: &mut Text) {
-    let (topics, summed) = by_topic(snapshot, partitions);
+fn traffic(snapshot: &Snapshot, replicas: &[Replica], out: &mut Text) {
+    let (topics, summed) = by_topic(snapshot, replicas);
     let all = |value: fn(&CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
     let families: [TopicFamily; 6] = [
         ("BytesInPerSec", "Bytes received from producers", all(|c| c.bytes_in), |t| t.produced.bytes),
