@@ -1,8 +1,8 @@
 //! The floor of `steady`: the least that a broker must do for its producer and consumers. `bare` does the socket I/O.
 //!
-//! Each batch is checksummed, written to its partition's file, and sent to every consumer from the receive buffer.
-//! There are no offsets, indexes or producer state, and nothing is decompressed. A consumer gets all batches that arrive
-//! after its first fetch, whatever it asks for.
+//! Each batch is checksummed, decompressed, written to its partition's file, and sent to every consumer from the receive
+//! buffer. There are no offsets, indexes or producer state, and records are not parsed. A consumer gets all batches that
+//! arrive after its first fetch, whatever it asks for.
 
 use crate::kafka::invalid;
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,7 +13,7 @@ use corelog::protocol::messages::{
     RequestHeader,
 };
 use corelog::protocol::{Decoder, Encoder, Message, Part, Records, decode_all};
-use corelog::record::BatchView;
+use corelog::record::{BatchView, Compression, compression};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -28,6 +28,7 @@ pub struct BareBroker {
     /// The file of each partition, and its length.
     logs: Vec<(File, u64)>,
     sessions: BTreeMap<RawFd, FetchSession>,
+    decompressed: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -48,7 +49,8 @@ pub struct Response {
 impl BareBroker {
     /// A broker with one partition for each of these empty files.
     pub fn new(files: Vec<File>) -> Self {
-        Self { logs: files.into_iter().map(|file| (file, 0)).collect(), sessions: BTreeMap::new() }
+        let logs = files.into_iter().map(|file| (file, 0)).collect();
+        Self { logs, sessions: BTreeMap::new(), decompressed: vec![0; 64 << 10] }
     }
 
     /// Removes the complete requests from `received` and handles them. Returns the responses for all connections.
@@ -112,7 +114,7 @@ impl BareBroker {
     fn append(&mut self, partition_index: i32, batch: Bytes) -> io::Result<()> {
         let log = self.logs.get_mut(partition_index as usize);
         let (file, position) = log.ok_or_else(|| io::Error::other(format!("unknown partition {partition_index}")))?;
-        BatchView::parse_checked(&batch).map_err(invalid)?;
+        decompress(&BatchView::parse_checked(&batch).map_err(invalid)?, &mut self.decompressed)?;
         file.write_all_at(&batch, *position)?;
         *position += batch.len() as u64;
         for session in self.sessions.values_mut() {
@@ -132,6 +134,15 @@ impl FetchSession {
         let response = FetchResponse { session_id: connection, responses: vec![topic], ..Default::default() };
         Some(encode(connection, &header, &response))
     }
+}
+
+/// A broker cannot validate records without this. What comes out is discarded.
+fn decompress(batch: &BatchView<'_>, buffer: &mut [u8]) -> io::Result<()> {
+    if let Some(codec) = batch.header().compression().filter(|codec| *codec != Compression::None) {
+        let mut records = compression::reader(codec, batch.body()).map_err(invalid)?;
+        while records.read(buffer)? > 0 {}
+    }
+    Ok(())
 }
 
 /// The first frame without its size, if it is complete.
