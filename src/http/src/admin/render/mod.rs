@@ -149,7 +149,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
         let text = text(&snapshot);
         if gzip { packed(&text) } else { text.into() }
     };
-    // On threads that give way: a text of 10,000 partitions takes ten milliseconds of a CPU that a core may want.
+    // On threads that give way: the text of 10,000 partitions takes tens of milliseconds of a CPU that a core may want.
     runtime::blocking_in_background(work).await
 }
 
