@@ -16,11 +16,13 @@ PARTITIONS, SHARDS = 320, 16
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC = 1, 3
 #: longer than a socket's timeout, and than the interval in which a session reads all its partitions anyway
 FOREVER_MS = 600_000
+#: Gathering the topic takes hundreds of hops once, and afterwards hides a fetch that asks all its partitions.
+without_moves = pytest.mark.parametrize("node", [{"corelog_move_partitions": "false"}], indirect=True, ids=["without-moves"])
 
 
 @pytest.fixture
-def node(make_broker):
-    node = make_broker(corelog_shards=SHARDS, corelog_admin_listener="127.0.0.1:0").start()
+def node(make_broker, request):
+    node = make_broker(corelog_shards=SHARDS, corelog_admin_listener="127.0.0.1:0", **getattr(request, "param", {})).start()
     create_topic(node, "t", PARTITIONS)
     return node
 
@@ -69,6 +71,7 @@ class Consumer:
         return answers
 
 
+@without_moves
 def test_a_fetch_asks_only_the_cores_that_have_new_records(node):
     consumer, rounds = Consumer(node), 40
 
@@ -135,6 +138,7 @@ def fetch_without_session(connection, offsets, wait_ms=FOREVER_MS, max_bytes=1 <
     return dict(zip(offsets, answers))
 
 
+@without_moves
 def test_a_fetch_without_a_session_asks_only_the_cores_that_have_new_records(node):
     offsets, rounds = dict.fromkeys(range(PARTITIONS), 0), 40
     with Connection(node.address) as connection:
