@@ -31,7 +31,7 @@ install_tools() {
 
 write_initramfs() {
   local root=$vm/initramfs version; version=$(ls "$vm/kernel/lib/modules")
-  rm -rf "$root"; mkdir -p "$root"/{bin,sbin,dev,host,disk,new}; cp /bin/busybox "$root/bin/"
+  rm -rf "$root"; mkdir -p "$root"/{bin,sbin,dev,host,disk,new,top}; cp /bin/busybox "$root/bin/"
   # Newer kernels lack some of these modules.
   { modprobe -d "$vm/kernel" -S "$version" --show-depends -a "${modules[@]}" || true; } | awk '$1 == "insmod" && !seen[$2]++ { print $2 }' |
     while read -r file; do
@@ -60,7 +60,9 @@ mkdir /new/dev/shm /new/dev/pts; mount -t tmpfs shm /new/dev/shm; mount -t devpt
 # With 127.0.0.1 alone, getaddrinfo sees no IPv4 and refuses the addresses that librdkafka asks for.
 ip link set lo up; ip address add 127.0.0.2/8 dev lo; hostname localhost
 cp /run /new/var/scratch.sh
-chroot /new /bin/bash /var/scratch.sh </dev/null 2>&1 | cat
+# A process that enters a mount namespace starts at the topmost mount of /.
+mount --rbind /new /top && cd /top && mount --move . /
+chroot . /bin/bash /var/scratch.sh </dev/null 2>&1 | cat
 poweroff -f
 INIT
   # The kernel runs this to load a module on demand, such as a cipher.
