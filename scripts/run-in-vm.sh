@@ -37,10 +37,10 @@ write_initramfs() {
     while read -r file; do
       local name; name=$(basename "$file" .xz); xz -dcf "$file" >"$root/$name"; echo "$name" >>"$root/modules"
     done
+  echo "$vm/kernel/lib/modules" >"$root/modules-directory"
   {
     printf 'export %q\n' "PATH=$PATH" LC_ALL=C.UTF-8 HOME=/root TMPDIR=/var/scratch "CARGO_TARGET_DIR=$target" \
       "CORELOG_BIN=${CORELOG_BIN:-$target/release/corelog}"
-    printf 'mount --bind %q /lib/modules\n' "$vm/kernel/lib/modules"
     printf 'mkdir -p %q && mount --bind /var/scratch %q\n' "$target/test-scratch" "$target/test-scratch"
     printf 'cd %q && ulimit -n 200000 && uname -r && nproc\n' "$PWD"
     printf '%q ' "$@"
@@ -55,6 +55,7 @@ mount -t 9p -o trans=virtio,version=9p2000.L,msize=512000,cache=loose,ro host /h
 mount -t ext4 /dev/vda /disk && mkdir /disk/upper /disk/work /disk/scratch
 mount -t overlay -o lowerdir=/host,upperdir=/disk/upper,workdir=/disk/work root /new
 mkdir -p /new/var/scratch /new/lib/modules && mount --bind /disk/scratch /new/var/scratch
+mount --bind "/new$(cat /modules-directory)" /new/lib/modules
 mount -t proc proc /new/proc; mount -t sysfs sys /new/sys; mount -t devtmpfs dev /new/dev
 mkdir /new/dev/shm /new/dev/pts; mount -t tmpfs shm /new/dev/shm; mount -t devpts pts /new/dev/pts; ln -s /proc/self/fd /new/dev/fd
 # With 127.0.0.1 alone, getaddrinfo sees no IPv4 and refuses the addresses that librdkafka asks for.
