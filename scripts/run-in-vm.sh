@@ -37,7 +37,7 @@ write_initramfs() {
     while read -r file; do
       local name; name=$(basename "$file" .xz); xz -dcf "$file" >"$root/$name"; echo "$name" >>"$root/modules"
     done
-  echo "$vm/kernel/lib/modules" >"$root/modules-directory"
+  realpath "$vm/kernel/lib/modules" >"$root/modules-directory"
   {
     printf 'export %q\n' "PATH=$PATH" LC_ALL=C.UTF-8 HOME=/root TMPDIR=/var/scratch "CARGO_TARGET_DIR=$target" \
       "CORELOG_BIN=${CORELOG_BIN:-$target/release/corelog}"
