@@ -25,7 +25,7 @@ impl<'a> Lz4Reader<'a> {
     }
 }
 
-/// Decompresses the next block that is not empty into `out`, which has room for any, and returns its length; 0 at the end mark.
+/// Decompresses the next non-empty block into `out`, which must hold 64 KiB. Returns its length, or 0 at the end mark.
 fn next_block(blocks: &mut &[u8], out: &mut [u8]) -> io::Result<usize> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid size of an lz4 block");
     loop {
@@ -94,8 +94,11 @@ mod tests {
             frame[at] ^= 1 << random.random_range(0..7);
             let ours = read_all(Lz4Reader::new(&frame).unwrap());
             assert!(read_blocks(&frame, random.random()) == ours, "round {round}");
-            if let Some((ours, theirs)) = ours.zip(read_all(FrameDecoder::new(&frame[..]))) {
-                assert!(theirs == ours, "round {round}");
+            if let Some(ours) = ours {
+                let of_c_library = read_all(lz4::Decoder::new(&frame[..]).unwrap());
+                assert!(of_c_library.is_some_and(|theirs| theirs == ours), "round {round}");
+                // `lz4_flex` refuses a match with offset 0, which the C library accepts.
+                assert!(read_all(FrameDecoder::new(&frame[..])).is_none_or(|theirs| theirs == ours), "round {round}");
             }
         }
     }

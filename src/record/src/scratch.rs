@@ -5,8 +5,9 @@ use std::ops::{Deref, DerefMut};
 
 /// The size of an lz4 block as Kafka's clients write it.
 pub(super) const LZ4_BLOCK_BYTES: usize = 64 << 10;
-/// A block fits behind the beginning of a field that the block before it has cut.
+/// One block, and the unread bytes of a field that began in the previous block.
 pub(super) const SCRATCH_BYTES: usize = LZ4_BLOCK_BYTES + 64;
+/// One for a record stream, and one for an lz4 reader with a small output buffer.
 const KEPT_MAX: usize = 2;
 
 thread_local! {

@@ -26,8 +26,8 @@ const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// While a large frame arrives, the core is woken only for so much of it (or its end): a peer on this machine, or a fast
 /// network, would else wake it for each 64 KiB.
 const WOKEN_FOR_BYTES_MAX: usize = 512 << 10;
-/// Up to this size the rest of a frame has often arrived with its head. A plain call then saves a turn, and two calls for
-/// the socket's threshold.
+/// Up to this size the rest of a frame has often arrived with its head. A non-blocking `recv` then saves a wait in the
+/// ring, and setting and resetting `SO_RCVLOWAT`.
 const TRIED_AT_ONCE_BYTES_MAX: usize = 128 << 10;
 /// An encrypted frame is received in pieces of this size, which stay in the CPU's cache until they are decrypted ...
 const ENCRYPTED_PIECE_BYTES_MAX: usize = 256 << 10;

@@ -1,8 +1,7 @@
 //! Consumer groups: state, members, committed offsets, lag.
 
 use super::replication::Replica;
-use super::topics::OTHERS;
-use super::topics::per_topic;
+use super::topics::{OTHERS, per_topic};
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupFacts;
 use corelog_server::monitor::{CoreFacts, GROUPS_MAX};
