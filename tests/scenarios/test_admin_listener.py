@@ -100,3 +100,11 @@ def test_a_rebound_name_reads_nothing_and_scrapes_by_name_work(make_broker, host
 def test_what_would_leave_it_open_refuses_the_start(make_broker, key, value, reason):
     done = run(make_broker(**own({key: value}), **ADMIN).command(), check=False)
     assert done.code == 1 and reason in done.err
+
+
+def test_it_does_not_share_the_port_of_a_kafka_listener(make_broker):
+    broker = make_broker()
+    broker.start(**{"corelog.admin.listener": broker.address})
+    eventually(lambda: f"cannot open corelog.admin.listener={broker.address}" in broker.log.read_text(), "the warning")
+    # The kernel would spread the connections over both listeners.
+    assert all("log.dirs" in described(broker) for _ in range(20))

@@ -206,6 +206,13 @@ def test_a_port_that_is_taken_stops_the_start(make_broker):
     assert done.code == 1 and "corelog.registry.listener" in done.out + done.err
 
 
+def test_the_port_of_a_kafka_listener_stops_the_start(make_broker):
+    broker = make_broker()
+    broker.properties["corelog.registry.listener"] = broker.address
+    done = run(broker.command(), check=False, timeout=60)
+    assert done.code == 1 and "another listener of this node" in done.out + done.err
+
+
 @pytest.mark.parametrize("codec", [0, 4])
 def test_a_validated_topic_takes_only_schemas_of_its_subject(broker, registry, codec):
     topic = f"validated{codec}"

@@ -92,9 +92,15 @@ impl Mqtt {
     async fn listen(&self) -> io::Result<()> {
         let (node, shared) = (&self.context.node, &self.context.shared);
         let listeners = shared.config.listeners.clone();
-        let reserve =
-            move || listeners.iter().map(|it| net::reserve(net::resolve(&it.address.host, it.address.port)?)).collect();
-        let reservations: Vec<_> = runtime::blocking::<io::Result<_>>(reserve).await?;
+        let reserve = move || {
+            let mut reservations = Vec::new();
+            for listener in &listeners {
+                let address = net::resolve(&listener.address.host, listener.address.port)?;
+                reservations.push(net::reserve_beside(address, &reservations)?);
+            }
+            io::Result::Ok(reservations)
+        };
+        let reservations = runtime::blocking(reserve).await?;
         let addresses: Vec<_> = reservations.iter().map(net::Reservation::address).collect();
         for core in 0..node.core_count() {
             let (shared, addresses) = (shared.clone(), addresses.clone());

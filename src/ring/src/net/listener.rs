@@ -72,8 +72,8 @@ impl Reservation {
     }
 }
 
-/// Binds `address` without SO_REUSEPORT, so that a port taken by another process (even one that would share it)
-/// is an error, and then keeps it for the listeners of all cores.
+/// Binds `address` without SO_REUSEPORT, so that a port that another listener uses or has reserved is an error, and then
+/// keeps it for the listeners of all cores.
 ///
 /// # Errors
 /// A sentence with the address, the cause and what to do.
@@ -86,20 +86,52 @@ pub fn reserve(address: SocketAddr) -> io::Result<Reservation> {
 /// # Errors
 /// As for [`reserve`].
 pub fn try_reserve(address: SocketAddr) -> io::Result<Reservation> {
+    reserve_once(address, false)
+}
+
+/// [`reserve`] for one of several listeners. As in Kafka, an IPv4 and an IPv6 listener may have the same port.
+///
+/// # Errors
+/// As for [`reserve`].
+pub fn reserve_beside(address: SocketAddr, earlier: &[Reservation]) -> io::Result<Reservation> {
+    let same_port: Vec<_> = earlier.iter().map(Reservation::address).filter(|it| it.port() == address.port()).collect();
+    // [::] covers IPv4 too, so the kernel would report a conflict. It prefers the IPv4 listener for IPv4 clients.
+    let overlaps = |other: SocketAddr| {
+        other.is_ipv4() != address.is_ipv4() && [other, address].iter().any(|it| it.ip() == Ipv6Addr::UNSPECIFIED)
+    };
+    let shares_port = matches!(same_port[..], [other] if overlaps(other));
+    while_in_use(io::ErrorKind::AddrInUse, || reserve_once(address, shares_port))
+}
+
+fn reserve_once(address: SocketAddr, shares_port: bool) -> io::Result<Reservation> {
     if sim::is_active() {
         return Ok(Reservation { address, _socket: None });
     }
     let explain = |e: io::Error| io::Error::new(e.kind(), refusal(address, &e, first_port_for_all()));
     let bind = || -> io::Result<Reservation> {
         let socket = new_socket(address)?;
-        setsockopt(&socket, sockopt::ReuseAddr, &true)?;
-        socket::bind(socket.as_raw_fd(), &SockaddrStorage::from(address))?;
+        setsockopt(&socket, sockopt::ReusePort, &shares_port)?;
+        bind_exclusively(&socket, address)?;
         // From here on our own listeners may share it.
         setsockopt(&socket, sockopt::ReusePort, &true)?;
         let listener = TcpListener::from(socket);
         Ok(Reservation { address: listener.local_addr()?, _socket: Some(listener.into()) })
     };
     bind().map_err(explain)
+}
+
+/// Sockets with SO_REUSEADDR share a port until one listens, and a broker listens only after its recovery. So the option
+/// is set just for the call, and just if needed: for the connections that an earlier process has left in TIME_WAIT.
+fn bind_exclusively(socket: &OwnedFd, address: SocketAddr) -> nix::Result<()> {
+    let bind = || socket::bind(socket.as_raw_fd(), &SockaddrStorage::from(address));
+    match bind() {
+        Err(nix::Error::EADDRINUSE) => {
+            setsockopt(socket, sockopt::ReuseAddr, &true)?;
+            bind()?;
+            setsockopt(socket, sockopt::ReuseAddr, &false)
+        }
+        result => result,
+    }
 }
 
 fn new_socket(address: SocketAddr) -> nix::Result<OwnedFd> {
@@ -123,8 +155,8 @@ fn refusal(address: SocketAddr, error: &io::Error, first: u16) -> String {
     let (ip, port) = (address.ip(), address.port());
     let what = match error.raw_os_error() {
         Some(libc::EADDRINUSE) => format!(
-            "another process is using the port, perhaps another broker (`ss -ltnp sport = :{port}` shows which): \
-             stop it, or choose another port"
+            "another process is using the port, perhaps another broker (`ss -ltnp sport = :{port}` shows which), or \
+             another listener of this node has it: stop that process, or choose another port"
         ),
         Some(libc::EADDRNOTAVAIL) => format!(
             "no network interface of this machine has the address {ip} (`ip address` lists them): listen on one of \
@@ -321,6 +353,44 @@ mod tests {
         assert_eq!(of(&["[::1]:1", "127.0.0.1:1"]), "127.0.0.1:1".parse().ok());
         assert_eq!(of(&["[::1]:1"]), "[::1]:1".parse().ok());
         assert_eq!(of(&[]), None);
+    }
+
+    fn is_in_use(address: SocketAddr) -> bool {
+        try_reserve(address).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
+    }
+
+    #[test]
+    fn a_reserved_port_cannot_be_reserved_again_before_anyone_listens() {
+        let first = reserve(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = first.address();
+        assert!(is_in_use(address) && is_in_use((Ipv4Addr::UNSPECIFIED, address.port()).into()));
+        let listeners = [(); 2].map(|()| Listener::bind(address, ListenerOptions::default()));
+        assert!(listeners.iter().all(Result::is_ok) && is_in_use(address));
+    }
+
+    #[test]
+    fn a_port_with_connections_in_time_wait_is_reserved_once() {
+        // Like Apache Kafka's listener, this has SO_REUSEADDR and no SO_REUSEPORT.
+        let earlier = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = earlier.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).unwrap();
+        drop(earlier.accept().unwrap());
+        assert_eq!(io::Read::read(&mut client, &mut [0]).unwrap(), 0);
+        drop((client, earlier));
+        let _reservation = reserve(address).unwrap();
+        assert!(is_in_use(address));
+        Listener::bind(address, ListenerOptions::default()).unwrap();
+    }
+
+    #[test]
+    fn listeners_on_all_addresses_of_ipv4_and_ipv6_may_have_one_port() {
+        let any = resolve("", 0).unwrap();
+        if any.is_ipv6() {
+            let first = [reserve(any).unwrap()];
+            let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, first[0].address().port()));
+            assert!(is_in_use(ipv4));
+            assert_eq!(reserve_beside(ipv4, &first).unwrap().address(), ipv4);
+        }
     }
 
     #[test]

@@ -24,6 +24,6 @@ pub use chunk::Chunk;
 pub use connect::connect;
 pub use kernel_tls::{Cipher, KernelTls, SendKey};
 pub use large::LargeFrame;
-pub use listener::{Listener, ListenerOptions, Reservation, reserve, resolve, try_reserve};
+pub use listener::{Listener, ListenerOptions, Reservation, reserve, reserve_beside, resolve, try_reserve};
 pub use stream::{Detached, Stream};
 pub use transmit::{FetchPath, FileChunks};

@@ -26,7 +26,8 @@ pub fn bind(listeners: &[ListenerConfig]) -> Result<Held, Failure> {
                  listen on an IP address"
             ))
         })?;
-        let reservation = net::reserve(address).map_err(|e| Failure(format!("listeners={listener}: {e}")))?;
+        let reservation =
+            net::reserve_beside(address, &reservations).map_err(|e| Failure(format!("listeners={listener}: {e}")))?;
         bound.push(BoundListener { name: listener.name.as_str().into(), address: reservation.address() });
         reservations.push(reservation);
     }
