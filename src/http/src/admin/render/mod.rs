@@ -42,9 +42,7 @@ use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
-use corelog_server::monitor::{
-    ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, ReplicationFacts, Standing,
-};
+use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -200,8 +198,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     requests::write(&snapshot.cores, recent, &mut out);
     requests::write_budget(snapshot.request_budget, &mut out);
     if has_broker_metrics(snapshot, &out) {
-        let unknown = ReplicationFacts::default();
-        let replicas = topics::sorted_replicas(&snapshot.cores, &unknown);
+        let replicas = topics::sorted_replicas(&snapshot.cores);
         topics::write(snapshot, &replicas, recent, &mut out);
         exporter::write(snapshot, &mut out);
         groups::write(&snapshot.cores, &replicas, &mut out);

@@ -7,8 +7,8 @@ use corelog_protocol::ApiKey;
 use corelog_ring::stats::{CoreStats, Stall};
 use corelog_server::monitor::{
     ApiFacts, AuthenticationEvent, CleanerFacts, ClientFacts, CoordinatorFacts, Fetches, GROUPS_MAX, ListenerCounts,
-    PartitionFacts, Phases, Produces, ReplicationStats, RequestKind, RequestTimes, ShareFacts, ShareRequests,
-    ShareTraffic,
+    PartitionFacts, Phases, Produces, ReplicationFacts, ReplicationStats, RequestKind, RequestTimes, ShareFacts,
+    ShareRequests, ShareTraffic,
 };
 use std::collections::HashSet;
 
@@ -84,8 +84,8 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
         fetch_sessions: (1, 10),
         fetch_session_evictions: 0,
         waiting_fetches: 2,
+        replicas: vec![ReplicationFacts::default(); partitions.len()],
         partitions,
-        replicas: Vec::new(),
         replication_counts: ReplicationStats {
             isr_shrinks: 1.into(),
             isr_expands: 1.into(),

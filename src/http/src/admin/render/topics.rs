@@ -6,9 +6,8 @@ use super::replication::Replica;
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
 use corelog_base::Uuid;
-use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces, ReplicationFacts};
+use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces};
 use std::collections::{BTreeMap, HashMap};
-use std::iter::repeat;
 use std::sync::Arc;
 
 type TopicFamily = (&'static str, &'static str, u64, fn(&TopicSum) -> u64);
@@ -49,9 +48,8 @@ pub fn write(snapshot: &Snapshot, replicas: &[Replica], recent: &mut Recent, out
 }
 
 /// By topic name and partition. Names are compared once per topic, not per partition.
-pub fn sorted_replicas<'a>(cores: &'a [CoreFacts], unknown: &'a ReplicationFacts) -> Vec<Replica<'a>> {
-    let of_core = |core: &'a CoreFacts| core.partitions.iter().zip(core.replicas.iter().chain(repeat(unknown)));
-    let mut by_id: Vec<Replica> = cores.iter().flat_map(of_core).collect();
+pub fn sorted_replicas(cores: &[CoreFacts]) -> Vec<Replica<'_>> {
+    let mut by_id: Vec<Replica> = cores.iter().flat_map(|core| core.partitions.iter().zip(&core.replicas)).collect();
     by_id.sort_unstable_by_key(|(p, _)| (u128::from_be_bytes(p.id.topic_id.0), p.id.partition));
     let mut topics: Vec<&[Replica]> = per_topic(&by_id).collect();
     topics.sort_by_key(|replicas| &replicas[0].0.name.topic);
