@@ -4,6 +4,9 @@
 //! other took most of the time outside the kernel; requested together, they arrive in parallel.
 
 const CACHE_LINE_BYTES: usize = 64;
+/// Null, and the pointer of a collection that has not allocated, lie below this. The TLB keeps no entry for an unmapped
+/// page, so each prefetch of one would walk the page tables.
+const FIRST_MAPPED_ADDRESS: usize = 4096;
 
 /// All of `value`, but not what it points to.
 #[inline]
@@ -35,7 +38,7 @@ pub fn in_groups<T>(items: Vec<T>, group_size: usize, mut prefetch: impl FnMut(&
 /// Any address is allowed.
 #[inline]
 pub(super) fn range(start: *const u8, bytes: usize) {
-    if bytes > 0 {
+    if bytes > 0 && start.addr() >= FIRST_MAPPED_ADDRESS {
         // The number of lines does not depend on the address, so the loop is unrolled for a type's size.
         (0..bytes.div_ceil(CACHE_LINE_BYTES)).for_each(|at| line(start.wrapping_add(at * CACHE_LINE_BYTES)));
         line(start.wrapping_add(bytes - 1));
