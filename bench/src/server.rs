@@ -120,20 +120,27 @@ impl Setup {
     }
 }
 
-fn free_port() -> io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
+/// All are held until the last is chosen, or the kernel could choose one twice.
+fn free_ports<const N: usize>() -> io::Result<[u16; N]> {
+    let (mut ports, mut held) = ([0; N], Vec::new());
+    for port in &mut ports {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        *port = listener.local_addr()?.port();
+        held.push(listener);
+    }
+    Ok(ports)
 }
 
 impl Server {
     /// Starts one below `parent`; what `setup` confines it to holds until it is stopped.
     pub fn start_in(kind: &Kind, parent: &Path, setup: &Setup) -> io::Result<Self> {
-        let port = free_port()?;
+        let [port, secured_port, admin_port, controller_port] = free_ports()?;
         let dir = parent.join(format!("bench-server-{port}"));
         std::fs::create_dir_all(&dir)?;
         let plain = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let (mut address, mut listeners, mut properties) = (plain, format!("PLAINTEXT://{plain}"), Vec::new());
         if setup.security != Security::Plaintext {
-            address.set_port(free_port()?);
+            address.set_port(secured_port);
             listeners = format!("{listeners},SECURED://{address}");
             properties = setup.security.listen(&dir, address)?;
         }
@@ -146,7 +153,7 @@ impl Server {
                 properties.extend(setup.shards.map(|shards| ("corelog.shards".into(), shards.to_string())));
                 // The default port may belong to another broker on this machine.
                 if !properties.iter().any(|(key, _)| key == ADMIN_LISTENER) {
-                    let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+                    let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, admin_port));
                     properties.push((ADMIN_LISTENER.into(), admin.to_string()));
                     metrics = Some(admin);
                 }
@@ -162,7 +169,7 @@ impl Server {
             }
             Kind::Kafka(libs) => {
                 let java = java(libs);
-                let config = kafka_properties(&dir, &listeners, &properties)?;
+                let config = kafka_properties(&dir, &listeners, controller_port, &properties)?;
                 let id = "ZGVmYXVsdC1iZW5jaC1pZA";
                 let format = java(&["kafka.tools.StorageTool", "format", "-t", id, "-c", &config]).output()?;
                 if !format.status.success() {
@@ -255,8 +262,12 @@ pub fn java(libs: &Path) -> impl Fn(&[&str]) -> Command + use<> {
     }
 }
 
-fn kafka_properties(dir: &Path, listeners: &str, more: &[(Cow<'static, str>, String)]) -> io::Result<String> {
-    let controller = free_port()?;
+fn kafka_properties(
+    dir: &Path,
+    listeners: &str,
+    controller: u16,
+    more: &[(Cow<'static, str>, String)],
+) -> io::Result<String> {
     let mut text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
          listeners={listeners},CONTROLLER://127.0.0.1:{controller}\n\
