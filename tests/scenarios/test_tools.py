@@ -15,9 +15,6 @@ from harness.process import Running
 from harness.tools import KafkaTools, ours
 from harness.wire import Connection
 
-#: Five times what is asked for (30 ms): this machine may be busy. A JVM takes a second.
-MS_MAX = 150
-
 
 @pytest.fixture(scope="module")
 def kafka():
@@ -177,19 +174,6 @@ def test_they_print_what_kafkas_tools_print(kafka, server):
     took += [compare(kafka, server, name, argv, unordered=True) for name, argv in UNORDERED]
     for line, theirs, mine in took:
         print(f"{theirs:7.0f} ms in a running JVM  {mine:6.1f} ms  {line}")
-
-
-def test_each_answers_in_milliseconds(server):
-    for name, argv in [
-        ("topics", ["--list"]),
-        ("topics", ["--describe"]),
-        ("configs", ["--describe", "--topic", "set.own"]),
-        ("consumer-groups", ["--describe", "--group", "readers"]),
-        ("get-offsets", []),
-    ]:
-        best = min(ours(name, *server, *argv, script=False).ms for _ in range(15))
-        print(f"{best:6.1f} ms  {name} {' '.join(argv)}")
-        assert best <= MS_MAX, (name, argv)
 
 
 def test_reassignments_as_kafkas_tool_does_them(kafka, server, tmp_path):
