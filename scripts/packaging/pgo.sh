@@ -18,6 +18,9 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$ta
 host=$(rustc --print host-tuple)
 profdata=${LLVM_PROFDATA:-$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata}
 command -v "$profdata" >/dev/null || fail "$profdata is missing: run rustup component add llvm-tools, or set LLVM_PROFDATA"
+for used in $(seq "$port" $((port + 6))); do # the training would find out only after the first build
+  ! (: <>"/dev/tcp/127.0.0.1/$used") 2>/dev/null || fail "port $used is in use; choose others with --port"
+done
 
 # build FLAG FILE. With --target, build scripts and macros are compiled without the flag.
 build() {
