@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures one broker with many replicas: memory, idle CPU, the CPU of small metadata changes, stop and start.
+"""Measures one broker with many replicas: memory, idle CPU, the CPU of scrapes and metadata changes, stop and start.
 
 Starts its own nodes on loopback, in a directory under TMPDIR that it removes.
 docs/operate/LARGE_MACHINES.md has the results.
@@ -12,12 +12,14 @@ import struct
 import subprocess
 import tempfile
 import time
+import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
 PARTITIONS_PER_TOPIC = 1000
 CLUSTER_ID = "bWFueS1yZXBsaWNhcy0wMQ"
 CHANGES = 20
+SCRAPES = 10
 PRODUCE, LIST_OFFSETS, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID = 0, 2, 19, 20, 22
 
 
@@ -163,6 +165,17 @@ def report_idle(node, seconds):
     report("idle", f"{(node.cpu() - cpu) / seconds * 100:.2f}% of a core, {node.resident_mb():.0f} MB")
 
 
+def report_http(node: Node, port: int, path: str) -> None:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def get() -> int:
+        with opener.open(f"http://127.0.0.1:{port}{path}", timeout=60) as response:
+            return len(response.read())
+
+    size = get()
+    report_cpu(f"{path} ({size} bytes)", node, lambda: [get() for _ in range(SCRAPES)], SCRAPES)
+
+
 def report_start(what, node, topics):
     began = time.monotonic()
     node.start()
@@ -206,7 +219,9 @@ def measure(options, scratch, cleanup):
         controller = {"process.roles": "controller", "node.id": 9, "listeners": f"CONTROLLER://127.0.0.1:{port}"}
         new_node("controller", port, {**controller, **quorum}).start()
         member = {"process.roles": "broker", **quorum}
-    node = new_broker(1, {**member, **dict(setting.split("=", 1) for setting in options.set)})
+    admin_port = free_port()
+    admin = {"corelog.admin.listener": f"127.0.0.1:{admin_port}"}
+    node = new_broker(1, {**member, **admin, **dict(setting.split("=", 1) for setting in options.set)})
     node.start()
 
     topics = [f"many-{number}" for number in range(options.replicas // PARTITIONS_PER_TOPIC)]
@@ -215,6 +230,9 @@ def measure(options, scratch, cleanup):
     records = batch(node.producer_id())
     report_cpu("write to all", node, lambda: [node.produce(topic, PARTITIONS_PER_TOPIC, records) for topic in topics])
     report_idle(node, options.idle_seconds)
+    for path in ("/metrics", "/health"):
+        report_http(node, admin_port, path)
+    report("after the scrapes", f"{node.resident_mb():.0f} MB, peak {node.resident_mb('VmHWM'):.0f} MB")
 
     small = [f"small-{number}" for number in range(CHANGES)]
     report_cpu("create a topic", node, lambda: create_and_wait(node, small, 1), CHANGES)
