@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import subprocess
 
 import pytest
 from harness.paths import CORELOG, ROOT, SCRATCH, TOOLS
@@ -54,6 +55,12 @@ def shell():
 
 def test_the_package_is_at_most_15_mb():
     assert (TOOLS / "corelog.deb").stat().st_size <= 15_000_000
+
+
+def test_the_program_is_linked_with_full_relro():
+    # .cargo/config.toml compiles for partial RELRO, and relies on a flag of the linker for the rest.
+    headers = subprocess.check_output(["readelf", "--program-headers", "--dynamic", CORELOG], text=True)
+    assert "GNU_RELRO" in headers and "BIND_NOW" in headers
 
 
 def test_the_package_serves_a_record_and_no_upgrade_or_purge_touches_data(shell):
