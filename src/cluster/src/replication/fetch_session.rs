@@ -2,11 +2,12 @@
 //! changed, not on how many there are.
 
 use corelog_base::{IdMap, Instant, LeaderEpoch, Offset, TopicIdPartition};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Most errors only mean that the leader has not applied the latest metadata yet, so the first retry comes soon.
 const FIRST_BACKOFF: Duration = Duration::from_millis(5);
+/// After a start all partitions are stale, and later only few.
+const STALE_CAPACITY_KEPT: usize = 256;
 
 /// Where a follower's log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,56 +41,82 @@ struct Retry {
     at: Instant,
 }
 
+/// All that the session knows of a partition. It is one entry, because each lookup is likely a cache miss.
+#[derive(Default)]
+struct Entry {
+    /// `None` once the partition is removed.
+    retry: Option<Retry>,
+    /// What the leader has in its session.
+    sent: Option<FetchPosition>,
+    is_stale: bool,
+}
+
+impl Entry {
+    fn mark_stale(&mut self, id: TopicIdPartition, stale: &mut Vec<TopicIdPartition>) {
+        if !std::mem::replace(&mut self.is_stale, true) {
+            stale.push(id);
+        }
+    }
+}
+
 /// See the module.
 #[derive(Default)]
 pub struct FetchSession {
     id: i32,
     epoch: i32,
-    assigned: IdMap<TopicIdPartition, Retry>,
-    /// What the leader has in its session.
-    sent: IdMap<TopicIdPartition, FetchPosition>,
-    /// Partitions in which the two may differ.
-    stale: BTreeSet<TopicIdPartition>,
+    partitions: IdMap<TopicIdPartition, Entry>,
+    /// How many of them are not removed.
+    assigned: usize,
+    /// How many of them the leader has in its session.
+    sent: usize,
+    /// Partitions that the next request may have to update or forget.
+    stale: Vec<TopicIdPartition>,
     full_requests: usize,
 }
 
 impl FetchSession {
     /// Fetches a partition from the next request on.
     pub fn add(&mut self, id: TopicIdPartition) {
-        self.assigned.insert(id, Retry::default());
-        self.stale.insert(id);
+        let entry = self.partitions.entry(id).or_default();
+        self.assigned += usize::from(entry.retry.replace(Retry::default()).is_none());
+        entry.mark_stale(id, &mut self.stale);
     }
 
     /// Stops fetching a partition.
     pub fn remove(&mut self, id: TopicIdPartition) {
-        self.assigned.remove(&id);
-        self.stale.insert(id);
+        if let Some(entry) = self.partitions.get_mut(&id) {
+            self.assigned -= usize::from(entry.retry.take().is_some());
+            entry.mark_stale(id, &mut self.stale);
+        }
     }
 
     /// True where no partition is left.
     pub fn is_empty(&self) -> bool {
-        self.assigned.is_empty()
+        self.assigned == 0
     }
 
     /// The position that a response for this partition refers to; `None` where it is no longer fetched.
+    #[inline]
     pub fn requested(&self, id: &TopicIdPartition) -> Option<FetchPosition> {
-        self.sent.get(id).copied().filter(|_| self.assigned.contains_key(id))
+        self.partitions.get(id).filter(|entry| entry.retry.is_some())?.sent
     }
 
     /// The response for a partition was taken, so its position may have changed.
     pub fn partition_fetched(&mut self, id: TopicIdPartition) {
-        if self.assigned.contains_key(&id) {
-            self.add(id);
+        if let Some(entry) = self.partitions.get_mut(&id).filter(|entry| entry.retry.is_some()) {
+            entry.retry = Some(Retry::default());
+            entry.mark_stale(id, &mut self.stale);
         }
     }
 
     /// Leaves a partition out for a time that doubles up to `backoff_max`. Returns its failures in a row.
     pub fn partition_failed(&mut self, id: TopicIdPartition, backoff_max: Duration, now: Instant) -> u32 {
-        let Some(retry) = self.assigned.get_mut(&id) else { return 0 };
+        let Some(entry) = self.partitions.get_mut(&id) else { return 0 };
+        entry.mark_stale(id, &mut self.stale);
+        let Some(retry) = &mut entry.retry else { return 0 };
         let backoff = FIRST_BACKOFF.saturating_mul(2u32.saturating_pow(retry.failures));
         retry.at = now.plus(backoff.min(backoff_max).max(FIRST_BACKOFF));
         retry.failures = retry.failures.saturating_add(1);
-        self.stale.insert(id);
         retry.failures
     }
 
@@ -99,37 +126,56 @@ impl FetchSession {
         now: Instant,
         position: impl Fn(&TopicIdPartition) -> Result<FetchPosition, Duration>,
     ) -> Option<NextFetch> {
-        let mut next = NextFetch { session_id: self.id, session_epoch: self.epoch, ..NextFetch::default() };
-        self.stale.retain(|id| {
-            let due = self.assigned.get_mut(id).filter(|retry| retry.at <= now);
-            let Some(position) = due.and_then(|retry| position(id).map_err(|wait| retry.at = now.plus(wait)).ok())
-            else {
-                next.forgotten.extend(self.sent.remove(id).map(|_| *id));
-                return self.assigned.contains_key(id);
-            };
-            if self.sent.insert(*id, position) != Some(position) {
-                next.updated.push((*id, position));
-            }
-            false
-        });
-        if self.sent.is_empty() {
+        let mut next = self.take_changes(now, position);
+        if self.sent == 0 {
             self.request_failed();
             return None;
         }
         if self.epoch == 0 {
             next.forgotten.clear();
-            next.updated = self.sent.iter().map(|(id, position)| (*id, *position)).collect();
+            next.updated = self.partitions.iter().filter_map(|(id, entry)| Some((*id, entry.sent?))).collect();
             next.updated.sort_unstable_by_key(|(id, _)| *id);
             // A leader without a free session slot serves partitions in the request's order.
-            next.updated.rotate_left(self.full_requests % self.sent.len());
+            next.updated.rotate_left(self.full_requests % self.sent);
             self.full_requests += 1;
         }
         Some(next)
     }
 
+    /// The incremental request. Partitions that are left out stay stale.
+    fn take_changes(
+        &mut self,
+        now: Instant,
+        position: impl Fn(&TopicIdPartition) -> Result<FetchPosition, Duration>,
+    ) -> NextFetch {
+        let mut next = NextFetch { session_id: self.id, session_epoch: self.epoch, ..NextFetch::default() };
+        // A request names each topic once.
+        self.stale.sort();
+        self.stale.retain(|id| {
+            let Some(entry) = self.partitions.get_mut(id) else { return false };
+            let due = entry.retry.as_mut().filter(|retry| retry.at <= now);
+            let current = due.and_then(|retry| position(id).map_err(|wait| retry.at = now.plus(wait)).ok());
+            let before = std::mem::replace(&mut entry.sent, current);
+            self.sent = self.sent + usize::from(current.is_some()) - usize::from(before.is_some());
+            match current {
+                _ if current == before => {}
+                Some(position) => next.updated.push((*id, position)),
+                None => next.forgotten.push(*id),
+            }
+            if entry.retry.is_none() {
+                self.partitions.remove(id);
+                return false;
+            }
+            entry.is_stale = current.is_none();
+            entry.is_stale
+        });
+        self.stale.shrink_to(STALE_CAPACITY_KEPT.max(2 * self.stale.len()));
+        next
+    }
+
     /// When the first of the partitions that were left out is due again.
     pub fn next_retry(&self) -> Option<Instant> {
-        self.stale.iter().filter_map(|id| self.assigned.get(id)).map(|retry| retry.at).min()
+        self.stale.iter().filter_map(|id| Some(self.partitions.get(id)?.retry.as_ref()?.at)).min()
     }
 
     /// The request was answered in this session; 0 where the leader keeps none.

@@ -139,6 +139,45 @@ fn the_leaders_session_always_holds_exactly_the_partitions_that_are_due() {
 }
 
 #[test]
+fn several_changes_between_two_requests_name_each_topic_and_partition_once() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let mut random = StdRng::seed_from_u64(seed);
+    let id_of = |number: u8| TopicIdPartition { topic_id: Uuid([number % 3; 16]), partition: i32::from(number / 3) };
+    let (mut session, mut at_leader, mut logs) = (FetchSession::default(), BTreeMap::new(), BTreeMap::new());
+    for step in 0..2_000 {
+        let (epoch, offset) = (LeaderEpoch(0), Offset(step));
+        let position = FetchPosition { leader_epoch: epoch, offset, last_fetched_epoch: epoch, log_start: offset };
+        for _ in 0..random.random_range(0..8) {
+            let id = id_of(random.random_range(0..6));
+            match random.random_range(0..4) {
+                0 => (_, ()) = (logs.insert(id, position), session.add(id)),
+                1 => (_, ()) = (logs.remove(&id), session.remove(id)),
+                2 => (_, ()) = (logs.entry(id).and_modify(|log| *log = position), session.partition_fetched(id)),
+                _ => _ = session.partition_failed(id, Duration::ZERO, second(step - 1)),
+            }
+            assert_eq!(session.is_empty(), logs.is_empty());
+            assert_eq!(session.requested(&id), at_leader.get(&id).copied().filter(|_| logs.contains_key(&id)));
+        }
+        let throttled = id_of(random.random_range(0..6));
+        session.partition_fetched(throttled);
+        let position_of = |id: &TopicIdPartition| if *id == throttled { Err(Duration::ZERO) } else { Ok(logs[id]) };
+        let next = session.next_request(second(step), position_of).unwrap_or_default();
+        if next.session_epoch == 0 {
+            at_leader.clear();
+        } else {
+            assert!(next.updated.is_sorted_by(|a, b| a.0 < b.0) && next.forgotten.is_sorted_by(|a, b| a < b));
+        }
+        next.forgotten.iter().for_each(|id| assert!(at_leader.remove(id).is_some(), "forgotten although not sent"));
+        at_leader.extend(next.updated);
+        assert_eq!(at_leader, logs.clone().into_iter().filter(|(id, _)| *id != throttled).collect());
+        if !at_leader.is_empty() {
+            session.request_succeeded(1);
+        }
+    }
+}
+
+#[test]
 fn throttled_replicas_are_those_that_name_this_broker() {
     let parse = |value| ThrottledReplicas::parse(value, BrokerId(2));
     assert_eq!(parse("0:1, 1:2,2:22,3:2,,x"), ThrottledReplicas::Partitions([1, 3].into()));
