@@ -14,6 +14,8 @@ pub enum Access {
     Write,
     /// Its end is read.
     Read,
+    /// A follower's progress is recorded, and its end is read for that follower.
+    FollowerRead,
 }
 
 impl Access {
@@ -36,6 +38,11 @@ impl Log {
                 self.hints.prefetch();
             }
             Access::Read => {
+                self.hints.prefetch();
+                self.suspects.prefetch();
+            }
+            Access::FollowerRead => {
+                self.epochs.prefetch();
                 self.hints.prefetch();
                 self.suspects.prefetch();
             }

@@ -3,6 +3,8 @@
 //! A request with many partitions finds the state of each outside the CPU's caches. Waiting for one cache line after the
 //! other took most of the time outside the kernel; requested together, they arrive in parallel.
 
+use std::rc::Rc;
+
 const CACHE_LINE_BYTES: usize = 64;
 /// Null, and the pointer of a collection that has not allocated, lie below this. The TLB keeps no entry for an unmapped
 /// page, so each prefetch of one would walk the page tables.
@@ -12,6 +14,13 @@ const FIRST_MAPPED_ADDRESS: usize = 4096;
 #[inline]
 pub fn value<T: ?Sized>(value: &T) {
     range(std::ptr::from_ref(value).cast(), size_of_val(value));
+}
+
+/// The same with the reference counts, which lie before the value and are often on another cache line.
+#[inline]
+pub fn shared<T>(value: &Rc<T>) {
+    const COUNTS_BYTES: usize = 2 * size_of::<usize>();
+    range(Rc::as_ptr(value).cast::<u8>().wrapping_sub(COUNTS_BYTES), COUNTS_BYTES + size_of::<T>());
 }
 
 /// The place behind the last element, where the next one will be pushed.

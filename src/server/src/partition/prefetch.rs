@@ -4,15 +4,16 @@ use super::Partition;
 use arrayvec::ArrayVec;
 use corelog_log::Access;
 use corelog_ring::prefetch;
+use std::rc::Rc;
 
 /// So many partitions fit the second-level cache together with their batches.
 pub const PREFETCHED_MAX: usize = 64;
 
 /// Each pass needs what the one before has loaded.
-pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Access)>) {
+pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Rc<Partition>, Access)>) {
     let mut loaded = ArrayVec::<_, PREFETCHED_MAX>::new();
     for (partition, access) in partitions.take(PREFETCHED_MAX) {
-        prefetch::value(partition);
+        prefetch::shared(partition);
         loaded.push((partition, access));
     }
     for &(partition, access) in &loaded {
@@ -28,9 +29,21 @@ pub fn prefetch_all<'a>(partitions: impl Iterator<Item = (&'a Partition, Access)
                 partition.write_watches.prefetch();
             }
             Access::Read => partition.watches.prefetch(),
+            Access::FollowerRead => {
+                state.acks.prefetch();
+                if let Some(isr) = state.isr() {
+                    prefetch::value(isr.committed());
+                    prefetch::value(isr.followers());
+                }
+                partition.write_watches.prefetch();
+            }
         }
     }
     for &(partition, access) in &loaded {
-        partition.state.borrow().log.prefetch_files_and_producer(access);
+        let state = partition.state.borrow();
+        state.log.prefetch_files_and_producer(access);
+        if let Some(registration) = state.registration().filter(|_| access == Access::FollowerRead) {
+            prefetch::value(registration.replicas.as_slice());
+        }
     }
 }

@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// Prepares the use of these partitions: see [`corelog_ring::prefetch`].
 pub fn prefetch_partitions(shard: &Shard, ids: impl Iterator<Item = (TopicIdPartition, Access)>) {
     let partitions = shard.partitions.borrow();
-    prefetch_all(ids.filter_map(|(id, access)| Some((&**partitions.get(&id)?, access))));
+    prefetch_all(ids.filter_map(|(id, access)| Some((partitions.get(&id)?, access))));
 }
 
 impl Shard {

@@ -99,7 +99,7 @@ impl Cluster {
 
 /// The inter-broker listener of a registered broker, fenced or not.
 pub fn broker_node(shard: &Shard, id: BrokerId) -> Option<Node> {
-    let image = shard.image();
+    let image = shard.borrow_image();
     let endpoint = image.broker(id)?.endpoint(&shard.shared.config.listeners.inter_broker)?;
     Some(Node { id, host: endpoint.host.clone(), port: endpoint.port })
 }

@@ -147,7 +147,7 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
         }
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
-        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (&**it, Access::Write)));
+        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (it, Access::Write)));
         for partition in prefetch::in_groups(shard.maintenance.flusher.dirty.take(), PREFETCHED_WRITES, load) {
             shard.maintenance.open_files.begin_write(&shard).await;
             partition.set_dirty(false);

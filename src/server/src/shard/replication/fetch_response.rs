@@ -10,7 +10,7 @@ use crate::shard::remote::PrefixRequest;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::local::Event;
-use corelog_base::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TopicIdPartition};
 use corelog_cluster::peer::{Connection, PeerError};
 use corelog_cluster::replication::FetchPosition;
 use corelog_log::{Access, EpochEnd, Truncation};
@@ -21,6 +21,7 @@ use corelog_ring::{prefetch, runtime};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::hint::black_box;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -45,16 +46,21 @@ impl Fetcher {
         response: FetchResponse,
     ) -> Result<(), PeerError> {
         let (mut out_of_range, mut writing, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut now = shard.now();
         for topic in response.responses {
             let id_of =
                 |data: &PartitionData| TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
             let load = |group: &[PartitionData]| {
+                // In a loop of their own, the cache misses of these lookups overlap.
+                let session = self.session.borrow();
+                black_box(group.iter().filter_map(|it| session.requested(&id_of(it))).count());
                 prefetch_partitions(shard, group.iter().map(|it| (id_of(it), Access::append_of(records_of(it)))))
             };
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
                     runtime::yield_now().await;
+                    now = shard.now();
                 }
                 let id = id_of(&data);
                 let Some(position) = self.session.borrow().requested(&id) else { continue };
@@ -68,7 +74,7 @@ impl Fetcher {
                     let (name, log_start) = (partition.name.clone(), Offset(data.log_start_offset.max(0)));
                     start_restart(shard, PrefixRequest { id, name, leader: self.leader, position, log_start });
                 }
-                let appended = self.take_partition_data(shard, &partition, data);
+                let appended = self.take_partition_data(shard, &partition, data, now);
                 if appended > 0 {
                     bytes += appended;
                     shard.placement.meter.record(&partition, appended);
@@ -85,7 +91,13 @@ impl Fetcher {
     }
 
     /// Returns the bytes that were appended.
-    fn take_partition_data(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, data: PartitionData) -> usize {
+    fn take_partition_data(
+        &self,
+        shard: &Rc<Shard>,
+        partition: &Rc<Partition>,
+        data: PartitionData,
+        now: Now,
+    ) -> usize {
         let id = partition.id;
         if data.error_code != 0 {
             self.retry_partition(shard, id, ErrorCode::from_wire(data.error_code));
@@ -98,7 +110,7 @@ impl Fetcher {
         let appended = if end_offset.0 >= 0 {
             Err(FollowerError::Truncate(partition.divergence(EpochEnd { epoch, end_offset })))
         } else {
-            partition.append_fetched(&records, leader, shard.now())
+            partition.append_fetched(&records, leader, now)
         };
         match appended {
             Ok(bytes) => {

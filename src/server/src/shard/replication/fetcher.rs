@@ -5,7 +5,7 @@ use super::throttles::Side;
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_base::local::Event;
-use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition, Uuid};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_cluster::peer::Connection;
 use corelog_cluster::replication::{FetchPosition, FetchSession, NextFetch, ReplicaFault};
 use corelog_protocol::ApiKey;
@@ -47,6 +47,8 @@ pub(super) struct Fetcher {
     pub(super) session: RefCell<FetchSession>,
     partition_added: Event,
     short_polls_until: Cell<Instant>,
+    /// The metadata offset at which the leader's address was last looked up.
+    address_checked_at: Cell<Option<Offset>>,
     started: Instant,
     fetches: Cell<u64>,
 }
@@ -100,11 +102,28 @@ impl Fetchers {
 }
 
 impl Fetcher {
+    /// Replaces the connection if the leader has registered another address.
+    fn connection_to_leader<'a>(
+        &self,
+        shard: &Shard,
+        connection: &'a mut Option<Connection>,
+    ) -> Result<&'a mut Connection, &'static str> {
+        let metadata_offset = Some(shard.borrow_image().offset());
+        let current = match connection.take_if(|_| self.address_checked_at.get() == metadata_offset) {
+            Some(unchanged) => unchanged,
+            None => {
+                let node = broker_node(shard, self.leader)
+                    .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
+                self.address_checked_at.set(metadata_offset);
+                let same = connection.take().filter(|connection| *connection.node() == node);
+                same.unwrap_or_else(|| broker_connection(&shard.shared, node, "replica-self"))
+            }
+        };
+        Ok(connection.insert(current))
+    }
+
     async fn fetch_once(&self, shard: &Rc<Shard>, connection: &mut Option<Connection>) -> Result<(), String> {
-        let node = broker_node(shard, self.leader)
-            .ok_or("the leader has no listener that matches inter.broker.listener.name")?;
-        connection.take_if(|connection| *connection.node() != node);
-        let connection = connection.get_or_insert_with(|| broker_connection(&shard.shared, node, "replica-self"));
+        let connection = self.connection_to_leader(shard, connection)?;
         let live = shard.live();
         let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
         let version = connection.version(ApiKey::Fetch, timeout).await.map_err(|error| error.to_string())?;

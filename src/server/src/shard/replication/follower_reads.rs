@@ -147,7 +147,7 @@ impl Entries {
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
                 let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| self.by_slot.get(slot));
-                prefetch_partitions(shard, next.map(|entry| (entry.id, Access::Read)));
+                prefetch_partitions(shard, next.map(|entry| (entry.id, Access::FollowerRead)));
             }
             let Some(entry) = self.by_slot.get_mut(&slot) else { continue };
             let Some((position, max_bytes)) = entry.fetch else {
