@@ -57,6 +57,7 @@ mount -t overlay -o lowerdir=/host,upperdir=/disk/upper,workdir=/disk/work root 
 mkdir -p /new/var/scratch /new/lib/modules && mount --bind /disk/scratch /new/var/scratch
 mount --bind "/new$(cat /modules-directory)" /new/lib/modules
 mount -t proc proc /new/proc; mount -t sysfs sys /new/sys; mount -t devtmpfs dev /new/dev
+mount -t cgroup2 cgroup /new/sys/fs/cgroup
 mkdir /new/dev/shm /new/dev/pts; mount -t tmpfs shm /new/dev/shm; mount -t devpts pts /new/dev/pts; ln -s /proc/self/fd /new/dev/fd
 # With 127.0.0.1 alone, getaddrinfo sees no IPv4 and refuses the addresses that librdkafka asks for.
 ip link set lo up; ip address add 127.0.0.2/8 dev lo; hostname localhost
