@@ -5,7 +5,6 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
 
 import pytest
 from harness.paths import CORELOG, ROOT, SCRATCH, TOOLS
@@ -59,7 +58,7 @@ def test_the_package_is_at_most_15_mb():
 
 def test_the_program_is_linked_with_full_relro():
     # .cargo/config.toml compiles for partial RELRO, and relies on a flag of the linker for the rest.
-    headers = subprocess.check_output(["readelf", "--program-headers", "--dynamic", CORELOG], text=True)
+    headers = run(["readelf", "--program-headers", "--dynamic", CORELOG]).out
     assert "GNU_RELRO" in headers and "BIND_NOW" in headers
 
 
