@@ -16,7 +16,7 @@ pub fn value<T: ?Sized>(value: &T) {
     range(std::ptr::from_ref(value).cast(), size_of_val(value));
 }
 
-/// The same with the reference counts, which lie before the value and are often on another cache line.
+/// The value of an `Rc` and its reference counts, which are often on the previous cache line.
 #[inline]
 pub fn shared<T>(value: &Rc<T>) {
     const COUNTS_BYTES: usize = 2 * size_of::<usize>();

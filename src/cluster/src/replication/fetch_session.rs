@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// Most errors only mean that the leader has not applied the latest metadata yet, so the first retry comes soon.
 const FIRST_BACKOFF: Duration = Duration::from_millis(5);
-/// After a start all partitions are stale, and later only few.
+/// The list of stale partitions shrinks to this: it holds all partitions after a start, and later only a few.
 const STALE_CAPACITY_KEPT: usize = 256;
 
 /// Where a follower's log ends.
@@ -142,14 +142,14 @@ impl FetchSession {
         Some(next)
     }
 
-    /// The incremental request. Partitions that are left out stay stale.
+    /// Builds the incremental request. Partitions that are backing off or throttled stay stale.
     fn take_changes(
         &mut self,
         now: Instant,
         position: impl Fn(&TopicIdPartition) -> Result<FetchPosition, Duration>,
     ) -> NextFetch {
         let mut next = NextFetch { session_id: self.id, session_epoch: self.epoch, ..NextFetch::default() };
-        // A request names each topic once.
+        // Sorted, so that the request can group the partitions by topic.
         self.stale.sort();
         self.stale.retain(|id| {
             let Some(entry) = self.partitions.get_mut(id) else { return false };
