@@ -7,6 +7,7 @@ use super::files::{PARTITION_METADATA, read_partition_metadata};
 use super::loss::Loss;
 use super::names::{self, DirKind};
 use super::open::set_aside;
+use super::opened_logs::OpenedLogs;
 use super::places::Places;
 use super::progress::Progress;
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
@@ -47,7 +48,7 @@ pub struct LogDirs {
     /// See [`Self::interrupt`].
     pub(super) interrupted: AtomicBool,
     /// Logs opened ahead of their being asked for.
-    pub(super) ready: Mutex<HashMap<TopicIdPartition, Log>>,
+    pub(super) ready: Mutex<OpenedLogs>,
     /// Where logs ended that a start found after a crash, with their topics' ids.
     pub(super) crash_ends: Mutex<HashMap<TopicPartition, (Uuid, Offset)>>,
     /// Partitions whose directory this start did not find. Their records may come back: they are not created.

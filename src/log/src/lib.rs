@@ -45,6 +45,7 @@ pub mod loss;
 pub mod mend;
 pub mod names;
 mod open;
+mod opened_logs;
 mod places;
 mod prefetch;
 mod produced;

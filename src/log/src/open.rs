@@ -62,13 +62,7 @@ impl Pending {
 impl LogDirs {
     /// A log that [`Self::open_ahead`] opened. Not blocking.
     pub fn take_opened(&self, id: &TopicIdPartition) -> Option<Log> {
-        let mut ready = locked(&self.ready);
-        let log = ready.remove(id);
-        if ready.is_empty() {
-            // The table has room for every log of the start.
-            ready.shrink_to_fit();
-        }
-        log
+        locked(&self.ready).remove(id)
     }
 
     /// Opens and recovers the log of a partition, or creates it: in the directory it is in, else in the assigned
