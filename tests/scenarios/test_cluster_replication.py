@@ -148,6 +148,24 @@ def test_a_throttled_replica_is_overtaken_until_the_throttle_is_lifted(cluster, 
 
 
 @pytest.mark.corelog
+@pytest.mark.parametrize("is_busy", [True, False])
+def test_a_follower_learns_the_high_watermark_of_a_partition_without_further_records(make_cluster, is_busy):
+    # No refresh of the session brings it, and in a busy session no fetch expires. Broker 3 has one core, so one session.
+    waits = {"replica.lag.time.max.ms": 3_600_000, "replica.fetch.wait.max.ms": 20_000 if is_busy else 20}
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **waits).start()
+    cluster.create_topic("marks", [[1, 3], [1, 3]])
+
+    def follower_has(high_watermark):
+        assert not is_busy or cluster.produce("marks", [b"other"], partition=1) == 0
+        return fetch(cluster, 3, "marks")["HighWatermark"] == high_watermark
+
+    # Enough rounds to outlast the short polls that follow a new partition.
+    for count in range(1, 31):
+        assert cluster.produce("marks", [b"x"]) == 0
+        wait_for(lambda: follower_has(count), f"the follower has the high watermark {count}")
+
+
+@pytest.mark.corelog
 def test_a_followers_session_keeps_a_bounded_number_of_unknown_partitions(cluster):
     cores, each = SHARDS[1], 11_000
     topics = [{"TopicId": uuid.UUID(int=777), "Partitions": [{"Partition": index} for index in range(cores * each)]}]

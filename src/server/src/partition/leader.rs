@@ -68,7 +68,7 @@ impl Partition {
         };
         self.hide_lost_start(offset, &mut fetched);
         if let Some(range) = fetched.records.as_mut().filter(|range| range.len == max_bytes) {
-            range.len = range.len_without_large_partial_batch().await.unwrap_or(range.len);
+            range.len = Box::pin(range.len_without_large_partial_batch()).await.unwrap_or(range.len);
         }
         fetched
     }

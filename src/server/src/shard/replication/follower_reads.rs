@@ -1,7 +1,8 @@
 //! The partitions of a follower's fetch session, on the core that owns them.
 //!
 //! A partition whose follower is in sync, at the log end and knows the high watermark is idle: it is watched, and costs
-//! nothing per request. All others are pending and are read in every round.
+//! nothing per request. One whose follower lacks only the high watermark is deferred: it is watched too, and read in the rounds
+//! that send high watermarks. All others are pending and are read in every round.
 
 use super::may_join_isr;
 use super::throttles::Side;
@@ -14,8 +15,9 @@ use corelog_base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
 use corelog_cluster::replication::{FetchPosition, FollowerFetch};
 use corelog_config::ReplicaSelector;
 use corelog_log::Access;
+use corelog_ring::prefetch;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// A session keeps so many partitions more than the core has: the follower's metadata may be ahead.
@@ -56,6 +58,8 @@ pub(super) struct Round {
     pub epoch: i32,
     /// Idle partitions are read too.
     pub refresh: bool,
+    /// High watermarks are sent also for partitions without new records.
+    pub sends_high_watermarks: bool,
     /// This core's part of the request's limit.
     pub max_bytes: u32,
 }
@@ -65,8 +69,10 @@ pub(super) struct RoundResult {
     pub results: Vec<(TopicIdPartition, Fetched)>,
     /// The response must not wait.
     pub urgent: bool,
-    /// Some partitions are not idle.
+    /// Some partitions are pending.
     pub pending: bool,
+    /// Some partitions are deferred.
+    pub deferred: bool,
 }
 
 struct Entry {
@@ -79,15 +85,18 @@ struct Entry {
     /// Registered for writes (under twice its slot) and for the high watermark (under the number after that).
     watched: [bool; 2],
     pending: bool,
+    /// It is in [`Entries::deferred`].
+    deferred: bool,
 }
 
 #[derive(Default)]
 struct Entries {
-    slots: HashMap<TopicIdPartition, usize>,
+    slots: foldhash::HashMap<TopicIdPartition, usize>,
     by_slot: IdMap<usize, Entry>,
     next_slot: usize,
     /// In the order in which they are served.
     pending: Vec<usize>,
+    deferred: Vec<usize>,
 }
 
 impl Entries {
@@ -102,7 +111,8 @@ impl Entries {
     fn update(&mut self, PartitionUpdate { id, fetch }: PartitionUpdate) {
         let slot = *self.slots.entry(id).or_insert_with(|| {
             self.next_slot += 1;
-            let entry = Entry { id, fetch, sent: None, recorded_in: 0, watched: [false; 2], pending: false };
+            let entry =
+                Entry { id, fetch, sent: None, recorded_in: 0, watched: [false; 2], pending: false, deferred: false };
             self.by_slot.insert(self.next_slot, entry);
             self.next_slot
         });
@@ -125,14 +135,19 @@ impl Entries {
         moved
     }
 
-    fn take_changes(&mut self, watch: &Watch, refresh: bool) {
+    fn take_changes(&mut self, watch: &Watch, round: Round) {
         for changed in watch.take_changed() {
             if let Some(entry) = self.set_pending(changed / 2) {
                 entry.watched[changed % 2] = false;
             }
         }
+        if round.sends_high_watermarks {
+            while let Some(slot) = self.deferred.pop() {
+                self.set_pending(slot).into_iter().for_each(|entry| entry.deferred = false);
+            }
+        }
         let before = self.pending.len();
-        for (slot, entry) in self.by_slot.iter_mut().take_while(|_| refresh).filter(|(_, entry)| !entry.pending) {
+        for (slot, entry) in self.by_slot.iter_mut().take_while(|_| round.refresh).filter(|(_, entry)| !entry.pending) {
             entry.pending = true;
             self.pending.push(*slot);
         }
@@ -142,8 +157,10 @@ impl Entries {
     async fn read_pending(&mut self, shard: &Rc<Shard>, watch: &Rc<Watch>, round: Round, result: &mut RoundResult) {
         // Consumers that read from followers see records only when those know the high watermark.
         let follower_reads = shard.live().replication.selector == ReplicaSelector::RackAware;
-        let (mut left, mut served) = (round.max_bytes, Vec::new());
-        let pending = std::mem::take(&mut self.pending);
+        let may_defer = !follower_reads && !round.sends_high_watermarks;
+        let room = self.pending.len().min(PREFETCHED_MAX);
+        let (mut left, mut served) = (round.max_bytes, Vec::with_capacity(room));
+        let pending = std::mem::replace(&mut self.pending, Vec::with_capacity(PREFETCHED_MAX));
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
                 let next = pending[step..].iter().take(PREFETCHED_MAX).filter_map(|slot| self.by_slot.get(slot));
@@ -166,7 +183,19 @@ impl Entries {
                 if follower_reads && !std::mem::replace(&mut entry.watched[1], true) {
                     partition.watches.add(watch, slot * 2 + 1);
                 }
-                entry.read(shard, &partition, position, (max_bytes.min(left), served.is_empty()), round).await
+                let limits = (max_bytes.min(left), served.is_empty());
+                let (fetched, is_caught_up) = entry.read(shard, &partition, position, limits, round).await;
+                let knows_log_start = entry.sent.is_some_and(|(_, start)| start == fetched.log_start_offset);
+                if may_defer && is_caught_up && knows_log_start {
+                    // The partition's next records usually bring the high watermark along.
+                    entry.pending = false;
+                    if !std::mem::replace(&mut entry.deferred, true) {
+                        self.deferred.push(slot);
+                    }
+                    continue;
+                }
+                entry.pending = !is_caught_up || position.offset.0 != fetched.high_watermark;
+                fetched
             } else if shard.placement.has_moved_away(shard, &entry.id) {
                 // The session's core takes it to the new owner when the move ends.
                 self.pending.push(slot);
@@ -176,6 +205,9 @@ impl Entries {
             };
             if !fetched.is_empty() {
                 left = if files_are_scarce(&shard.shared) { 0 } else { left.saturating_sub(fetched.len()) };
+                if served.is_empty() {
+                    result.results.reserve(room);
+                }
                 served.push(slot);
             } else if entry.pending {
                 self.pending.push(slot);
@@ -225,7 +257,7 @@ impl Sessions {
 }
 
 impl Entry {
-    /// Records the follower's progress, reads, and decides whether the partition stays pending.
+    /// Records the follower's progress and reads. Also says whether the follower is in sync and at the log end.
     async fn read(
         &mut self,
         shard: &Rc<Shard>,
@@ -233,14 +265,14 @@ impl Entry {
         position: FetchPosition,
         (max_bytes, at_least_one): (u32, bool),
         round: Round,
-    ) -> Fetched {
+    ) -> (Fetched, bool) {
         let FollowerRequest { replica: id, broker_epoch, received, .. } = round.request;
         let FetchPosition { leader_epoch: current_leader_epoch, offset, last_fetched_epoch, log_start } = position;
         let reader = Reader::Replica { id, epoch: broker_epoch };
         let ask = ReadAsk { offset, max_bytes, current_leader_epoch, last_fetched_epoch, reader };
         // A delayed request of the follower's previous process says nothing about its log today.
         if broker_epoch != -1 && shard.with_image(|image| image.broker(id).is_some_and(|it| it.epoch > broker_epoch)) {
-            return Fetched::failed(ErrorCode::NotLeaderOrFollower);
+            return (Fetched::failed(ErrorCode::NotLeaderOrFollower), false);
         }
         let in_sync = partition.with_isr(|isr| isr.committed().contains(&id)) == Some(true);
         if std::mem::replace(&mut self.recorded_in, round.epoch) != round.epoch || self.sent.is_none() || !in_sync {
@@ -259,9 +291,8 @@ impl Entry {
             shard.maintenance.open_files.track(&shard.shared, partition);
             repair_damaged_indexes(shard, partition);
         }
-        let is_complete = offset == partition.written_offset() && offset.0 == fetched.high_watermark;
-        self.pending = !in_sync || !is_complete || fetched.is_urgent();
-        fetched
+        let is_caught_up = in_sync && offset == partition.written_offset() && !fetched.is_urgent();
+        (fetched, is_caught_up)
     }
 }
 
@@ -277,6 +308,10 @@ pub(super) fn read_for_session(
     async move {
         let (mut entries, mut result) = (session.entries.take(), RoundResult::default());
         let entries_max = shard.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
+        // In a loop of their own, the cache misses of these lookups overlap.
+        let known =
+            updates.iter().take(PREFETCHED_MAX).filter_map(|it| entries.by_slot.get(entries.slots.get(&it.id)?));
+        known.for_each(prefetch::value);
         for update in updates {
             let id = update.id;
             let is_known = || shard.partition(&id).is_some() || shard.placement.has_moved_away(&shard, &id);
@@ -286,9 +321,9 @@ pub(super) fn read_for_session(
                 result.results.push((id, absent_for_follower(&shard, &id)));
             }
         }
-        entries.take_changes(&session.watch, round.refresh);
+        entries.take_changes(&session.watch, round);
         entries.read_pending(&shard, &session.watch, round, &mut result).await;
-        result.pending = !entries.pending.is_empty();
+        (result.pending, result.deferred) = (!entries.pending.is_empty(), !entries.deferred.is_empty());
         session.entries.replace(entries);
         result
     }

@@ -4,7 +4,7 @@
 //! cores that own them (`follower_reads`), and only cores on which something happened are asked.
 
 use super::admission::REFRESHES_PER_SESSION;
-use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, SessionKey, read_for_session};
+use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, RoundResult, SessionKey, read_for_session};
 use crate::partition::Fetched;
 use crate::shard::placement::locations::Owners;
 use crate::shard::waits::FetchWait;
@@ -20,12 +20,47 @@ use std::time::Duration;
 
 /// How often within `replica.lag.time.max.ms` the progress of idle partitions is recorded.
 const REFRESHES_PER_LAG_TIME: u32 = 8;
+/// How often a busy session sends the high watermarks of partitions without new records. In every response they would
+/// double its entries.
+const HIGH_WATERMARK_INTERVAL: Duration = Duration::from_millis(100);
+/// Room for the updates of a usual request, in one allocation.
+const USUAL_UPDATES: usize = 16;
+
+/// Sorted by partition.
+type Results = Vec<(TopicIdPartition, Fetched)>;
 
 #[derive(Default)]
 struct Owner {
     updates: Vec<PartitionUpdate>,
     /// It has to be asked in the next round.
     due: bool,
+    /// It has to be asked in the next round that sends high watermarks.
+    has_deferred: bool,
+}
+
+impl Owner {
+    /// True where the response must not wait.
+    fn take_result(&mut self, mut read: RoundResult, results: &mut Results) -> bool {
+        (self.due, self.has_deferred) = (read.pending, read.deferred);
+        if results.is_empty() {
+            *results = read.results;
+        } else {
+            results.append(&mut read.results);
+        }
+        read.urgent
+    }
+}
+
+/// Sorts by partition, and keeps the last result of each.
+fn keep_latest(results: &mut Results) {
+    results.sort_by_key(|(id, _)| *id);
+    results.dedup_by(|later, earlier| {
+        let is_same = later.0 == earlier.0;
+        if is_same {
+            std::mem::swap(later, earlier);
+        }
+        is_same
+    });
 }
 
 /// See the module.
@@ -41,6 +76,7 @@ pub struct FollowerSession {
     /// The table that assigned its partitions to `owners`. After a move it is out of date until the next round.
     placed_by: Arc<Owners>,
     refreshed_at: Option<Instant>,
+    high_watermarks_due: Instant,
 }
 
 impl FollowerSession {
@@ -49,12 +85,25 @@ impl FollowerSession {
         let (number, wait) = shard.waits.begin();
         let (key, owners) = ((shard.index, number), BTreeMap::new());
         let placed_by = shard.placement.locations.owners();
-        Self { id, epoch: 0, shard: shard.clone(), key, wait, owners, placed_by, refreshed_at: None }
+        Self {
+            id,
+            epoch: 0,
+            shard: shard.clone(),
+            key,
+            wait,
+            owners,
+            placed_by,
+            refreshed_at: None,
+            high_watermarks_due: Instant::default(),
+        }
     }
 
     /// Adds, changes or removes a partition with the next fetch.
     pub fn update(&mut self, update: PartitionUpdate) {
         let owner = self.owners.entry(self.placed_by.of(&update.id)).or_default();
+        if owner.updates.is_empty() {
+            owner.updates.reserve(USUAL_UPDATES);
+        }
         owner.updates.push(update);
         owner.due = true;
     }
@@ -81,7 +130,7 @@ impl FollowerSession {
             updates.extend(moved);
             unsent.extend(owner.updates);
             if has_more {
-                self.owners.insert(core, Owner { updates: Vec::new(), due: owner.due });
+                self.owners.insert(core, Owner { updates: Vec::new(), ..owner });
             } else {
                 self.leave(core);
             }
@@ -100,28 +149,43 @@ impl FollowerSession {
         if owner == self.shard.index { leave(&self.shard) } else { self.shard.post(owner, leave) }
     }
 
-    /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell.
-    /// `on_wait` is called before each wait.
-    pub async fn fetch(&mut self, request: FollowerRequest, on_wait: impl Fn()) -> BTreeMap<TopicIdPartition, Fetched> {
+    /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell,
+    /// sorted. `on_wait` is called before each wait.
+    pub async fn fetch(&mut self, request: FollowerRequest, on_wait: impl Fn()) -> Results {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         let mut refresh = self.refreshed_at.is_none_or(|at| request.received >= at.plus(self.refresh_interval()));
         if refresh {
             self.refreshed_at = Some(request.received);
         }
-        let mut results = BTreeMap::new();
+        let mut results = Results::new();
         let mut changed = self.wait.take_changed();
-        let mut expired = request.deadline <= request.received;
+        let mut now = request.received;
         let shard = self.shard.clone();
         loop {
             let moved = shard.placement.locations.next_change();
             if !shard.placement.locations.is_current(&self.placed_by) {
                 Box::pin(self.follow_moves()).await;
             }
-            self.owners.iter_mut().for_each(|(core, owner)| owner.due |= refresh || changed.contains(core));
+            // One more round at the deadline brings the newest high watermarks.
+            let expired = now >= request.deadline;
+            let sends_high_watermarks = refresh || expired || request.min_bytes == 0 || now >= self.high_watermarks_due;
+            if sends_high_watermarks {
+                self.high_watermarks_due = now.plus(HIGH_WATERMARK_INTERVAL);
+            }
+            for (core, owner) in &mut self.owners {
+                owner.due |= refresh || changed.contains(core) || (sends_high_watermarks && owner.has_deferred);
+            }
             let cores = self.owners.values().filter(|owner| owner.due).count().max(1) as u32;
-            let round = Round { request, epoch: self.epoch, refresh, max_bytes: request.max_bytes / cores };
+            let round = Round {
+                request,
+                epoch: self.epoch,
+                refresh,
+                sends_high_watermarks,
+                max_bytes: request.max_bytes / cores,
+            };
             let urgent = self.read(round, &mut results).await;
-            let bytes = results.values().map(|fetched| u64::from(fetched.len())).sum::<u64>();
+            keep_latest(&mut results);
+            let bytes = results.iter().map(|(_, fetched)| u64::from(fetched.len())).sum::<u64>();
             if urgent || expired || bytes >= request.min_bytes {
                 return results;
             }
@@ -131,8 +195,7 @@ impl FollowerSession {
                 Vec::new()
             };
             changed = or(self.wait.changed(), moved_or_expired).await;
-            // One more round at the end brings the newest high watermarks.
-            (refresh, expired) = (false, clock::mono() >= request.deadline);
+            (refresh, now) = (false, clock::mono());
         }
     }
 
@@ -146,8 +209,16 @@ impl FollowerSession {
     }
 
     /// Asks the owners that are due. True where the response must not wait.
-    async fn read(&mut self, round: Round, results: &mut BTreeMap<TopicIdPartition, Fetched>) -> bool {
+    async fn read(&mut self, round: Round, results: &mut Results) -> bool {
         let key = self.key;
+        let mut due = self.owners.iter_mut().filter(|(_, owner)| owner.due);
+        if let (Some((core, owner)), None) = (due.next(), due.next())
+            && *core == self.shard.index
+        {
+            // The usual case, without the allocations of a call.
+            let read = read_for_session(self.shard.clone(), key, std::mem::take(&mut owner.updates), round).await;
+            return owner.take_result(read, results);
+        }
         let calls = self.owners.iter_mut().filter(|(_, owner)| owner.due).map(|(core, owner)| {
             let updates = std::mem::take(&mut owner.updates);
             self.shard.call(*core, move |shard| read_for_session(shard, key, updates, round))
@@ -155,10 +226,7 @@ impl FollowerSession {
         let reads = join_all(calls.collect()).await;
         let mut urgent = false;
         for (owner, read) in self.owners.values_mut().filter(|owner| owner.due).zip(reads) {
-            let read = read.unwrap_or_default();
-            owner.due = read.pending;
-            urgent |= read.urgent;
-            results.extend(read.results);
+            urgent |= owner.take_result(read.unwrap_or_default(), results);
         }
         urgent
     }

@@ -10,6 +10,7 @@ use crate::shard::replication::{FollowerRequest, FollowerSession, PartitionUpdat
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::replication::FetchPosition;
 use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Answers a fetch of a broker that has ClusterAction.
@@ -27,9 +28,12 @@ pub async fn handle(ctx: &RequestContext, request: FetchRequest, replica: Broker
     let request = FollowerRequest { replica, broker_epoch, min_bytes, max_bytes, received: ctx.now.mono, deadline };
     let mut results = session.fetch(request, || ctx.marks.begin_wait_now()).await;
     let mut response = respond::ResponseBuilder::new(session.id, results.len());
-    for (key, id) in named {
-        let fetched = id.and_then(|id| results.remove(&id));
-        response.add(ctx, &key, &mut fetched.unwrap_or(Fetched::failed(ErrorCode::UnknownTopicOrPartition)));
+    if !named.is_empty() {
+        let mut by_id = BTreeMap::from_iter(results.drain(..));
+        for (key, id) in named {
+            let fetched = id.and_then(|id| by_id.remove(&id));
+            response.add(ctx, &key, &mut fetched.unwrap_or(Fetched::failed(ErrorCode::UnknownTopicOrPartition)));
+        }
     }
     for (id, fetched) in &mut results {
         response.add(ctx, &Key { topic: TopicKey::Id(id.topic_id), partition: id.partition }, fetched);
