@@ -7,7 +7,7 @@
 
 use super::cleaner::wake_cleaner;
 use super::disk_full::handle_disk_full;
-use crate::partition::{Partition, prefetch_all};
+use crate::partition::{PREFETCHED_MAX, Partition, prefetch_all};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use corelog_base::local::Event;
@@ -43,10 +43,11 @@ impl Flusher {
             return;
         }
         let mut dirty = self.dirty.borrow_mut();
-        dirty.push(partition.clone());
-        if dirty.len() == 1 {
+        if dirty.is_empty() {
+            dirty.reserve(PREFETCHED_MAX);
             self.dirty_event.notify();
         }
+        dirty.push(partition.clone());
     }
 
     /// Writes what `partition` accepted, after `OpenFiles::begin_write`.
@@ -137,6 +138,11 @@ impl Flusher {
     }
 }
 
+/// Yields `partitions`, each with the state for a write in the CPU's caches.
+pub(in crate::shard) fn prefetched_for_writing(partitions: Vec<Rc<Partition>>) -> impl Iterator<Item = Rc<Partition>> {
+    prefetch::in_groups(partitions, PREFETCHED_WRITES, |group| prefetch_all(group.iter().map(|it| (it, Access::Write))))
+}
+
 /// Writes what partitions accept, for as long as the core lives.
 pub async fn flush_dirty(shard: Rc<Shard>) {
     loop {
@@ -147,8 +153,7 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
         }
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
-        let load = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (it, Access::Write)));
-        for partition in prefetch::in_groups(shard.maintenance.flusher.dirty.take(), PREFETCHED_WRITES, load) {
+        for partition in prefetched_for_writing(shard.maintenance.flusher.dirty.take()) {
             shard.maintenance.open_files.begin_write(&shard).await;
             partition.set_dirty(false);
             shard.maintenance.flusher.write(&shard, partition).await;

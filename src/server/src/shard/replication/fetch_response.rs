@@ -6,6 +6,7 @@ use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
+use crate::shard::maintenance::flush::prefetched_for_writing;
 use crate::shard::remote::PrefixRequest;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
@@ -46,6 +47,8 @@ impl Fetcher {
         response: FetchResponse,
     ) -> Result<(), PeerError> {
         let (mut out_of_range, mut writing, mut bytes) = (Vec::new(), Vec::new(), 0);
+        // Written together afterwards: each write would push the prefetched state of the others out of the CPU's caches.
+        let mut accepted = Vec::with_capacity(PREFETCHED_MAX);
         let mut now = shard.now();
         for topic in response.responses {
             let id_of =
@@ -59,6 +62,7 @@ impl Fetcher {
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
+                    write_all(shard, std::mem::take(&mut accepted), &mut writing).await;
                     runtime::yield_now().await;
                     now = shard.now();
                 }
@@ -78,12 +82,11 @@ impl Fetcher {
                 if appended > 0 {
                     bytes += appended;
                     shard.placement.meter.record(&partition, appended);
-                    shard.maintenance.open_files.begin_write(shard).await;
-                    shard.maintenance.flusher.write(shard, partition.clone()).await;
-                    writing.extend(partition.fetch_position().is_none().then_some(id));
+                    accepted.push(partition);
                 }
             }
         }
+        write_all(shard, accepted, &mut writing).await;
         if !writing.is_empty() {
             or(until_written(shard, writing), runtime::sleep(WRITE_WAIT_MAX)).await;
         }
@@ -145,6 +148,15 @@ impl Fetcher {
                 "fetch of offset {offset} from the leader failed {failures} times"
             );
         }
+    }
+}
+
+/// Starts the writes, and adds the partitions whose write or flush is still running to `writing`.
+async fn write_all(shard: &Rc<Shard>, accepted: Vec<Rc<Partition>>, writing: &mut Vec<TopicIdPartition>) {
+    for partition in prefetched_for_writing(accepted) {
+        shard.maintenance.open_files.begin_write(shard).await;
+        shard.maintenance.flusher.write(shard, partition.clone()).await;
+        writing.extend(partition.fetch_position().is_none().then_some(partition.id));
     }
 }
 
