@@ -10,6 +10,7 @@ use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
 use corelog_record::{BatchError, BatchView, HEADER_LEN};
+use smallvec::SmallVec;
 
 /// What a follower may append of a fetch response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl Log {
         if self.is_offline() {
             return Err(AppendError::Offline);
         }
-        let (mut incoming, mut len, mut expected) = (Vec::new(), 0, self.end_offset());
+        let (mut incoming, mut len, mut expected) = (SmallVec::<[_; 1]>::new(), 0, self.end_offset());
         while let Some((meta, view)) = parse(&records[len..])? {
             if meta.base < expected && incoming.is_empty() {
                 return Err(AppendError::UnexpectedOffset { first: meta.base, expected });

@@ -41,6 +41,11 @@ impl<T> Array<T> {
 }
 
 impl<T: Element + Clone> Array<T> {
+    /// The elements of an array that was built. Unlike [`Self::iter`], this does not clone them.
+    pub(super) fn built(&self) -> Option<&[T]> {
+        if let Body::Built(elements) = &self.0 { Some(elements) } else { None }
+    }
+
     /// The elements, in order; strings and records are slices of the frame.
     pub fn iter(&self) -> Iter<'_, T> {
         Iter(match &self.0 {

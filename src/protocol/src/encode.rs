@@ -393,7 +393,10 @@ impl Encoder {
     /// An array that was decoded lazily, or built.
     pub fn lazy<T: Element + Clone>(&mut self, elements: &Array<T>, version: i16) -> Result<(), EncodeError> {
         self.long_length(Some(elements.len()))?;
-        elements.iter().try_for_each(|element| element.write(self, version))
+        match elements.built() {
+            Some(built) => built.iter().try_for_each(|element| element.write(self, version)),
+            None => elements.iter().try_for_each(|element| element.write(self, version)),
+        }
     }
 
     /// The number of tagged fields that follow.

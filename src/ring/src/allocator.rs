@@ -14,8 +14,6 @@ const SLACK: usize = 8;
 const CLASSES: usize = 256;
 /// A cache that grows beyond this is emptied, which also removes the sizes that are no longer used.
 const CACHED_BYTES_MAX: usize = 1 << 20;
-/// Of the block that the next allocation gets.
-const PREFETCHED_BYTES: usize = 64;
 
 /// The program's `#[global_allocator]`.
 pub struct Allocator;
@@ -58,8 +56,6 @@ impl Cache {
         let block = Some(self.free[class].get()).filter(|block| !block.is_null())?;
         // SAFETY: `push` wrote the link into this block, and nobody has used the block since.
         self.free[class].set(unsafe { block.cast::<*mut u8>().read() });
-        // The list has usually left the CPU's caches since the last request.
-        super::prefetch::range(self.free[class].get(), PREFETCHED_BYTES);
         self.bytes.set(self.bytes.get() - layout_of(class).size());
         Some(block)
     }

@@ -59,7 +59,14 @@ impl Connection {
 
     /// The version that [`Self::send`] uses for `api`.
     pub async fn version(&mut self, api: ApiKey, timeout: Duration) -> Result<i16, PeerError> {
-        self.with_link(timeout, async |link| link.version(api)).await
+        if let Some(link) = &self.link
+            && !link.is_broken().await
+            && let Ok(version) = link.version(api)
+        {
+            return Ok(version);
+        }
+        self.link = None;
+        Box::pin(self.with_link(timeout, async |link| link.version(api))).await
     }
 
     async fn with_link<T>(

@@ -14,6 +14,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use zeroize::Zeroizing;
 
+/// Up to this size a request may leave with a plain call, which saves a completion and a turn of the core.
+const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
 /// From this size on a response is received straight into a buffer of its own.
 const LARGE_RESPONSE_BYTES: usize = 32 << 10;
 /// Until the node has shown that it speaks Kafka's protocol. Text and TLS records, read as a size, are far larger.
@@ -110,7 +112,12 @@ impl Link {
 
     async fn round_trip(&mut self, frame: Bytes, header_version: i16) -> Result<Decoder, Cause> {
         let bytes_out = frame.len() as u64;
-        self.transport.send(vec![frame]).await?;
+        // A frame with a secret is not unique. It stays with its owner, which erases it.
+        if frame.len() <= SMALL_REQUEST_BYTES_MAX && frame.is_unique() {
+            self.transport.send_small(frame.into()).await?;
+        } else {
+            Box::pin(self.transport.send(vec![frame])).await?;
+        }
         self.traffic.update(|sum| sum.plus(Traffic { requests: 1, bytes_out, ..Traffic::default() }));
         let frame = self.receive().await?;
         let bytes_in = (SIZE_BYTES + frame.len()) as u64;
@@ -127,7 +134,7 @@ impl Link {
             match self.assembler.next_step().map_err(not_a_frame)? {
                 // A copy: callers keep parts of responses, which must not pin the ring's buffers.
                 Step::Frame(frame) => return Ok(Bytes::copy_from_slice(&frame)),
-                Step::Large { len, arrived } => return Ok(self.transport.recv_exact(len, arrived).await?),
+                Step::Large { len, arrived } => return Ok(Box::pin(self.transport.recv_exact(len, arrived)).await?),
                 Step::NeedMore if self.assembler.chunks() >= CHUNKS_HELD_MAX => self.assembler.compact(),
                 Step::NeedMore => {}
             }

@@ -148,7 +148,8 @@ impl FetchSession {
         now: Instant,
         position: impl Fn(&TopicIdPartition) -> Result<FetchPosition, Duration>,
     ) -> NextFetch {
-        let mut next = NextFetch { session_id: self.id, session_epoch: self.epoch, ..NextFetch::default() };
+        let updated = Vec::with_capacity(self.stale.len());
+        let mut next = NextFetch { session_id: self.id, session_epoch: self.epoch, updated, forgotten: Vec::new() };
         // Sorted, so that the request can group the partitions by topic.
         self.stale.sort();
         self.stale.retain(|id| {

@@ -56,6 +56,14 @@ impl Transport {
         }
     }
 
+    /// As [`Stream::send_small`].
+    pub async fn send_small(&self, bytes: Vec<u8>) -> io::Result<()> {
+        match self {
+            Self::Plain(stream) => stream.send_small(bytes).await,
+            Self::Tls(stream) => stream.send_small(bytes).await,
+        }
+    }
+
     /// Ends both directions at once.
     pub fn shutdown(&self) {
         match self {

@@ -8,7 +8,7 @@ pub use corelog_security::transport::Part;
 
 /// Holds the produce or fetch response for a few partitions.
 const USUAL_BYTES: usize = 256;
-/// What a fetch response has for a partition beside its records.
+/// What such a response has for a partition beside its records.
 const PARTITION_BYTES: usize = 48;
 
 /// The outcome of one request.
@@ -108,11 +108,9 @@ impl Response {
         encoder.into_bytes().map(Self::Memory).map_err(Close::Unencodable)
     }
 
-    /// The same in one pass, without measuring the message first.
-    pub fn of_small<M: protocol::Message>(message: &M, version: i16) -> Result<Self, Close> {
-        let mut encoder = Encoder::with_capacity(USUAL_BYTES);
-        message.encode(&mut encoder, version).map_err(Close::Unencodable)?;
-        encoder.into_bytes().map(Self::Memory).map_err(Close::Unencodable)
+    /// The same in one pass, with a size that is estimated from the number of partitions.
+    pub fn of_partitions<M: protocol::Message>(message: &M, version: i16, partitions: usize) -> Result<Self, Close> {
+        Self::of_size(message, version, USUAL_BYTES + partitions * PARTITION_BYTES)
     }
 
     /// Encodes a message whose records are file ranges, in the order of the message's gaps.

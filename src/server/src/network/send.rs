@@ -12,7 +12,7 @@ use std::io;
 /// So much in a row is copied into one buffer: that costs less than describing the pieces to the kernel.
 const COPIED_TOGETHER_BYTES_MAX: usize = 2048;
 /// Small file ranges and the bytes between them leave in sends of up to this size.
-const GATHERED_BYTES_MAX: usize = 64 << 10;
+const GATHERED_BYTES_MAX: usize = 128 << 10;
 /// Up to this size, a part shares a packet with the bytes before it. Larger ones measured cheaper when they start a packet.
 const SHARED_PACKET_BYTES_MAX: usize = 128 << 10;
 /// A response of many parts lets the other tasks of the core run after so many bytes.
@@ -71,10 +71,7 @@ impl Batch {
     /// Sends everything. The socket carries nothing else meanwhile.
     pub async fn send(mut self, transport: &Transport, path: FetchPath) -> io::Result<()> {
         if self.parts.is_empty() {
-            return match transport {
-                Transport::Plain(stream) => stream.send_small(self.copied).await,
-                Transport::Tls(tls) => tls.send_small(self.copied).await,
-            };
+            return transport.send_small(self.copied).await;
         }
         self.close_copied();
         // Boxed, so that an idle connection does not hold the memory of these futures.

@@ -5,6 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
 const KEPT_CAPACITY_MAX: usize = 8;
+/// A produce request changes many partitions at once, and growing the list for them takes several allocations.
+const USUAL_CHANGES: usize = 32;
 
 /// A fetch's ear on the partitions of one core.
 pub struct Watch {
@@ -47,7 +49,12 @@ impl Watch {
     }
 
     fn fire(&self, slot: usize) {
-        self.changed.borrow_mut().push(slot);
+        let mut changed = self.changed.borrow_mut();
+        if changed.is_empty() {
+            changed.reserve(USUAL_CHANGES);
+        }
+        changed.push(slot);
+        drop(changed);
         self.wake();
     }
 

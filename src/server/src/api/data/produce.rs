@@ -313,7 +313,7 @@ async fn append_here(shard: Rc<Shard>, items: Vec<Item<AppendAsk>>) -> Vec<(usiz
 }
 
 fn respond(ctx: &RequestContext, mut responses: Vec<TopicProduceResponse>, outcomes: Vec<AppendOutcome>) -> Reply {
-    let mut leaders = Vec::new();
+    let (mut leaders, partitions) = (Vec::new(), outcomes.len());
     for (response, outcome) in responses.iter_mut().flat_map(|topic| &mut topic.partition_responses).zip(outcomes) {
         leaders.extend(outcome.current_leader.map(|(leader, _)| leader));
         set_result(ctx, response, outcome);
@@ -325,7 +325,7 @@ fn respond(ctx: &RequestContext, mut responses: Vec<TopicProduceResponse>, outco
     }
     ctx.count_errors(&response);
     ctx.throttle(&mut response);
-    match Response::of_small(&response, ctx.api_version) {
+    match Response::of_partitions(&response, ctx.api_version, partitions) {
         Ok(response) => Reply::Send(response),
         Err(close) => Reply::Close(close),
     }
