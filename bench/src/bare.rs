@@ -7,8 +7,8 @@ use io_uring::types::{BufRingEntry, Fd, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, RawFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -96,12 +96,21 @@ pub fn serve(args: &ServeArgs) -> io::Result<()> {
         libc::listen(listener.as_raw_fd(), 1024);
     }
     println!("{}", listener.local_addr()?);
-    serve_on(&listener, args)
+    let parse = |line: io::Result<String>| line?.parse::<SocketAddr>().map_err(io::Error::other);
+    let peers = if args.kind == Kind::Broker { io::stdin().lines().map(parse).collect() } else { Ok(Vec::new()) };
+    serve_on(&listener, args, &peers?)
 }
 
-/// Serves the connections of `listener` until an error occurs.
-pub fn serve_on(listener: &TcpListener, args: &ServeArgs) -> io::Result<()> {
+/// Serves the connections of `listener` until an error occurs. A bare broker and its `peers` replicate each other.
+pub fn serve_on(listener: &TcpListener, args: &ServeArgs, peers: &[SocketAddr]) -> io::Result<()> {
     let mut server = Server::new(args)?;
+    for peer in peers {
+        let socket = TcpStream::connect(peer)?;
+        socket.set_nodelay(true)?;
+        let fd = socket.into_raw_fd();
+        send_response(&server.broker.add_peer(fd, new_logs(args)?)?);
+        server.accepted(fd);
+    }
     // The bare broker sends with blocking calls, so it needs no queue of responses.
     let flags = if args.kind == Kind::Broker { 0 } else { libc::SOCK_NONBLOCK };
     server.push(&opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).flags(flags).build().user_data(ACCEPT << 56));
@@ -117,6 +126,11 @@ pub fn serve_on(listener: &TcpListener, args: &ServeArgs) -> io::Result<()> {
         }
         server.end_of_turn()?;
     }
+}
+
+fn new_logs(args: &ServeArgs) -> io::Result<Vec<File>> {
+    let partitions = if args.kind == Kind::Broker { args.size } else { 0 };
+    (0..partitions).map(|_| new_file(&args.dir, args.kind, 0)).collect()
 }
 
 fn new_file(dir: &Path, kind: Kind, size: usize) -> io::Result<File> {
@@ -151,8 +165,6 @@ impl Server {
         let xfs = nix::sys::statfs::statfs(&args.dir)?.filesystem_type() == nix::sys::statfs::XFS_SUPER_MAGIC;
         let mut reply = vec![0; REPLY_BYTES];
         reply[..4].copy_from_slice(&(REPLY_BYTES as u32 - 4).to_be_bytes());
-        let partitions = if args.kind == Kind::Broker { args.size } else { 0 };
-        let logs = (0..partitions).map(|_| new_file(&args.dir, args.kind, 0)).collect::<io::Result<_>>()?;
         let mut server = Self {
             ring,
             kind: args.kind,
@@ -168,7 +180,7 @@ impl Server {
             dir: args.dir.clone(),
             reply,
             turn: Vec::new(),
-            broker: BareBroker::new(logs),
+            broker: BareBroker::new(new_logs(args)?),
         };
         (0..BUFFERS).for_each(|id| server.provide(id));
         Ok(server)
@@ -457,7 +469,6 @@ fn head_of(range_bytes: usize) -> [u8; HEAD_BYTES] {
 mod tests {
     use super::*;
     use std::io::{Read, Write};
-    use std::net::TcpStream;
     use std::time::Duration;
 
     #[test]
@@ -467,7 +478,7 @@ mod tests {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let args = ServeArgs { kind, core: 0, size, dir: std::env::temp_dir() };
-            std::thread::spawn(move || serve_on(&listener, &args));
+            std::thread::spawn(move || serve_on(&listener, &args, &[]));
             client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
             client.write_all(&[0; FETCH_REQUEST_BYTES * REQUESTS]).unwrap();
             let mut reply = vec![0; if kind == Kind::SmallAppend { REPLY_BYTES } else { HEAD_BYTES + size }];

@@ -3,8 +3,11 @@
 //! Each batch is checksummed, decompressed, written to its partition's file, and sent to every consumer from the receive
 //! buffer. There are no offsets, indexes or producer state, and records are not parsed. A consumer gets all batches that
 //! arrive after its first fetch, whatever it asks for.
+//!
+//! In a cluster, followers fetch, checksum and write each batch. Their next fetch acknowledges it, and only then do the
+//! producer and the consumers get their responses. Nobody is told a high watermark.
 
-use crate::kafka::invalid;
+use crate::kafka::{self, invalid};
 use bytes::{Buf, Bytes, BytesMut};
 use corelog::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use corelog::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -12,9 +15,9 @@ use corelog::protocol::messages::{
     FetchRequest, FetchResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
     RequestHeader,
 };
-use corelog::protocol::{Decoder, Encoder, Message, Part, Records, decode_all};
+use corelog::protocol::{ApiKey, Decoder, Encoder, Message, Part, Records, decode_all};
 use corelog::record::{BatchView, Compression, compression};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::os::fd::RawFd;
@@ -22,17 +25,34 @@ use std::os::unix::fs::FileExt;
 
 /// The bench sends only flexible versions of these requests.
 const REQUEST_HEADER_VERSION: i16 = 2;
+/// The correlation id and an empty set of tagged fields.
+const RESPONSE_HEADER_BYTES: usize = 5;
 
 /// One topic, and the consumers that read it.
 pub struct BareBroker {
-    /// The file of each partition, and its length.
-    logs: Vec<(File, u64)>,
+    logs: Logs,
+    /// The replicas of each peer's partitions, by the connection to it. Each peer is also a follower of this broker.
+    replicas: BTreeMap<RawFd, Logs>,
+    /// The responses and batches of the produce requests that a follower has not acknowledged yet.
+    uncommitted: VecDeque<(Response, Vec<PartitionData>)>,
     sessions: BTreeMap<RawFd, FetchSession>,
     decompressed: Vec<u8>,
 }
 
+/// The file of each partition, and its length.
+struct Logs(Vec<(File, u64)>);
+
+/// Both count requests from the front of [`BareBroker::uncommitted`].
+#[derive(Default)]
+struct FollowerProgress {
+    sent: usize,
+    acknowledged: usize,
+}
+
 #[derive(Default)]
 struct FetchSession {
+    /// `None` for a consumer.
+    follower: Option<FollowerProgress>,
     /// One entry per batch, so a partition may occur more than once.
     unsent: Vec<PartitionData>,
     waiting_fetch: Option<RequestHeader>,
@@ -49,8 +69,14 @@ pub struct Response {
 impl BareBroker {
     /// A broker with one partition for each of these empty files.
     pub fn new(files: Vec<File>) -> Self {
-        let logs = files.into_iter().map(|file| (file, 0)).collect();
-        Self { logs, sessions: BTreeMap::new(), decompressed: vec![0; 64 << 10] }
+        let (replicas, uncommitted, sessions) = Default::default();
+        Self { logs: Logs::new(files), replicas, uncommitted, sessions, decompressed: vec![0; 64 << 10] }
+    }
+
+    /// Replicates the partitions of the broker at the other end of `connection` to `files`. Returns the first fetch.
+    pub fn add_peer(&mut self, connection: RawFd, files: Vec<File>) -> io::Result<Response> {
+        self.replicas.insert(connection, Logs::new(files));
+        replica_fetch(connection, &[])
     }
 
     /// Removes the complete requests from `received` and handles them. Returns the responses for all connections.
@@ -60,18 +86,26 @@ impl BareBroker {
     pub fn handle_requests(&mut self, connection: RawFd, received: &mut BytesMut) -> io::Result<Vec<Response>> {
         let mut responses = Vec::new();
         while let Some(frame) = next_frame(received) {
+            if let Some(logs) = self.replicas.get_mut(&connection) {
+                responses.push(replica_fetch(connection, &logs.append_fetched(frame)?)?);
+                continue;
+            }
             let mut decoder = Decoder::new(frame);
             let header = RequestHeader::decode(&mut decoder, REQUEST_HEADER_VERSION).map_err(invalid)?;
             let (body, version) = (decoder.rest(), header.request_api_version);
             match header.request_api_key {
                 ProduceRequest::KEY => {
-                    let response = self.produce(&decode_all(body, version).map_err(invalid)?)?;
-                    responses.push(encode(connection, &header, &response)?);
+                    let (response, batches) = self.produce(&decode_all(body, version).map_err(invalid)?)?;
+                    self.uncommitted.push_back((encode(connection, &header, &response)?, batches));
                 }
                 FetchRequest::KEY => {
                     let request: FetchRequest = decode_all(body, version).map_err(invalid)?;
                     let session = self.sessions.entry(connection).or_default();
                     session.waiting_fetch = Some(header);
+                    if request.replica_id >= 0 {
+                        let progress = session.follower.get_or_insert_default();
+                        progress.acknowledged = progress.sent;
+                    }
                     if request.max_wait_ms == 0 {
                         responses.extend(session.complete_fetch(connection).transpose()?);
                     }
@@ -81,6 +115,13 @@ impl BareBroker {
                     responses.push(encode(connection, &header, &response)?);
                 }
                 key => return Err(io::Error::other(format!("the floor does not support API key {key}"))),
+            }
+        }
+        responses.extend(std::iter::from_fn(|| self.commit_next()));
+        for session in self.sessions.values_mut().filter(|session| session.waiting_fetch.is_some()) {
+            if let Some(progress) = &mut session.follower {
+                let unsent = self.uncommitted.range(std::mem::replace(&mut progress.sent, self.uncommitted.len())..);
+                unsent.for_each(|(_, batches)| session.unsent.extend_from_slice(batches));
             }
         }
         for (connection, session) in self.sessions.iter_mut().filter(|(_, session)| !session.unsent.is_empty()) {
@@ -99,30 +140,78 @@ impl BareBroker {
         self.sessions.remove(&connection);
     }
 
-    fn produce(&mut self, request: &ProduceRequest) -> io::Result<ProduceResponse> {
-        let mut appended = Vec::new();
+    fn produce(&mut self, request: &ProduceRequest) -> io::Result<(ProduceResponse, Vec<PartitionData>)> {
+        let (mut appended, mut batches) = (Vec::new(), Vec::new());
         for topic in &request.topic_data {
+            batches.reserve(topic.partition_data.len());
             for partition in &topic.partition_data {
-                self.append(partition.index, partition.records.unwrap_or_default())?;
-                appended.push(PartitionProduceResponse { index: partition.index, ..Default::default() });
+                let (partition_index, batch) = (partition.index, partition.records.unwrap_or_default());
+                decompress(&self.logs.append(partition_index, &batch)?, &mut self.decompressed)?;
+                appended.push(PartitionProduceResponse { index: partition_index, ..Default::default() });
+                batches.push(PartitionData {
+                    partition_index,
+                    records: Some(Records::Bytes(batch)),
+                    ..Default::default()
+                });
             }
         }
         let topic = TopicProduceResponse { partition_responses: appended, ..Default::default() };
-        Ok(ProduceResponse { responses: vec![topic], ..Default::default() })
+        Ok((ProduceResponse { responses: vec![topic], ..Default::default() }, batches))
     }
 
-    fn append(&mut self, partition_index: i32, batch: Bytes) -> io::Result<()> {
-        let log = self.logs.get_mut(partition_index as usize);
-        let (file, position) = log.ok_or_else(|| io::Error::other(format!("unknown partition {partition_index}")))?;
-        decompress(&BatchView::parse_checked(&batch).map_err(invalid)?, &mut self.decompressed)?;
-        file.write_all_at(&batch, *position)?;
-        *position += batch.len() as u64;
-        for session in self.sessions.values_mut() {
-            let records = Some(Records::Bytes(batch.clone()));
-            session.unsent.push(PartitionData { partition_index, records, ..Default::default() });
+    /// The response to the oldest produce request, if all followers have its batches. Those then go to the consumers.
+    fn commit_next(&mut self) -> Option<Response> {
+        let followers = self.sessions.values().filter_map(|session| session.follower.as_ref());
+        if followers.filter(|progress| progress.acknowledged > 0).count() < self.replicas.len() {
+            return None;
         }
-        Ok(())
+        let (response, batches) = self.uncommitted.pop_front()?;
+        for session in self.sessions.values_mut() {
+            match &mut session.follower {
+                Some(progress) => {
+                    (progress.sent, progress.acknowledged) = (progress.sent - 1, progress.acknowledged - 1)
+                }
+                None => session.unsent.extend_from_slice(&batches),
+            }
+        }
+        Some(response)
     }
+}
+
+impl Logs {
+    fn new(files: Vec<File>) -> Self {
+        Self(files.into_iter().map(|file| (file, 0)).collect())
+    }
+
+    /// Checks the batch's checksum and writes it.
+    fn append<'a>(&mut self, partition_index: i32, batch: &'a [u8]) -> io::Result<BatchView<'a>> {
+        let log = self.0.get_mut(partition_index as usize);
+        let (file, position) = log.ok_or_else(|| io::Error::other(format!("unknown partition {partition_index}")))?;
+        let view = BatchView::parse_checked(batch).map_err(invalid)?;
+        file.write_all_at(batch, *position)?;
+        *position += batch.len() as u64;
+        Ok(view)
+    }
+
+    /// Appends the batches of a leader's response, and returns them.
+    fn append_fetched(&mut self, mut frame: Bytes) -> io::Result<Vec<PartitionData>> {
+        frame.advance(RESPONSE_HEADER_BYTES);
+        let mut response: FetchResponse = decode_all(frame, kafka::FETCH_VERSION).map_err(invalid)?;
+        let batches = response.responses.pop().unwrap_or_default().partitions;
+        for data in &batches {
+            if let Some(Records::Bytes(batch)) = &data.records {
+                self.append(data.partition_index, batch)?;
+            }
+        }
+        Ok(batches)
+    }
+}
+
+/// Names the partitions that were appended to, as an incremental fetch has to.
+fn replica_fetch(connection: RawFd, appended: &[PartitionData]) -> io::Result<Response> {
+    let offsets = appended.iter().map(|data| (data.partition_index, 0));
+    let request = FetchRequest { replica_id: 0, ..kafka::fetch_request("", offsets, i32::MAX) };
+    Ok(Response { connection, parts: vec![kafka::frame(ApiKey::Fetch, kafka::FETCH_VERSION, &request)?.into()] })
 }
 
 impl FetchSession {
@@ -171,7 +260,31 @@ fn encode(connection: RawFd, request: &RequestHeader, body: &impl Message) -> io
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka;
+
+    #[test]
+    fn a_produce_request_is_answered_only_after_the_follower_has_written_its_batch() {
+        const PRODUCER: RawFd = 7;
+        const REPLICATION: RawFd = 8;
+        let paths = [0, 1].map(|n| std::env::temp_dir().join(format!("bench-replica-{}-{n}", std::process::id())));
+        let [own, replica] = paths.each_ref().map(|path| vec![File::create(path).unwrap()]);
+        let (mut leader, mut follower) = (BareBroker::new(own), BareBroker::new(Vec::new()));
+        leader.add_peer(9, Vec::new()).unwrap();
+        let fetch = follower.add_peer(REPLICATION, replica).unwrap();
+        let batch = kafka::batch(3, 100);
+        let produce = kafka::produce("t", 0, -1, batch.clone()).unwrap();
+        assert!(leader.handle_requests(PRODUCER, &mut produce[..].into()).unwrap().is_empty());
+
+        let deliver = |to: &mut BareBroker, frame: Response| {
+            assert_eq!(frame.connection, REPLICATION);
+            let mut sent = to.handle_requests(REPLICATION, &mut frame.parts.concat()[..].into()).unwrap();
+            assert_eq!(sent.len(), 1);
+            sent.remove(0)
+        };
+        let next_fetch = deliver(&mut follower, deliver(&mut leader, fetch));
+        assert_eq!(paths.each_ref().map(|path| std::fs::read(path).unwrap()), [batch.to_vec(), batch.to_vec()]);
+        assert_eq!(deliver(&mut leader, next_fetch).connection, PRODUCER);
+        paths.iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    }
 
     #[test]
     fn a_batch_is_written_to_its_partition_once_complete_and_only_if_its_checksum_is_right() {

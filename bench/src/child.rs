@@ -1,7 +1,7 @@
 //! Servers under measurement run as processes of their own, so that all of them are measured alike.
 
 use crate::{bare, ring_echo};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -25,7 +25,8 @@ pub enum Kind {
     Sendfile,
     /// Ranges of a file read and sent.
     ReadSend,
-    /// Kafka's produce and fetch requests, for as many partitions as `--size` says.
+    /// Kafka's produce and fetch requests, for as many partitions as `--size` says. Reads the addresses of its peers
+    /// from standard input.
     Broker,
 }
 
@@ -65,6 +66,21 @@ pub struct Server {
 impl Server {
     /// Starts one of our own servers.
     pub fn start(args: &ServeArgs) -> io::Result<Self> {
+        Self::spawn(args, Stdio::null())
+    }
+
+    /// Starts `count` bare brokers, each of which replicates the partitions of all others.
+    pub fn start_cluster(args: &ServeArgs, count: usize) -> io::Result<Vec<Self>> {
+        let mut servers = (0..count).map(|_| Self::spawn(args, Stdio::piped())).collect::<io::Result<Vec<_>>>()?;
+        let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
+        for server in &mut servers {
+            let mut input = server.child.stdin.take().ok_or_else(|| io::Error::other("no stdin"))?;
+            addresses.iter().filter(|peer| **peer != server.address).try_for_each(|peer| writeln!(input, "{peer}"))?;
+        }
+        Ok(servers)
+    }
+
+    fn spawn(args: &ServeArgs, input: Stdio) -> io::Result<Self> {
         let kind = format!("{:?}", args.kind);
         let kind =
             kind.chars().flat_map(|c| if c.is_uppercase() { vec!['-', c.to_ascii_lowercase()] } else { vec![c] });
@@ -73,6 +89,7 @@ impl Server {
             .args(["--core", &args.core.to_string(), "--size", &args.size.to_string()])
             .arg("--dir")
             .arg(&args.dir)
+            .stdin(input)
             .stdout(Stdio::piped())
             .spawn()?;
         let mut line = String::new();

@@ -3,6 +3,7 @@
 mod cluster;
 mod producer;
 mod rows;
+mod steady;
 
 use crate::figures::{Figures, table};
 use crate::interrupt;
@@ -37,7 +38,7 @@ pub struct Args {
     #[arg(long, default_value_t = 1000, default_value_if("quick", "true", "200"))]
     #[arg(value_parser = clap::value_parser!(u64).range(10..=1_000_000))]
     mb: u64,
-    /// Seconds of a run of latency or idle (3 with --quick).
+    /// Seconds of a run of latency, steady or idle (3 with --quick).
     #[arg(long, default_value_t = 10, default_value_if("quick", "true", "3"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
@@ -62,6 +63,8 @@ enum Row {
     Cpu,
     /// Latency of single records, acks=all.
     Latency,
+    /// The everyday workload, with the floor: keyed records to many partitions, and consumers.
+    Steady,
     /// A producer's latency, and the brokers' memory, while a follower catches up.
     CatchUp,
     /// A producer's longest pause in a rolling restart, in `corelog restart`, and after kill -9 of a leader.
@@ -101,6 +104,7 @@ fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
         let outcome = match row {
             Row::Cpu => rows::cpu(&cluster, args, figures),
             Row::Latency => rows::latency(&cluster, args, figures),
+            Row::Steady => steady::measure(&cluster, args, figures),
             Row::CatchUp => rows::catch_up(&cluster, args, figures),
             Row::Pause => rows::pauses(&mut cluster, args, figures),
             Row::Idle => rows::idle(&cluster, args, figures),

@@ -23,7 +23,8 @@ const PARTITIONS: usize = 4;
 /// Of the row latency. Kafka serves the requests of one connection one after the other.
 const CONNECTIONS: usize = 64;
 
-fn ms(latency: &Histogram<u64>, percentile: f64) -> f64 {
+/// A percentile in milliseconds.
+pub fn ms(latency: &Histogram<u64>, percentile: f64) -> f64 {
     latency.value_at_percentile(percentile) as f64 / 1e6
 }
 

@@ -8,7 +8,7 @@ mod tail;
 
 pub use batches::NoGate;
 pub use idle::pause;
-pub use steady::BATCHES_PER_SECOND;
+pub use steady::{BATCHES_PER_SECOND, Steady};
 
 use crate::floor::Floor;
 use crate::how::With;

@@ -25,6 +25,8 @@ use std::time::Duration;
 
 /// The name of the figure that counts produced batches.
 pub const BATCHES_PER_SECOND: &str = "batches per second";
+const RECORD_BYTES: u32 = 1000;
+const WARM_UP_SECONDS: f64 = 7.0;
 
 /// Flags of `steady`.
 #[derive(clap::Args, Clone, Debug)]
@@ -36,7 +38,7 @@ pub struct Steady {
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: u64,
     /// Bytes of a record's value, which is text.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = RECORD_BYTES, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     record: u32,
     /// Compression codec of the producer.
     #[arg(long, value_enum)]
@@ -48,7 +50,7 @@ pub struct Steady {
     #[arg(long, default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
     /// Seconds of load before that, in which the broker can move partitions and connections between its cores.
-    #[arg(long, default_value_t = 7.0, value_parser = seconds)]
+    #[arg(long, default_value_t = WARM_UP_SECONDS, value_parser = seconds)]
     warm_up_seconds: f64,
 }
 
@@ -57,6 +59,33 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 }
 
 impl Steady {
+    /// With one group, and the default size of a record and warm-up.
+    pub fn new(partitions: u32, rate: u64, compression: Option<Codec>, measured: Duration) -> Self {
+        let seconds = measured.as_secs_f64();
+        Self { partitions, rate, record: RECORD_BYTES, compression, groups: 1, seconds, warm_up_seconds: WARM_UP_SECONDS }
+    }
+
+    /// One run on an empty topic, whose partitions are all led by `on`.
+    pub fn run(&self, on: &Target, topic: &str, gate: &dyn Gate) -> io::Result<Measured> {
+        let producer = Producer::connect(on.address, topic, self.record as usize, self.compression)?;
+        let consumers = (0..self.groups).map(|_| Consumer::connect(on.address, topic, self.partitions));
+        let consumers = consumers.collect::<io::Result<_>>()?;
+        gate.connected()?;
+        let run = Run::start(self.schedule());
+        // Both scrapes are outside the measured time, because they cost the broker CPU.
+        let end_warm_up = || {
+            let counters = on.shard_counters()?;
+            gate.measuring()?;
+            Ok((counters, run.start_measuring()))
+        };
+        let ((before, measured_from), produced, consumed) = self.run_clients(&run, producer, consumers, end_warm_up)?;
+        let seconds = (run.now() - measured_from).as_secs_f64();
+        gate.done()?;
+        let measured = self.measured(&produced, &consumed, seconds)?;
+        let Some((before, after)) = before.zip(on.shard_counters()?) else { return Ok(measured) };
+        Ok(measured.with("hops per request", (after.hops - before.hops) / (after.requests - before.requests)))
+    }
+
     fn schedule(&self) -> RecordSchedule {
         // The last record is due at the end of the run, not before it.
         let records = (self.rate as f64 * (self.warm_up_seconds + self.seconds)).ceil() as u64 + 1;
@@ -119,24 +148,7 @@ impl Work for Steady {
     }
 
     fn load(&self, on: &Target, ground: &Ground, _: Share, gate: &dyn Gate) -> io::Result<Measured> {
-        let topic = &ground.topics[0];
-        let producer = Producer::connect(on.address, topic, self.record as usize, self.compression)?;
-        let consumers = (0..self.groups).map(|_| Consumer::connect(on.address, topic, self.partitions));
-        let consumers = consumers.collect::<io::Result<_>>()?;
-        gate.connected()?;
-        let run = Run::start(self.schedule());
-        // Both scrapes are outside the measured time, because they cost the broker CPU.
-        let end_warm_up = || {
-            let counters = on.shard_counters()?;
-            gate.measuring()?;
-            Ok((counters, run.start_measuring()))
-        };
-        let ((before, measured_from), produced, consumed) = self.run_clients(&run, producer, consumers, end_warm_up)?;
-        let seconds = (run.now() - measured_from).as_secs_f64();
-        gate.done()?;
-        let measured = self.measured(&produced, &consumed, seconds)?;
-        let Some((before, after)) = before.zip(on.shard_counters()?) else { return Ok(measured) };
-        Ok(measured.with("hops per request", (after.hops - before.hops) / (after.requests - before.requests)))
+        self.run(on, &ground.topics[0], gate)
     }
 
     fn unit(&self) -> Unit {
@@ -180,7 +192,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let address: SocketAddr = listener.local_addr()?;
         let args = ServeArgs { kind: Kind::Broker, core: 0, size: STEADY.partitions as usize, dir: dir.clone() };
-        thread::spawn(move || crate::bare::serve_on(&listener, &args));
+        thread::spawn(move || crate::bare::serve_on(&listener, &args, &[]));
         let producer = Producer::connect(address, "t", STEADY.record as usize, compression)?;
         std::fs::remove_dir(dir)?;
         let consumers = (0..STEADY.groups).map(|_| Consumer::connect(address, "t", STEADY.partitions));
@@ -202,6 +214,29 @@ mod tests {
             assert!(produced.batches > produced.requests);
             let received: Vec<_> = consumed.iter().map(|it| (it.latency.len(), it.full_fetches)).collect();
             assert_eq!(received, [(measured, 0); 3]);
+        }
+    }
+
+    #[test]
+    fn each_floor_of_a_cluster_serves_its_records_through_the_others() {
+        let listeners = [(); 3].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let dir_of = |address: SocketAddr| std::env::temp_dir().join(format!("bench-steady-{address}"));
+        for (listener, address) in listeners.into_iter().zip(addresses) {
+            std::fs::create_dir_all(dir_of(address)).unwrap();
+            let args = ServeArgs { kind: Kind::Broker, core: 0, size: STEADY.partitions as usize, dir: dir_of(address) };
+            let peers: Vec<_> = addresses.into_iter().filter(|other| *other != address).collect();
+            thread::spawn(move || crate::bare::serve_on(&listener, &args, &peers));
+        }
+        for address in addresses {
+            let producer = Producer::connect(address, "t", STEADY.record as usize, None).unwrap();
+            let consumer = Consumer::connect(address, "t", STEADY.partitions).unwrap();
+            let run = Run::start(STEADY.schedule());
+            run.start_measuring();
+            // The consumer fails if a record is missing or repeated.
+            let ((), produced, _) = STEADY.run_clients(&run, producer, vec![consumer], || Ok(())).unwrap();
+            assert_eq!(produced.records, STEADY.schedule().records);
+            std::fs::remove_dir(dir_of(address)).unwrap();
         }
     }
 
