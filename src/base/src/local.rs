@@ -1,6 +1,7 @@
 //! Waiting within one core: a one-shot value and an event. Neither leaves its thread, so neither
 //! takes a lock. What crosses cores goes through `ring::mailbox`.
 
+use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::Future;
@@ -87,7 +88,8 @@ impl<T> Future for Receiver<T> {
 #[derive(Default)]
 pub struct Event {
     generation: Cell<u64>,
-    waiting: RefCell<Vec<Waker>>,
+    /// Most events have one listener, which then takes no allocation.
+    waiting: RefCell<SmallVec<[Waker; 1]>>,
 }
 
 impl Event {

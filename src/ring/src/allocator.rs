@@ -21,14 +21,21 @@ pub struct Allocator;
 struct Cache {
     enabled: Cell<bool>,
     bytes: Cell<usize>,
-    /// A list per size class, linked through the first word of each block.
-    free: [Cell<*mut u8>; CLASSES],
+    free: [FreeBlocks; CLASSES],
+}
+
+/// Of one size class.
+struct FreeBlocks {
+    /// Most classes need only this one. Taking it does not wait for its memory, as reading a link would.
+    spare: Cell<*mut u8>,
+    /// Linked through the first word of each block.
+    list: Cell<*mut u8>,
 }
 
 thread_local! {
     // No destructor: the allocator is still called while a thread's other destructors run.
     static CACHE: Cache = const {
-        Cache { enabled: Cell::new(false), bytes: Cell::new(0), free: [const { Cell::new(null_mut()) }; CLASSES] }
+        Cache { enabled: Cell::new(false), bytes: Cell::new(0), free: [const { FreeBlocks { spare: Cell::new(null_mut()), list: Cell::new(null_mut()) } }; CLASSES] }
     };
 }
 
@@ -53,9 +60,13 @@ fn rounded(layout: Layout) -> Layout {
 impl Cache {
     #[inline]
     fn pop(&self, class: usize) -> Option<*mut u8> {
-        let block = Some(self.free[class].get()).filter(|block| !block.is_null())?;
-        // SAFETY: `push` wrote the link into this block, and nobody has used the block since.
-        self.free[class].set(unsafe { block.cast::<*mut u8>().read() });
+        let FreeBlocks { spare, list } = &self.free[class];
+        let mut block = spare.replace(null_mut());
+        if block.is_null() {
+            block = Some(list.get()).filter(|block| !block.is_null())?;
+            // SAFETY: `push` wrote the link into this block, and nobody has used the block since.
+            list.set(unsafe { block.cast::<*mut u8>().read() });
+        }
         self.bytes.set(self.bytes.get() - layout_of(class).size());
         Some(block)
     }
@@ -64,8 +75,12 @@ impl Cache {
     /// `block` has the layout of `class`, and the caller gives it up.
     #[inline]
     unsafe fn push(&self, class: usize, block: *mut u8) {
-        // SAFETY: every class has the size and alignment for a pointer.
-        unsafe { block.cast::<*mut u8>().write(self.free[class].replace(block)) };
+        let FreeBlocks { spare, list } = &self.free[class];
+        let older = spare.replace(block);
+        if !older.is_null() {
+            // SAFETY: the cache owns this block, and every class has the size and alignment for a pointer.
+            unsafe { older.cast::<*mut u8>().write(list.replace(older)) };
+        }
         self.bytes.set(self.bytes.get() + layout_of(class).size());
         if self.bytes.get() > CACHED_BYTES_MAX {
             self.clear();

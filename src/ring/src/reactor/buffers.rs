@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Chunks up to this size are copied: that costs less than a lease and frees the buffer at once.
 const COPIED_BYTES_MAX: usize = 512;
 /// The kernel is given this many buffers at first; twice as many each time a receive found none.
-const PUBLISHED_AT_FIRST: u16 = 64;
+const PUBLISHED_AT_FIRST: u16 = 4;
 /// At most this many buffers are held by one connection; what else comes is copied.
 const LEASES_PER_CONNECTION_MAX: usize = 16;
 

@@ -5,14 +5,18 @@ use super::{Shard, ShardIndex};
 use crate::partition::Watch;
 use corelog_base::IdMap;
 use corelog_base::local::Event;
+use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+
+/// The cores on which partitions of a fetch changed: usually one.
+pub type ChangedShards = SmallVec<[ShardIndex; 2]>;
 
 /// A fetch of this core that waits for changes on any core.
 #[derive(Default)]
 pub struct FetchWait {
     event: Event,
-    changed: RefCell<Vec<ShardIndex>>,
+    changed: RefCell<ChangedShards>,
 }
 
 impl FetchWait {
@@ -23,12 +27,12 @@ impl FetchWait {
     }
 
     /// Takes the cores on which something changed.
-    pub fn take_changed(&self) -> Vec<ShardIndex> {
+    pub fn take_changed(&self) -> ChangedShards {
         self.changed.take()
     }
 
     /// Takes the cores on which something changed, waiting for the first.
-    pub async fn changed(&self) -> Vec<ShardIndex> {
+    pub async fn changed(&self) -> ChangedShards {
         loop {
             let listener = self.event.listen();
             let changed = self.take_changed();
@@ -80,24 +84,16 @@ impl Waits {
     /// On an owner: the ear of fetch `id` of core `home`, made at its first round.
     pub fn watch_for(&self, shard: &Rc<Shard>, home: ShardIndex, id: u64) -> Rc<Watch> {
         let mut watches = self.watches.borrow_mut();
-        let shard = Rc::downgrade(shard);
-        let make = || {
-            Watch::new(move || {
+        let (owner, shard) = (shard.index, Rc::downgrade(shard));
+        let make = || match self.own.borrow().get(&id).filter(|_| home == owner).cloned() {
+            Some(wait) => Watch::new(move || wait.wake(owner)),
+            None => Watch::new(move || {
                 if let Some(shard) = shard.upgrade() {
-                    shard.waits.notify(&shard, home, id);
+                    shard.post(home, move |shard| shard.waits.wake(id, owner));
                 }
-            })
+            }),
         };
         watches.entry((home, id)).or_insert_with(make).clone()
-    }
-
-    fn notify(&self, shard: &Shard, home: ShardIndex, id: u64) {
-        let owner = shard.index;
-        if home == owner {
-            self.wake(id, owner);
-        } else {
-            shard.post(home, move |shard| shard.waits.wake(id, owner));
-        }
     }
 
     fn wake(&self, id: u64, owner: ShardIndex) {

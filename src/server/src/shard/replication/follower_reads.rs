@@ -16,6 +16,7 @@ use corelog_cluster::replication::{FetchPosition, FollowerFetch};
 use corelog_config::ReplicaSelector;
 use corelog_log::Access;
 use corelog_ring::prefetch;
+use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -159,7 +160,7 @@ impl Entries {
         let follower_reads = shard.live().replication.selector == ReplicaSelector::RackAware;
         let may_defer = !follower_reads && !round.sends_high_watermarks;
         let room = self.pending.len().min(PREFETCHED_MAX);
-        let (mut left, mut served) = (round.max_bytes, Vec::with_capacity(room));
+        let (mut left, mut served) = (round.max_bytes, SmallVec::<[usize; 16]>::new());
         let pending = std::mem::replace(&mut self.pending, Vec::with_capacity(PREFETCHED_MAX));
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {
@@ -215,7 +216,7 @@ impl Entries {
             report(entry, fetched, follower_reads, result);
         }
         // Last in the next round, so that no partition starves.
-        self.pending.append(&mut served);
+        self.pending.extend(served);
     }
 }
 

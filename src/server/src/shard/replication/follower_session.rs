@@ -7,7 +7,7 @@ use super::admission::REFRESHES_PER_SESSION;
 use super::follower_reads::{FollowerRequest, PartitionUpdate, Round, RoundResult, SessionKey, read_for_session};
 use crate::partition::Fetched;
 use crate::shard::placement::locations::Owners;
-use crate::shard::waits::FetchWait;
+use crate::shard::waits::{ChangedShards, FetchWait};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::{Instant, TopicIdPartition};
@@ -192,7 +192,7 @@ impl FollowerSession {
             on_wait();
             let moved_or_expired = async {
                 or(moved, runtime::sleep_until(request.deadline)).await;
-                Vec::new()
+                ChangedShards::new()
             };
             changed = or(self.wait.changed(), moved_or_expired).await;
             (refresh, now) = (false, clock::mono());

@@ -35,7 +35,7 @@ pub async fn run(
         }
         let timeout = async {
             runtime::sleep_until(deadline).await;
-            Vec::new()
+            Default::default()
         };
         let changed = future::or(wait.changed(), timeout).await;
         // Changes may arrive without end; the time is over all the same.
