@@ -1,5 +1,6 @@
 """The package, the image's contents and the install without root, each in a minimal Debian without a network."""
 
+import fnmatch
 import json
 import os
 import re
@@ -60,6 +61,16 @@ def test_the_program_is_linked_with_full_relro():
     # .cargo/config.toml compiles for partial RELRO, and relies on a flag of the linker for the rest.
     headers = run(["readelf", "--program-headers", "--dynamic", CORELOG]).out
     assert "GNU_RELRO" in headers and "BIND_NOW" in headers
+
+
+def test_the_request_path_is_linked_together():
+    symbols = run(["objdump", "--syms", "--section=.text.request_path", CORELOG]).out.split()
+    patterns = (ROOT / "scripts/link-order/functions.txt").read_text().splitlines()[1:]
+    found = [pattern for pattern in patterns if fnmatch.filter(symbols, pattern)]
+    # Other compilers and profiles inline other functions.
+    assert len(found) > len(patterns) * 2 / 3, "the list is out of date: run scripts/link-order/record.py"
+    for handler in "4data7produce6handle", "4data5fetch6handle", "7fetcher11run_fetcher":
+        assert any(handler in symbol for symbol in symbols), handler
 
 
 def test_the_package_serves_a_record_and_no_upgrade_or_purge_touches_data(shell):
