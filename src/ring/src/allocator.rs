@@ -35,7 +35,8 @@ struct FreeBlocks {
 thread_local! {
     // No destructor: the allocator is still called while a thread's other destructors run.
     static CACHE: Cache = const {
-        Cache { enabled: Cell::new(false), bytes: Cell::new(0), free: [const { FreeBlocks { spare: Cell::new(null_mut()), list: Cell::new(null_mut()) } }; CLASSES] }
+        let free = [const { FreeBlocks { spare: Cell::new(null_mut()), list: Cell::new(null_mut()) } }; CLASSES];
+        Cache { enabled: Cell::new(false), bytes: Cell::new(0), free }
     };
 }
 

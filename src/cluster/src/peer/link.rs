@@ -77,11 +77,7 @@ impl Link {
     pub(super) async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Cause> {
         let mut frame = self.begin_frame(R::API, version, request.size(version)?)?;
         request.encode(&mut frame, version)?;
-        let mut frame = frame.into_bytes()?;
-        if R::API == ApiKey::SaslAuthenticate {
-            frame = Bytes::from_owner(Zeroizing::new(Vec::from(frame)));
-        }
-        let mut body = self.boxed_round_trip(frame, R::API.response_header_version(version)).await?;
+        let mut body = self.boxed_round_trip(frame.into_bytes()?, R::API, version).await?;
         Ok(R::Response::decode(&mut body, version)?)
     }
 
@@ -105,17 +101,19 @@ impl Link {
     fn boxed_round_trip(
         &mut self,
         frame: Bytes,
-        header_version: i16,
+        api: ApiKey,
+        version: i16,
     ) -> Pin<Box<dyn Future<Output = Result<Decoder, Cause>> + '_>> {
-        Box::pin(self.round_trip(frame, header_version))
+        Box::pin(self.round_trip(frame, api, version))
     }
 
-    async fn round_trip(&mut self, frame: Bytes, header_version: i16) -> Result<Decoder, Cause> {
+    async fn round_trip(&mut self, frame: Bytes, api: ApiKey, version: i16) -> Result<Decoder, Cause> {
         let bytes_out = frame.len() as u64;
-        // A frame with a secret is not unique. It stays with its owner, which erases it.
-        if frame.len() <= SMALL_REQUEST_BYTES_MAX && frame.is_unique() {
+        let has_secret = api == ApiKey::SaslAuthenticate;
+        if frame.len() <= SMALL_REQUEST_BYTES_MAX && !has_secret {
             self.transport.send_small(frame.into()).await?;
         } else {
+            let frame = if has_secret { Bytes::from_owner(Zeroizing::new(Vec::from(frame))) } else { frame };
             Box::pin(self.transport.send(vec![frame])).await?;
         }
         self.traffic.update(|sum| sum.plus(Traffic { requests: 1, bytes_out, ..Traffic::default() }));
@@ -123,7 +121,7 @@ impl Link {
         let bytes_in = (SIZE_BYTES + frame.len()) as u64;
         self.traffic.update(|sum| sum.plus(Traffic { responses: 1, bytes_in, ..Traffic::default() }));
         let mut response = Decoder::new(frame);
-        match ResponseHeader::decode(&mut response, header_version)?.correlation_id {
+        match ResponseHeader::decode(&mut response, api.response_header_version(version))?.correlation_id {
             id if id == self.correlation_id => Ok(response),
             id => Err(Cause::InvalidResponse(format!("correlation id {id} instead of {}", self.correlation_id))),
         }
