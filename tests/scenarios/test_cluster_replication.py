@@ -166,6 +166,33 @@ def test_a_follower_learns_the_high_watermark_of_a_partition_without_further_rec
 
 
 @pytest.mark.corelog
+def test_a_high_watermark_alone_takes_no_entry_in_a_busy_followers_response(make_cluster):
+    stays_in_sync = {"replica.lag.time.max.ms": 3_600_000, "broker.session.timeout.ms": 3_600_000}
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **stays_in_sync).start()
+    cluster.create_topic("deferred", [[1, 2], [1, 2]])
+    topic_id, ends = cluster.metadata("deferred")["Topics"][0]["TopicId"], [0, 0]
+    cluster[2].freeze()
+    with Connection(cluster[1].address) as connection:
+
+        def fetch_as_follower(**fields):
+            partitions = [{"Partition": index, "FetchOffset": end, "PartitionMaxBytes": 1 << 20} for index, end in enumerate(ends)]
+            return connection.ask(1, 13, ReplicaId=2, SessionEpoch=sum(ends) + bool(fields), Topics=[{"TopicId": topic_id, "Partitions": partitions}], **fields)
+
+        def entries_after_a_record():
+            partition = sum(ends) % 2
+            assert cluster.produce("deferred", [b"x"], partition, acks=1, via=cluster[1]) == 0
+            response = fetch_as_follower(SessionId=session, MinBytes=1, MaxWaitMs=20_000)
+            ends[partition] += 1
+            return len(response["Responses"][0]["Partitions"])
+
+        session = fetch_as_follower()["SessionId"]
+        entries_after_a_record()
+        # From now on each fetch raises the high watermark of the partition that has no new record.
+        wait_for(lambda: 1 in (entries_after_a_record(), entries_after_a_record()), "a response has only the partition with a record")
+        wait_for(lambda: entries_after_a_record() == 2, "a response has the other partition's high watermark too")
+
+
+@pytest.mark.corelog
 def test_a_followers_session_keeps_a_bounded_number_of_unknown_partitions(cluster):
     cores, each = SHARDS[1], 11_000
     topics = [{"TopicId": uuid.UUID(int=777), "Partitions": [{"Partition": index} for index in range(cores * each)]}]

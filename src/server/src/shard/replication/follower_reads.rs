@@ -178,12 +178,7 @@ impl Entries {
                 continue;
             };
             let fetched = if let Some(partition) = shard.partition(&entry.id) {
-                if !std::mem::replace(&mut entry.watched[0], true) {
-                    partition.write_watches.add(watch, slot * 2);
-                }
-                if follower_reads && !std::mem::replace(&mut entry.watched[1], true) {
-                    partition.watches.add(watch, slot * 2 + 1);
-                }
+                entry.watch(&partition, watch, slot, follower_reads);
                 let limits = (max_bytes.min(left), served.is_empty());
                 let (fetched, is_caught_up) = entry.read(shard, &partition, position, limits, round).await;
                 let knows_log_start = entry.sent.is_some_and(|(_, start)| start == fetched.log_start_offset);
@@ -258,6 +253,16 @@ impl Sessions {
 }
 
 impl Entry {
+    #[inline]
+    fn watch(&mut self, partition: &Partition, watch: &Rc<Watch>, slot: usize, with_high_watermark: bool) {
+        if !std::mem::replace(&mut self.watched[0], true) {
+            partition.write_watches.add(watch, slot * 2);
+        }
+        if with_high_watermark && !std::mem::replace(&mut self.watched[1], true) {
+            partition.watches.add(watch, slot * 2 + 1);
+        }
+    }
+
     /// Records the follower's progress and reads. Also says whether the follower is in sync and at the log end.
     async fn read(
         &mut self,

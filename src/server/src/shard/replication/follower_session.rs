@@ -238,3 +238,21 @@ impl Drop for FollowerSession {
         self.owners.keys().for_each(|owner| self.leave(*owner));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_base::{ErrorCode, Uuid};
+
+    #[test]
+    fn the_last_result_of_each_partition_is_kept_in_partition_order() {
+        let result = |(partition, high_watermark)| {
+            let id = TopicIdPartition { topic_id: Uuid::ZERO, partition };
+            (id, Fetched { high_watermark, ..Fetched::failed(ErrorCode::None) })
+        };
+        let mut results = [2, 0, 2, 1, 2, 0].into_iter().zip(10..).map(result).collect();
+        keep_latest(&mut results);
+        let kept: Vec<_> = results.iter().map(|(id, fetched)| (id.partition, fetched.high_watermark)).collect();
+        assert_eq!(kept, [(0, 15), (1, 13), (2, 14)]);
+    }
+}
