@@ -1,6 +1,8 @@
 //! What a log knows of its idempotent producers (`ProducerStateManager`): sequence checks, duplicates, open
 //! transactions. Pure: time is an argument, the snapshot file is written elsewhere.
 
+mod table;
+
 use super::append::AppendOrigin;
 use super::error::AppendError;
 use super::verification::{Guard, Seen, Verification, Verifications};
@@ -11,6 +13,7 @@ use corelog_record::BatchHeader;
 use corelog_record::control::EndTxnMarker;
 use corelog_record::header::sequence_plus;
 use std::collections::BTreeMap;
+use table::ProducerTable;
 
 /// How many of a producer's last batches are kept to recognise repeats.
 pub const BATCHES_KEPT: usize = 5;
@@ -163,8 +166,7 @@ pub enum Checked {
 /// All producers of one log. Owned by the partition's shard.
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
-    /// A tree, because clients choose the ids: a hash that resists them costs more than searching a few nodes.
-    entries: BTreeMap<i64, Box<ProducerEntry>>,
+    entries: ProducerTable<ProducerEntry>,
     /// First offsets of open transactions.
     open: BTreeMap<i64, i64>,
     /// First and last offsets of ended transactions that the high watermark has not passed.
@@ -177,12 +179,12 @@ impl Producers {
     /// The entry of one producer.
     #[inline]
     pub fn get(&self, producer: ProducerId) -> Option<&ProducerEntry> {
-        self.entries.get(&producer.0).map(Box::as_ref)
+        self.entries.get(producer.0)
     }
 
     /// All of them, by id.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.entries.iter().map(|(id, entry)| (ProducerId(*id), &**entry))
+        self.entries.iter().map(|(id, entry)| (ProducerId(id), entry))
     }
 
     /// How many there are.
@@ -192,7 +194,7 @@ impl Producers {
 
     /// True when there is none.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.len() == 0
     }
 
     /// Brings the charge up to date. It does not change while known producers write.
@@ -206,7 +208,7 @@ impl Producers {
     /// # Errors
     /// [`AppendError::TooManyProducers`].
     pub fn admit(&self, producer: ProducerId, budget: &Budget) -> Result<(), AppendError> {
-        if self.entries.contains_key(&producer.0) {
+        if self.get(producer).is_some() {
             return Ok(());
         }
         let held = self.charge.bytes();
@@ -223,18 +225,18 @@ impl Producers {
         if let Some(first) = entry.txn_first_offset {
             self.open.insert(first.0, producer.0);
         }
-        self.entries.insert(producer.0, Box::new(entry));
+        *self.entries.get_or_insert_with(producer.0, ProducerEntry::empty) = entry;
     }
 
     /// True where a producer may have written batches before the few that are known of it.
     pub fn lack_earlier_batches(&self) -> bool {
-        let short = self.entries.values().filter(|entry| entry.batches.len() < BATCHES_KEPT);
+        let short = self.iter().map(|(_, entry)| entry).filter(|entry| entry.batches.len() < BATCHES_KEPT);
         short.filter_map(|entry| entry.batches.first()).any(|oldest| oldest.first_sequence() != 0)
     }
 
     /// Takes note of a batch of the log, if it comes right before the oldest that is known of its producer.
     pub fn add_earlier(&mut self, header: &BatchHeader) {
-        if let Some(entry) = self.entries.get_mut(&header.producer_id().0)
+        if let Some(entry) = self.entries.get_mut(header.producer_id().0)
             && let Some(oldest) = entry.batches.first().copied()
             && entry.batches.len() < BATCHES_KEPT
             && entry.epoch == header.producer_epoch()
@@ -256,12 +258,12 @@ impl Producers {
 
     /// True where a client's batch repeats one of the last ones.
     pub fn is_repeat(&self, header: &BatchHeader) -> bool {
-        self.entries.get(&header.producer_id().0).is_some_and(|entry| repeat_of(entry, header).is_some())
+        self.entries.get(header.producer_id().0).is_some_and(|entry| repeat_of(entry, header).is_some())
     }
 
     /// True where `producer` has a transaction open here in `epoch`; with a newer one it may have ended since.
     pub fn has_open(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
-        self.entries.get(&producer.0).is_some_and(|e| e.txn_first_offset.is_some() && e.epoch == epoch)
+        self.entries.get(producer.0).is_some_and(|e| e.txn_first_offset.is_some() && e.epoch == epoch)
     }
 
     /// Begins to make sure of a transaction that has nothing here yet (`UnifiedLog.maybeStartTransactionVerification`):
@@ -347,7 +349,7 @@ impl Producers {
         let producer = header.producer_id();
         self.check_epoch(producer, header.producer_epoch(), origin)?;
         self.check_raised(header, origin)?;
-        let current = self.entries.get(&producer.0).map_or(-1, |e| e.coordinator_epoch);
+        let current = self.entries.get(producer.0).map_or(-1, |e| e.coordinator_epoch);
         if current > marker.coordinator_epoch && origin != AppendOrigin::Replication {
             return Err(AppendError::TransactionCoordinatorFenced { incoming: marker.coordinator_epoch, current });
         }
@@ -358,7 +360,7 @@ impl Producers {
     /// same marker again, which does no harm where nothing is open, and would end the next transaction where it is.
     fn check_raised(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<(), AppendError> {
         let (producer, incoming) = (header.producer_id(), header.producer_epoch());
-        match self.entries.get(&producer.0) {
+        match self.entries.get(producer.0) {
             Some(entry)
                 if origin == AppendOrigin::RaisedMarker
                     && entry.epoch == incoming
@@ -380,16 +382,16 @@ impl Producers {
             offset_delta: header.last_offset_delta(),
             timestamp,
         };
-        let before = match self.entries.get_mut(&producer.0) {
+        let before = match self.entries.get_mut(producer.0) {
             Some(entry) if entry.epoch == header.producer_epoch() && !header.is_transactional() => {
                 let before = Before::Batches { oldest: entry.add(batch), last_timestamp: entry.last_timestamp };
                 (entry.last_timestamp, entry.silent_since) = (timestamp, None);
                 return Undo { producer, before };
             }
-            Some(entry) => Before::Entry(entry.clone()),
+            Some(entry) => Before::Entry(Box::new(entry.clone())),
             None => Before::Unknown(Some((header.producer_epoch(), header.base_sequence()))),
         };
-        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
+        let entry = self.entries.get_or_insert_with(producer.0, ProducerEntry::empty);
         entry.set_epoch(header.producer_epoch());
         entry.add(batch);
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
@@ -412,9 +414,9 @@ impl Producers {
         timestamp: TimestampMs,
     ) -> (Undo, Option<CompletedTxn>) {
         let producer = header.producer_id();
-        let before = self.entries.get(&producer.0).cloned().map_or(Before::Unknown(None), Before::Entry);
+        let before = self.entries.get(producer.0).cloned().map(Box::new).map_or(Before::Unknown(None), Before::Entry);
         self.verifying.written(header);
-        let entry = self.entries.entry(producer.0).or_insert_with(|| Box::new(ProducerEntry::empty()));
+        let entry = self.entries.get_or_insert_with(producer.0, ProducerEntry::empty);
         entry.set_epoch(header.producer_epoch());
         entry.coordinator_epoch = marker.coordinator_epoch;
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
@@ -433,7 +435,7 @@ impl Producers {
             Before::Entry(entry) => Some(entry),
             Before::Batches { oldest, last_timestamp } => {
                 // The producer may have expired meanwhile.
-                if let Some(entry) = self.entries.get_mut(&producer.0) {
+                if let Some(entry) = self.entries.get_mut(producer.0) {
                     entry.batches.pop();
                     oldest.into_iter().for_each(|oldest| entry.batches.insert(0, oldest));
                     entry.last_timestamp = last_timestamp;
@@ -441,7 +443,7 @@ impl Producers {
                 return;
             }
         };
-        if let Some(first) = self.entries.get(&producer.0).and_then(|e| e.txn_first_offset) {
+        if let Some(first) = self.entries.get(producer.0).and_then(|e| e.txn_first_offset) {
             self.open.remove(&first.0);
         }
         if let Some(first) = before.as_ref().and_then(|e| e.txn_first_offset) {
@@ -449,9 +451,9 @@ impl Producers {
             self.open.insert(first.0, producer.0);
         }
         match before {
-            Some(entry) => self.entries.insert(producer.0, entry),
-            None => self.entries.remove(&producer.0),
-        };
+            Some(entry) => *self.entries.get_or_insert_with(producer.0, ProducerEntry::empty) = *entry,
+            None => self.entries.remove(producer.0),
+        }
     }
 
     /// The first offset that read_committed may not pass while the high watermark is `high_watermark`: of the
@@ -486,7 +488,7 @@ impl Producers {
     /// Forgets producers that were silent for `expiration_ms` and have no transaction open. Who wrote since the last call
     /// is silent from now on: neither a step of the wall clock nor the timestamps of old records count.
     pub fn expire(&mut self, now: Instant, expiration_ms: i64) {
-        self.entries.retain(|_, entry| {
+        self.entries.retain(|entry| {
             let silent_since = *entry.silent_since.get_or_insert(now);
             entry.txn_first_offset.is_some() || silent_since.plus_ms(expiration_ms) > now
         });
@@ -500,7 +502,7 @@ impl Producers {
 
     /// Forgets everything.
     pub fn clear(&mut self) {
-        self.entries.clear();
+        self.entries = ProducerTable::default();
         self.open.clear();
         self.ended.clear();
         self.verifying.clear();
