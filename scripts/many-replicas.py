@@ -7,6 +7,7 @@ docs/operate/LARGE_MACHINES.md has the results.
 
 import argparse
 import ctypes
+import resource
 import socket
 import struct
 import subprocess
@@ -242,7 +243,8 @@ def measure(options, scratch, cleanup):
 
     began = time.monotonic()
     node.stop()
-    report("stop", f"{time.monotonic() - began:.1f} s")
+    peak_mb = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss * 1024 / 1e6
+    report("stop", f"{time.monotonic() - began:.1f} s, peak {peak_mb:.0f} MB")
     report_start("start", node, topics)
     node.stop()
     report_start("second start", node, topics)

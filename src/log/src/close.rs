@@ -95,7 +95,7 @@ pub struct Loose {
     written: Vec<File>,
     paths: Vec<PathBuf>,
     created: bool,
-    journal_marker: Option<PathBuf>,
+    pub(super) journal_marker: Option<PathBuf>,
 }
 
 impl Loose {
@@ -113,7 +113,7 @@ impl Loose {
     }
 
     /// After the sync, the log no longer needs the journal. Blocking.
-    pub(super) fn remove_journal_marker(&self) -> io::Result<()> {
+    fn remove_journal_marker(&self) -> io::Result<()> {
         self.journal_marker.as_deref().map_or(Ok(()), fs::remove_file)
     }
 }

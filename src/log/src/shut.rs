@@ -3,31 +3,34 @@
 use super::close::{Closed, Loose};
 use super::core::Log;
 use super::dir::{CheckpointEntry, LogDir};
-use super::dirs::LogDirs;
+use super::dirs::{LogDirs, locked};
 use super::flush::SYNCS_ONE_BY_ONE_MAX;
 use corelog_base::{Offset, TopicPartition};
-use corelog_ring::parallel;
+use corelog_ring::{fs, parallel};
 use std::io;
+use std::path::PathBuf;
+use std::sync::Mutex;
 
-/// An open log and its high watermark.
-type Open = (Log, Offset);
+/// An open log and its high watermark. Boxed, so that its memory is freed when it is closed.
+type Open = (Box<Log>, Offset);
 
 impl LogDirs {
     /// Closes logs cleanly, each with its high watermark, and notes their offsets. A directory of which any could not
     /// be closed will not be marked as cleanly closed.
-    pub fn close_all(&self, logs: Vec<Open>, threads: usize) {
+    pub fn close_all(&self, logs: Vec<(impl Into<Box<Log>>, Offset)>, threads: usize) {
         let mut by_dir: Vec<(&LogDir, Vec<Open>)> = self.dirs().iter().map(|dir| (dir, Vec::new())).collect();
         for (log, high_watermark) in logs {
+            let log: Box<Log> = log.into();
             let of_dir = by_dir.iter_mut().find(|(dir, _)| log.dir().parent() == Some(dir.path()));
             if let Some((_, of_dir)) = of_dir {
                 of_dir.push((log, high_watermark));
             }
         }
         parallel::for_each(by_dir.len(), by_dir, |(dir, logs)| {
-            let finished = parallel::for_each(threads, logs, |log| finish(dir, log));
-            let (entries, loose): (Vec<_>, Vec<_>) = finished.into_iter().flatten().unzip();
-            match sync(dir, loose, threads) {
-                Ok(()) => entries.into_iter().for_each(|entry| dir.set_checkpoint(entry)),
+            let pending = Mutex::default();
+            let entries = parallel::for_each(threads, logs, |log| finish(dir, log, &pending));
+            match locked(&pending).sync(dir, threads) {
+                Ok(()) => entries.into_iter().flatten().for_each(|entry| dir.set_checkpoint(entry)),
                 Err(e) => {
                     tracing::error!(
                         dir = %dir.path().display(), error = %e,
@@ -40,12 +43,12 @@ impl LogDirs {
     }
 }
 
-fn finish(dir: &LogDir, (log, high_watermark): Open) -> Option<(CheckpointEntry, Loose)> {
+fn finish(dir: &LogDir, (log, high_watermark): Open, pending: &Mutex<PendingSyncs>) -> Option<CheckpointEntry> {
     let name: TopicPartition = log.partition().clone();
     match log.finish() {
         Ok((Closed { recovery_point, start_offset }, loose)) => {
-            let entry = CheckpointEntry { partition: name, recovery_point, log_start: start_offset, high_watermark };
-            Some((entry, loose))
+            locked(pending).add(loose);
+            Some(CheckpointEntry { partition: name, recovery_point, log_start: start_offset, high_watermark })
         }
         Err(e) => {
             tracing::error!(
@@ -58,11 +61,56 @@ fn finish(dir: &LogDir, (log, high_watermark): Open) -> Option<(CheckpointEntry,
     }
 }
 
-fn sync(dir: &LogDir, loose: Vec<Loose>, threads: usize) -> io::Result<()> {
-    if loose.iter().map(Loose::count).sum::<usize>() > SYNCS_ONE_BY_ONE_MAX {
-        dir.sync_file_system()?;
-    } else {
-        parallel::for_each(threads, loose.iter().collect(), Loose::sync).into_iter().collect::<io::Result<()>>()?;
+/// What remains to be done for the closed logs of one directory.
+#[derive(Default)]
+struct PendingSyncs {
+    count: usize,
+    /// Empty once the whole file system will be synced: the paths of all logs would take as much memory as the logs.
+    files: Vec<Loose>,
+    journal_markers: Vec<PathBuf>,
+}
+
+impl PendingSyncs {
+    fn add(&mut self, mut files: Loose) {
+        self.count += files.count();
+        self.journal_markers.extend(files.journal_marker.take());
+        if self.count > SYNCS_ONE_BY_ONE_MAX {
+            self.files.clear();
+        } else if files.count() > 0 {
+            self.files.push(files);
+        }
     }
-    loose.iter().try_for_each(Loose::remove_journal_marker)
+
+    fn sync(&self, dir: &LogDir, threads: usize) -> io::Result<()> {
+        if self.count > SYNCS_ONE_BY_ONE_MAX {
+            dir.sync_file_system()?;
+        }
+        parallel::for_each(threads, self.files.iter().collect(), Loose::sync)
+            .into_iter()
+            .collect::<io::Result<()>>()?;
+        self.journal_markers.iter().try_for_each(|marker| fs::remove_file(marker))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{append, batch, now};
+    use crate::tests::many::{dirs, wanted};
+
+    #[test]
+    fn paths_are_kept_only_while_files_are_synced_one_by_one() {
+        let path = tempfile::tempdir().unwrap();
+        let (dirs, mut pending) = (dirs(&[path.path()]), PendingSyncs::default());
+        for closed in 1..=SYNCS_ONE_BY_ONE_MAX / 2 {
+            let mut log = dirs.open_or_create(&wanted(closed as i32), now()).unwrap();
+            append(&mut log, batch(1, 10, 0));
+            let (_, mut files) = log.finish().unwrap();
+            files.journal_marker = Some(path.path().join(closed.to_string()));
+            pending.add(files);
+            let kept = if pending.count <= SYNCS_ONE_BY_ONE_MAX { closed } else { 0 };
+            assert_eq!((pending.files.len(), pending.journal_markers.len()), (kept, closed));
+        }
+        assert!(pending.files.is_empty());
+    }
 }

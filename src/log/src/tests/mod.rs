@@ -6,7 +6,7 @@ mod flush;
 mod formats;
 mod java;
 mod lost_ids;
-mod many;
+pub(crate) mod many;
 mod mend;
 mod model;
 mod read;

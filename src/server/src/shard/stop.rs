@@ -59,7 +59,7 @@ impl Shard {
 
     /// Writes what every log of this core accepted and gives the logs, with their high watermarks, to be closed. The
     /// directory of one that is not let go of is left unclean.
-    pub async fn release_logs(self: &Rc<Self>) -> Vec<(Log, Offset)> {
+    pub async fn release_logs(self: &Rc<Self>) -> Vec<(Box<Log>, Offset)> {
         let partitions: Vec<Rc<Partition>> = self.partitions.borrow_mut().drain().map(|(_, p)| p).collect();
         // Their files were not looked at.
         for id in self.maintenance.full_disks.take_waiting() {
@@ -79,7 +79,8 @@ impl Shard {
             partition.close(ErrorCode::NotLeaderOrFollower);
             let (name, high_watermark) = (partition.name.clone(), partition.high_watermark());
             match into_log(partition, &mut tries).await {
-                Some(log) => logs.push((log, high_watermark)),
+                // A box reuses the memory that the partitions before it have freed.
+                Some(log) => logs.push((Box::new(log), high_watermark)),
                 None => self.shared.log_dirs.of_partition(&name).into_iter().for_each(|dir| dir.leave_unclean()),
             }
         }
