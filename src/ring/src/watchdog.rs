@@ -37,6 +37,12 @@ pub(super) fn watched<T>(fd: RawFd, write: impl FnOnce() -> T) -> T {
     })
 }
 
+/// Whether a core is in a write now, which may block it. False in the simulation.
+pub fn is_any_core_writing() -> bool {
+    let is_writing = |writes: &Arc<Writes>| writes.0.load(Relaxed) as u32 != 0;
+    !sim::is_active() && THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().any(is_writing)
+}
+
 /// Ends its thread when it is dropped.
 pub struct Watchdog {
     _stop: mpsc::Sender<()>,

@@ -53,6 +53,7 @@ pub use lookup::{
     OffsetAnswer, OffsetAsk,
 };
 pub use prefetch::{PREFETCHED_MAX, prefetch_all};
+pub use tracked::ScanTrigger;
 pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
 

@@ -20,6 +20,8 @@ use std::time::Duration;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The stall timeout spans at least so many checks.
 const CHECKS_PER_TIMEOUT_MIN: u32 = 4;
+/// While no core is in a write, the others are called only so often within the stall timeout: each call wakes one.
+const IDLE_CALLS_PER_TIMEOUT: u32 = 3;
 /// A directory has to be writable for so many checks before its replicas return. Each relapse doubles that.
 const HOLD_MIN: u32 = 2;
 const HOLD_MAX: u32 = 16;
@@ -88,6 +90,8 @@ struct Watcher {
     dirs: Vec<(Stall, Withdrawal)>,
     /// For each other core, whether it has answered the last call.
     cores: Vec<(ShardIndex, Stall, Rc<Cell<bool>>)>,
+    /// The checks since the other cores were last called.
+    checks_without_calls: u32,
     publisher: Stall,
     /// The applied metadata offset and the number of logs opened or deleted, at the last check.
     published: (Offset, u64),
@@ -103,6 +107,7 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
         limit: u32::try_from(timeout.as_micros().div_ceil(interval.as_micros().max(1))).unwrap_or(u32::MAX),
         dirs: shard.shared.log_dirs.dirs().iter().map(|_| (Stall::default(), Withdrawal::NEW)).collect(),
         cores: others.map(|core| (core, Stall::default(), Rc::new(Cell::new(true)))).collect(),
+        checks_without_calls: 0,
         publisher: Stall::default(),
         published: (Offset(-1), 0),
     };
@@ -183,9 +188,11 @@ impl Watcher {
 
     fn blocked_core(&mut self) -> Option<ShardIndex> {
         let mut blocked = None;
+        let is_due = take_calls_due(&mut self.checks_without_calls, self.limit, watchdog::is_any_core_writing());
         for (core, stall, answered) in &mut self.cores {
-            let has_answered = answered.replace(false);
-            if has_answered {
+            let has_answered = answered.get();
+            if has_answered && is_due {
+                answered.set(false);
                 let (call, answered) = (self.member.shard.call(*core, |_| async {}), answered.clone());
                 runtime::spawn(async move { answered.set(call.await.is_ok()) }).detach();
             }
@@ -201,6 +208,13 @@ impl Watcher {
         let has_progressed = std::mem::replace(&mut self.published, published) != published;
         self.publisher.count(is_current || has_progressed) >= self.limit
     }
+}
+
+/// Counts a check, of which `limit` make the stall timeout. True if it calls the other cores.
+fn take_calls_due(checks_without_calls: &mut u32, limit: u32, is_writing: bool) -> bool {
+    let is_due = is_writing || *checks_without_calls + 1 >= limit / IDLE_CALLS_PER_TIMEOUT;
+    *checks_without_calls = if is_due { 0 } else { *checks_without_calls + 1 };
+    is_due
 }
 
 fn set_withdrawn(member: &Member, dir: &LogDir, is_withdrawn: bool) {
@@ -226,6 +240,17 @@ mod tests {
     fn checks_until_return(withdrawal: &mut Withdrawal) -> Option<u32> {
         assert!(withdrawal.check(false) && withdrawal.is_withdrawn);
         (1..100).find(|_| withdrawal.check(true))
+    }
+
+    #[test]
+    fn cores_are_called_three_times_per_timeout_and_at_every_check_during_a_write() {
+        let calls = |limit, writing_from| {
+            let mut checks = 0;
+            (1..=limit).filter(|check| take_calls_due(&mut checks, limit, *check >= writing_from)).collect::<Vec<_>>()
+        };
+        assert_eq!(calls(10, u32::MAX), [3, 6, 9]);
+        assert_eq!(calls(10, 7), [3, 6, 7, 8, 9, 10]);
+        assert_eq!(calls(CHECKS_PER_TIMEOUT_MIN, u32::MAX), [1, 2, 3, 4]);
     }
 
     #[test]

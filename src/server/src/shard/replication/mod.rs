@@ -18,7 +18,7 @@ pub use follower_session::FollowerSession;
 
 use super::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use super::{CONTROLLER, Shard};
-use crate::partition::{Partition, SuspectLogs};
+use crate::partition::{Partition, ScanTrigger, SuspectLogs};
 use alter_partition::send_isr_changes;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::replication::{RefusedBatches, UnderReplicated};
@@ -177,12 +177,16 @@ pub fn has_unrecorded_isr_changes(shard: &Shard) -> bool {
 async fn remove_lagging_followers(shard: Rc<Shard>) {
     let lag_max = shard.live().replication.lag_time_max;
     let interval = (lag_max / 4).max(INTERVAL_MIN);
+    let mut trigger = ScanTrigger::default();
     while !shard.is_stopping() {
         let before = shard.now().mono;
         runtime::sleep(interval).await;
         let now = shard.now().mono;
         if now.since(before) > interval * 2 {
             // This broker was paused: its followers' fetches are still in the sockets.
+            continue;
+        }
+        if !trigger.take_due() {
             continue;
         }
         for partition in shard.partitions.borrow().values() {
@@ -195,9 +199,12 @@ async fn remove_lagging_followers(shard: Rc<Shard>) {
 
 async fn checkpoint_high_watermarks(shard: Rc<Shard>) {
     let interval = shard.live().replication.checkpoint_interval.max(INTERVAL_MIN);
+    let mut trigger = ScanTrigger::default();
     while !shard.is_stopping() {
-        for partition in shard.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
-            set_checkpoint(&shard.shared, partition);
+        if trigger.take_due() {
+            for partition in shard.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
+                set_checkpoint(&shard.shared, partition);
+            }
         }
         // The files are shared, so one core writes for all.
         if shard.index == CONTROLLER {
