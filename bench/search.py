@@ -8,8 +8,6 @@ import argparse
 import json
 import multiprocessing
 import random
-import socket
-import struct
 import subprocess
 import tempfile
 import time
@@ -17,23 +15,15 @@ from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
+from node import SAMPLE_TOPIC, Node, p99_us, produce_request
+
 RECORD_BYTES = 1000
 PRODUCES_PER_SECOND = 1000
 #: Neither matches a record. The text rules out whole batches; the field is in every record, so each is parsed.
 QUERIES = {"text": {"text": "no such order"}, "JSON field": {"field": "total < 0"}}
 
 
-class Node:
-    def __init__(self, binary: Path, directory: Path) -> None:
-        self.binary, self.directory, self.port, self.admin_port = binary, directory, free_port(), free_port()
-        settings = {"listeners": f"PLAINTEXT://127.0.0.1:{self.port}", "log.dirs": directory / "data", "corelog.admin.listener": f"127.0.0.1:{self.admin_port}"}
-        overrides = [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
-        self.process = subprocess.Popen([binary, *overrides], cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-    def tool(self, *arguments: object) -> None:
-        command = [self.binary, *map(str, arguments), "--bootstrap-server", f"127.0.0.1:{self.port}"]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-
+class SearchedNode(Node):
     def fill(self, topic: str, partitions: int, records: int) -> None:
         payloads = self.directory / "payloads"
         payloads.write_text("\n".join(map(order, range(1000))))
@@ -57,26 +47,18 @@ class Node:
         while True:
             self.search(query)
 
-    def produce_latencies(self, seconds: float) -> list[float]:
+    def produce_latencies(self, request: bytes, seconds: float) -> list[float]:
         """One record a request, with acks=all."""
-        batch = next((self.directory / "data" / "probe-0").glob("*.log")).read_bytes()
-        batch = batch[:12 + int.from_bytes(batch[8:12], "big")]
-        request = struct.pack(">hhihhhiih5siii", 0, 3, 0, -1, -1, -1, 30_000, 1, 5, b"probe", 1, 0, len(batch)) + batch
         latencies = []
-        with socket.create_connection(("127.0.0.1", self.port)) as connection, connection.makefile("rb") as responses:
+        with self.connect() as connection, connection.makefile("rb") as responses:
             for _ in range(int(seconds * PRODUCES_PER_SECOND)):
                 began = time.perf_counter()
-                connection.sendall(struct.pack(">i", len(request)) + request)
+                connection.sendall(request)
                 response = responses.read(int.from_bytes(responses.read(4), "big"))
                 latencies.append(time.perf_counter() - began)
                 assert response[23:25] == b"\0\0", response
                 time.sleep(max(0, 1 / PRODUCES_PER_SECOND - latencies[-1]))
         return latencies
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
 
 
 def order(number: int) -> str:
@@ -85,20 +67,16 @@ def order(number: int) -> str:
     return json.dumps(record)
 
 
-def p99_us(latencies: list[float]) -> float:
-    return sorted(latencies)[len(latencies) * 99 // 100] * 1e6
-
-
-def measure(node: Node, name: str, query: dict[str, str], seconds: float) -> None:
+def measure(node: SearchedNode, request: bytes, name: str, query: dict[str, str], seconds: float) -> None:
     began = time.perf_counter()
     size = node.search(query)
     elapsed, alone, beside = time.perf_counter() - began, [], []
     for _ in range(3):
-        alone += node.produce_latencies(seconds)
+        alone += node.produce_latencies(request, seconds)
         searcher = multiprocessing.Process(target=node.keep_searching, args=[query])
         searcher.start()
         try:
-            beside += node.produce_latencies(seconds)
+            beside += node.produce_latencies(request, seconds)
             assert searcher.is_alive()
         finally:
             searcher.terminate()
@@ -116,17 +94,12 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=12)
     parser.add_argument("--seconds", type=float, default=2.5, help="of each of the producer's twelve turns")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        node = Node(options.corelog.resolve(), Path(directory))
-        try:
-            node.fill("probe", 1, 1)
-            node.fill("orders", options.partitions, options.megabytes * 1_000_000 // RECORD_BYTES)
-            subprocess.run(["sync", "--file-system", directory], check=True)
-            for name, query in QUERIES.items():
-                measure(node, name, query, options.seconds)
-        finally:
-            node.process.terminate()
-            node.process.wait()
+    with tempfile.TemporaryDirectory() as directory, SearchedNode(options.corelog.resolve(), Path(directory)) as node:
+        request = produce_request(SAMPLE_TOPIC, 1, node.sample_batch(RECORD_BYTES))
+        node.fill("orders", options.partitions, options.megabytes * 1_000_000 // RECORD_BYTES)
+        subprocess.run(["sync", "--file-system", directory], check=True)
+        for name, query in QUERIES.items():
+            measure(node, request, name, query, options.seconds)
 
 
 if __name__ == "__main__":

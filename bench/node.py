@@ -1,0 +1,54 @@
+"""A standalone node on loopback, for the measurements that need no test tools."""
+
+import socket
+import struct
+import subprocess
+from pathlib import Path
+from typing import Self
+
+SAMPLE_TOPIC = "probe"
+
+
+class Node:
+    def __init__(self, binary: Path, directory: Path) -> None:
+        self.binary, self.directory, self.port, self.admin_port = binary, directory, free_port(), free_port()
+        settings = {"listeners": f"PLAINTEXT://127.0.0.1:{self.port}", "log.dirs": directory / "data", "corelog.admin.listener": f"127.0.0.1:{self.admin_port}"}
+        overrides = [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
+        self.process = subprocess.Popen([binary, *overrides], cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def connect(self) -> socket.socket:
+        return socket.create_connection(("127.0.0.1", self.port))
+
+    def tool(self, *arguments: object) -> str:
+        command = [str(self.binary), *map(str, arguments), "--bootstrap-server", f"127.0.0.1:{self.port}"]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def sample_batch(self, record_bytes: int) -> bytes:
+        """Creates SAMPLE_TOPIC, and returns a batch of one record that can be produced any number of times."""
+        self.tool("topics", "--create", "--topic", SAMPLE_TOPIC, "--partitions", 1)
+        self.tool("producer-perf-test", "--topic", SAMPLE_TOPIC, "--num-records", 1, "--throughput", -1, "--record-size", record_bytes,
+                  "--command-property", "enable.idempotence=false")
+        return next((self.directory / "data" / f"{SAMPLE_TOPIC}-0").glob("*.log")).read_bytes()
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return server.getsockname()[1]
+
+
+def produce_request(topic: str, partitions: int, batch: bytes) -> bytes:
+    """A frame of Produce v3 with acks=all, and `batch` for each partition."""
+    request = struct.pack(f">hhihhhiih{len(topic)}si", 0, 3, 0, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), partitions)
+    request += b"".join(struct.pack(">ii", index, len(batch)) + batch for index in range(partitions))
+    return struct.pack(">i", len(request)) + request
+
+
+def p99_us(latencies: list[float]) -> float:
+    return sorted(latencies)[len(latencies) * 99 // 100] * 1e6
