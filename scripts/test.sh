@@ -4,7 +4,7 @@
 #   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
 #   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
-#   scripts/test.sh lint                   only rustfmt and clippy
+#   scripts/test.sh lint                   only rustfmt, clippy and mypy
 #   scripts/test.sh packages [ARGS...]     only the .deb, the contents of the image, install.sh --home and promtool
 #   BROKER=apache-kafka scripts/test.sh clients    the same scenarios on Apache Kafka, to prove the scenarios
 # A suite that cannot run, and a test that is ignored or skipped, is a failure.
@@ -145,6 +145,7 @@ start_lint() {
   step "lint tools" lint_tools
   in_background rustfmt cargo fmt --all --check
   in_background clippy tests/clippy.py
+  in_background mypy "$tools/venv/bin/mypy" --config-file tests/mypy.ini
 }
 start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
 # scenario_tools: builds the clients, and waits for what is fetched in the background
@@ -178,7 +179,7 @@ PY
   count "$suite" "${counts% *}" "${counts#* }"
 }
 
-if [ "$only" = lint ]; then start_lint; collect rustfmt clippy; finish; fi
+if [ "$only" = lint ]; then step "python packages" python_packages; start_lint; collect rustfmt clippy mypy; finish; fi
 step "Debian packages" packages
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
@@ -224,6 +225,6 @@ fi
 scenarios clients "$@"
 if [ "$only" = all ]; then
   collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
-  collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy
+  collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy mypy
 fi
 finish
