@@ -7,43 +7,20 @@ Starts its own node on loopback, in a directory under TMPDIR that it removes.
 
 import argparse
 import selectors
-import socket
 import statistics
-import struct
 import tempfile
 import time
 from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
-from node import Node, p99_us, produce_request
+from node import Node, Producer, p99_us, produce_request
 
 TOPIC = "burst"
 WINDOW_SECONDS = 0.25
 #: Long enough for the topic to gather on one core.
 LIGHT_SECONDS = 8
 LIGHT_REQUESTS_PER_SECOND = 50
-
-
-class Producer:
-    """A connection with one request in flight."""
-
-    def __init__(self, connection: socket.socket, request: bytes) -> None:
-        self.connection, self.request, self.responses = connection, request, connection.makefile("rb")
-        self.sent_at, self.acknowledged = 0.0, 0
-
-    def send(self) -> None:
-        self.sent_at = time.perf_counter()
-        self.connection.sendall(self.request)
-
-    def receive(self) -> float:
-        """Returns the latency in seconds."""
-        response = self.responses.read(int.from_bytes(self.responses.read(4), "big"))
-        errors = {error for (error,) in struct.iter_unpack(">4xh16x", response[14 + len(TOPIC) : -4])}
-        if errors != {0}:
-            raise SystemExit(f"a produce request failed with the error codes {errors}")
-        self.acknowledged += 1
-        return time.perf_counter() - self.sent_at
 
 
 def light_load(producers: list[Producer]) -> None:

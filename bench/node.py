@@ -1,8 +1,9 @@
-"""A standalone node on loopback, for the measurements that need no test tools."""
+"""A standalone node on loopback and a producer, for the measurements that need no test tools."""
 
 import socket
 import struct
 import subprocess
+import time
 from pathlib import Path
 from typing import Self
 
@@ -36,6 +37,28 @@ class Node:
         self.tool("producer-perf-test", "--topic", SAMPLE_TOPIC, "--num-records", 1, "--throughput", -1, "--record-size", record_bytes,
                   "--command-property", "enable.idempotence=false")
         return next((self.directory / "data" / f"{SAMPLE_TOPIC}-0").glob("*.log")).read_bytes()
+
+
+class Producer:
+    """A connection with one request in flight."""
+
+    def __init__(self, connection: socket.socket, request: bytes) -> None:
+        self.connection, self.request, self.responses = connection, request, connection.makefile("rb")
+        self.sent_at, self.acknowledged = 0.0, 0
+
+    def send(self) -> None:
+        self.sent_at = time.perf_counter()
+        self.connection.sendall(self.request)
+
+    def receive(self) -> float:
+        """Returns the latency in seconds."""
+        response = self.responses.read(int.from_bytes(self.responses.read(4), "big"))
+        topic_bytes = int.from_bytes(response[8:10], "big")
+        errors = {error for (error,) in struct.iter_unpack(">4xh16x", response[14 + topic_bytes : -4])}
+        if errors != {0}:
+            raise SystemExit(f"a produce request failed with the error codes {errors}")
+        self.acknowledged += 1
+        return time.perf_counter() - self.sent_at
 
 
 def free_port() -> int:

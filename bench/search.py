@@ -15,7 +15,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
-from node import SAMPLE_TOPIC, Node, p99_us, produce_request
+from node import SAMPLE_TOPIC, Node, Producer, p99_us, produce_request
 
 RECORD_BYTES = 1000
 PRODUCES_PER_SECOND = 1000
@@ -50,13 +50,11 @@ class SearchedNode(Node):
     def produce_latencies(self, request: bytes, seconds: float) -> list[float]:
         """One record a request, with acks=all."""
         latencies = []
-        with self.connect() as connection, connection.makefile("rb") as responses:
+        with self.connect() as connection:
+            producer = Producer(connection, request)
             for _ in range(int(seconds * PRODUCES_PER_SECOND)):
-                began = time.perf_counter()
-                connection.sendall(request)
-                response = responses.read(int.from_bytes(responses.read(4), "big"))
-                latencies.append(time.perf_counter() - began)
-                assert response[23:25] == b"\0\0", response
+                producer.send()
+                latencies.append(producer.receive())
                 time.sleep(max(0, 1 / PRODUCES_PER_SECOND - latencies[-1]))
         return latencies
 
