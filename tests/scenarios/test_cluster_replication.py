@@ -176,16 +176,16 @@ def test_a_high_watermark_alone_takes_no_entry_in_a_busy_followers_response(make
 
         def fetch_as_follower(**fields):
             partitions = [{"Partition": index, "FetchOffset": end, "PartitionMaxBytes": 1 << 20} for index, end in enumerate(ends)]
-            return connection.ask(1, 13, ReplicaId=2, SessionEpoch=sum(ends) + bool(fields), Topics=[{"TopicId": topic_id, "Partitions": partitions}], **fields)
+            return connection.ask(1, 13, ReplicaId=2, Topics=[{"TopicId": topic_id, "Partitions": partitions}], **fields)
 
         def entries_after_a_record():
             partition = sum(ends) % 2
             assert cluster.produce("deferred", [b"x"], partition, acks=1, via=cluster[1]) == 0
-            response = fetch_as_follower(SessionId=session, MinBytes=1, MaxWaitMs=20_000)
+            response = fetch_as_follower(SessionId=session, SessionEpoch=sum(ends) + 1, MinBytes=1, MaxWaitMs=20_000)
             ends[partition] += 1
             return len(response["Responses"][0]["Partitions"])
 
-        session = fetch_as_follower()["SessionId"]
+        session = fetch_as_follower(SessionEpoch=0)["SessionId"]
         entries_after_a_record()
         # From now on each fetch raises the high watermark of the partition that has no new record.
         wait_for(lambda: 1 in (entries_after_a_record(), entries_after_a_record()), "a response has only the partition with a record")

@@ -258,12 +258,12 @@ impl Producers {
 
     /// True where a client's batch repeats one of the last ones.
     pub fn is_repeat(&self, header: &BatchHeader) -> bool {
-        self.entries.get(header.producer_id().0).is_some_and(|entry| repeat_of(entry, header).is_some())
+        self.get(header.producer_id()).is_some_and(|entry| repeat_of(entry, header).is_some())
     }
 
     /// True where `producer` has a transaction open here in `epoch`; with a newer one it may have ended since.
     pub fn has_open(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
-        self.entries.get(producer.0).is_some_and(|e| e.txn_first_offset.is_some() && e.epoch == epoch)
+        self.get(producer).is_some_and(|e| e.txn_first_offset.is_some() && e.epoch == epoch)
     }
 
     /// Begins to make sure of a transaction that has nothing here yet (`UnifiedLog.maybeStartTransactionVerification`):
@@ -349,7 +349,7 @@ impl Producers {
         let producer = header.producer_id();
         self.check_epoch(producer, header.producer_epoch(), origin)?;
         self.check_raised(header, origin)?;
-        let current = self.entries.get(producer.0).map_or(-1, |e| e.coordinator_epoch);
+        let current = self.get(producer).map_or(-1, |e| e.coordinator_epoch);
         if current > marker.coordinator_epoch && origin != AppendOrigin::Replication {
             return Err(AppendError::TransactionCoordinatorFenced { incoming: marker.coordinator_epoch, current });
         }
@@ -360,7 +360,7 @@ impl Producers {
     /// same marker again, which does no harm where nothing is open, and would end the next transaction where it is.
     fn check_raised(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<(), AppendError> {
         let (producer, incoming) = (header.producer_id(), header.producer_epoch());
-        match self.entries.get(producer.0) {
+        match self.get(producer) {
             Some(entry)
                 if origin == AppendOrigin::RaisedMarker
                     && entry.epoch == incoming
@@ -414,7 +414,7 @@ impl Producers {
         timestamp: TimestampMs,
     ) -> (Undo, Option<CompletedTxn>) {
         let producer = header.producer_id();
-        let before = self.entries.get(producer.0).cloned().map(Box::new).map_or(Before::Unknown(None), Before::Entry);
+        let before = self.get(producer).cloned().map(Box::new).map_or(Before::Unknown(None), Before::Entry);
         self.verifying.written(header);
         let entry = self.entries.get_or_insert_with(producer.0, ProducerEntry::empty);
         entry.set_epoch(header.producer_epoch());
@@ -443,7 +443,7 @@ impl Producers {
                 return;
             }
         };
-        if let Some(first) = self.entries.get(producer.0).and_then(|e| e.txn_first_offset) {
+        if let Some(first) = self.get(producer).and_then(|e| e.txn_first_offset) {
             self.open.remove(&first.0);
         }
         if let Some(first) = before.as_ref().and_then(|e| e.txn_first_offset) {

@@ -61,7 +61,7 @@ fn finish(dir: &LogDir, (log, high_watermark): Open, pending: &Mutex<PendingSync
     }
 }
 
-/// What remains to be done for the closed logs of one directory.
+/// The files to sync and the journal markers to remove after a directory's logs are closed.
 #[derive(Default)]
 struct PendingSyncs {
     count: usize,

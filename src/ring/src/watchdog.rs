@@ -15,6 +15,11 @@ use std::time::Duration;
 #[repr(align(128))]
 struct Writes(AtomicU64);
 
+/// The descriptor in a value of [`Writes`]; `None` between writes.
+fn written_descriptor(state: u64) -> Option<u32> {
+    (state as u32).checked_sub(1)
+}
+
 /// Of every thread that has written. These are the cores, which live as long as the process.
 static THREADS: Mutex<Vec<Arc<Writes>>> = Mutex::new(Vec::new());
 
@@ -39,7 +44,7 @@ pub(super) fn watched<T>(fd: RawFd, write: impl FnOnce() -> T) -> T {
 
 /// Whether a core is in a write now, which may block it. False in the simulation.
 pub fn is_any_core_writing() -> bool {
-    let is_writing = |writes: &Arc<Writes>| writes.0.load(Relaxed) as u32 != 0;
+    let is_writing = |writes: &Arc<Writes>| written_descriptor(writes.0.load(Relaxed)).is_some();
     !sim::is_active() && THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().any(is_writing)
 }
 
@@ -83,9 +88,7 @@ fn longest_write(seen: &mut Vec<(u64, u32)>) -> Option<(u32, u32)> {
         let now = writes.0.load(Relaxed);
         *looks = if std::mem::replace(state, now) == now { looks.saturating_add(1) } else { 0 };
     }
-    seen.iter()
-        .filter_map(|(state, looks)| Some(((*state as u32).checked_sub(1)?, *looks)))
-        .max_by_key(|(_, looks)| *looks)
+    seen.iter().filter_map(|(state, looks)| Some((written_descriptor(*state)?, *looks))).max_by_key(|(_, looks)| *looks)
 }
 
 /// Shuts down the connections that were accepted on these ports, on whichever core they are. Their cores close them.

@@ -22,9 +22,10 @@ pub struct ScanTrigger {
 }
 
 impl ScanTrigger {
-    /// False if none has become due since the last call. After true, the scan must visit all partitions.
+    /// True if a partition has become due since the last call. The caller must then visit all partitions.
     pub fn take_due(&mut self) -> bool {
-        std::mem::replace(&mut self.times_due, TIMES_DUE.get()) != self.times_due
+        let times_due = TIMES_DUE.get();
+        std::mem::replace(&mut self.times_due, times_due) != times_due
     }
 }
 

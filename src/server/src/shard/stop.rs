@@ -79,7 +79,7 @@ impl Shard {
             partition.close(ErrorCode::NotLeaderOrFollower);
             let (name, high_watermark) = (partition.name.clone(), partition.high_watermark());
             match into_log(partition, &mut tries).await {
-                // A box reuses the memory that the partitions before it have freed.
+                // Boxed, to reuse the memory of released partitions instead of allocating one large array.
                 Some(log) => logs.push((Box::new(log), high_watermark)),
                 None => self.shared.log_dirs.of_partition(&name).into_iter().for_each(|dir| dir.leave_unclean()),
             }

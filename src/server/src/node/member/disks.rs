@@ -20,7 +20,7 @@ use std::time::Duration;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The stall timeout spans at least so many checks.
 const CHECKS_PER_TIMEOUT_MIN: u32 = 4;
-/// While no core is in a write, the others are called only so often within the stall timeout: each call wakes one.
+/// Liveness calls to each core per stall timeout while no append is in progress. Each call wakes an idle core.
 const IDLE_CALLS_PER_TIMEOUT: u32 = 3;
 /// A directory has to be writable for so many checks before its replicas return. Each relapse doubles that.
 const HOLD_MIN: u32 = 2;
@@ -210,7 +210,7 @@ impl Watcher {
     }
 }
 
-/// Counts a check, of which `limit` make the stall timeout. True if it calls the other cores.
+/// True if this check has to call the other cores. `limit` is the number of checks per stall timeout.
 fn take_calls_due(checks_without_calls: &mut u32, limit: u32, is_writing: bool) -> bool {
     let is_due = is_writing || *checks_without_calls + 1 >= limit / IDLE_CALLS_PER_TIMEOUT;
     *checks_without_calls = if is_due { 0 } else { *checks_without_calls + 1 };
