@@ -24,8 +24,8 @@ const UNKNOWN_TOPIC_ID: i16 = 100;
 /// Longer than any test may last: only an event can end this wait.
 const WAIT_MS: i32 = 300_000;
 
-/// Reads and writes one topic of two partitions.
-struct Client {
+/// Reads and writes one topic.
+pub struct Client {
     wire: Wire,
     topic: String,
     topic_id: Uuid,
@@ -34,14 +34,18 @@ struct Client {
 
 impl Client {
     fn new(broker: &Broker, test: &str, version: i16) -> Self {
+        Self::with_partitions(broker, test, version, 2)
+    }
+
+    pub fn with_partitions(broker: &Broker, test: &str, version: i16, partitions: i32) -> Self {
         let topic = format!("{test}-v{version}-{}", std::process::id());
         let mut wire = broker.connect();
-        let topic_id = wire.create_topic_of(&topic, 2);
+        let topic_id = wire.create_topic_of(&topic, partitions);
         Self { wire, topic, topic_id, version }
     }
 
     /// Writes a batch of two records; returns its base offset.
-    fn produce(&mut self, partition: i32, value: &[u8]) -> i64 {
+    pub fn produce(&mut self, partition: i32, value: &[u8]) -> i64 {
         let mut batch = BatchBuilder::new(Offset(0));
         batch.append(now(), None, Some(value), &[]);
         batch.append(now(), None, Some(value), &[]);
@@ -58,7 +62,7 @@ impl Client {
         answer.responses[0].partition_responses[0].base_offset
     }
 
-    fn request(&self, partitions: Vec<FetchPartition>) -> FetchRequest {
+    pub fn request(&self, partitions: Vec<FetchPartition>) -> FetchRequest {
         let topic = FetchTopic {
             topic: self.topic.as_str().into(),
             topic_id: self.topic_id,
@@ -67,7 +71,7 @@ impl Client {
         FetchRequest { max_wait_ms: WAIT_MS, min_bytes: 1, topics: Array::from(vec![topic]), ..Default::default() }
     }
 
-    fn fetch(&mut self, request: &FetchRequest) -> FetchResponse {
+    pub fn fetch(&mut self, request: &FetchRequest) -> FetchResponse {
         self.wire.call(request, self.version)
     }
 

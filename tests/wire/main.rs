@@ -11,6 +11,7 @@ mod codec_support;
 mod exposition;
 mod faulty_files;
 mod fetch;
+mod fetch_limits;
 mod group_settings;
 mod groups;
 mod limits;

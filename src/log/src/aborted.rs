@@ -3,7 +3,9 @@
 
 use super::core::Log;
 use super::files::FileKind;
+use super::range::FileRange;
 use super::read::ReadPlan;
+use super::scan::Scanner;
 use super::segment::TxnIndexState;
 use super::txn_index;
 use corelog_base::Offset;
@@ -11,10 +13,16 @@ use corelog_ring::runtime;
 use std::io;
 use std::path::PathBuf;
 
+/// A longer list is worth reading the range for, to learn at which offset it ends.
+const UNBOUNDED_LIST_MAX: usize = 32;
+
 /// Transaction indexes to be looked into. It borrows nothing of the log.
 #[derive(Debug)]
 pub struct AbortedLookup {
-    indexes: Vec<(PathBuf, Offset)>,
+    /// Path, base offset, and the entries that the log knows the file to have.
+    indexes: Vec<(PathBuf, Offset, u32)>,
+    /// The records, where they may end long before `upto`.
+    range: Option<FileRange>,
     from: Offset,
     upto: Offset,
 }
@@ -27,7 +35,8 @@ impl Log {
         let first = self.segment_index(plan.segment);
         // A range lies within one segment.
         let end = self.segments.get(first + 1).map_or(upto, |next| next.base.min(upto));
-        self.aborted_in(first, from, plan.next_offset.unwrap_or(end).min(end))
+        let lookup = self.aborted_in(first, from, plan.next_offset.unwrap_or(end).min(end))?;
+        Some(AbortedLookup { range: plan.range.clone().filter(|_| plan.next_offset.is_none()), ..lookup })
     }
 
     /// False where no transaction was aborted in the active segment.
@@ -42,11 +51,11 @@ impl Log {
     }
 
     fn aborted_in(&self, first: usize, from: Offset, upto: Offset) -> Option<AbortedLookup> {
-        let has_some = |state| !matches!(state, TxnIndexState::Entries(0));
-        let with_some = self.segments.range(first..).filter(|segment| has_some(segment.txn_index));
-        let indexes: Vec<_> =
-            with_some.map(|segment| (FileKind::TxnIndex.path(&self.dir, segment.base), segment.base)).collect();
-        (!indexes.is_empty()).then_some(AbortedLookup { indexes, from, upto })
+        let indexes = Vec::from_iter(self.segments.range(first..).filter_map(|segment| {
+            let entries = if let TxnIndexState::Entries(entries) = segment.txn_index { entries } else { 1 };
+            (entries > 0).then(|| (FileKind::TxnIndex.path(&self.dir, segment.base), segment.base, entries))
+        }));
+        (!indexes.is_empty()).then_some(AbortedLookup { indexes, range: None, from, upto })
     }
 }
 
@@ -54,15 +63,28 @@ impl AbortedLookup {
     /// Producer and first offset of each, in the order of their markers.
     ///
     /// # Errors
-    /// The disk, or a malformed index: what may be aborted must not be told as committed.
+    /// The disk, or an index that is malformed, short or missing: what may be aborted must not be told as committed.
     pub async fn run(self) -> io::Result<Vec<(i64, i64)>> {
-        runtime::blocking(move || self.read()).await
+        runtime::blocking(move || {
+            let mut found = self.read()?;
+            if let Some(range) = self.range.filter(|_| found.len() > UNBOUNDED_LIST_MAX) {
+                let end = end_offset(range)?;
+                found.retain(|(_, first)| *first < end.0);
+            }
+            Ok(found)
+        })
+        .await
     }
 
     fn read(&self) -> io::Result<Vec<(i64, i64)>> {
         let mut found = Vec::new();
-        for (path, base) in &self.indexes {
-            for txn in txn_index::read(path, *base)? {
+        for (path, base, entries) in &self.indexes {
+            let transactions = txn_index::read(path, *base)?;
+            if transactions.len() < *entries as usize {
+                let why = format!("the transaction index {} is missing or short", path.display());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            }
+            for txn in transactions {
                 if txn.last >= self.from && txn.first < self.upto {
                     found.push((txn.producer.0, txn.first.0));
                 }
@@ -73,6 +95,16 @@ impl AbortedLookup {
         }
         Ok(found)
     }
+}
+
+/// The offset after the last whole batch. Blocking.
+fn end_offset(range: FileRange) -> io::Result<Offset> {
+    let mut scanner = Scanner::new(range.file, range.position, range.position + u64::from(range.len), false);
+    let mut end = Offset::ZERO;
+    while let Some(Ok(batch)) = scanner.next()? {
+        end = batch.meta.last.plus(1);
+    }
+    Ok(end)
 }
 
 #[cfg(test)]
@@ -105,6 +137,18 @@ mod tests {
         };
         let lookup = log.aborted(&plan, Offset(from), Offset(48));
         lookup.map_or_else(Vec::new, |lookup| block_on_test(lookup.run()).unwrap())
+    }
+
+    #[test]
+    fn an_index_that_is_gone_or_short_is_an_error_and_not_a_shorter_list() {
+        let (_dir, log) = log(false);
+        let lookup = || log.aborted_after(Offset::ZERO, Offset(48)).unwrap();
+        let path = lookup().indexes[0].0.clone();
+        let bytes = std::fs::read(&path).unwrap();
+        std::fs::write(&path, &bytes[..bytes.len() - txn_index::ENTRY_LEN]).unwrap();
+        assert_eq!(lookup().read().unwrap_err().kind(), io::ErrorKind::InvalidData);
+        std::fs::remove_file(path).unwrap();
+        assert_eq!(lookup().read().unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 
     #[test]

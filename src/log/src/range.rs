@@ -15,16 +15,26 @@ pub struct FileRange {
     pub len: u32,
     /// The length without the last, partial batch, if the read has found it.
     whole_len: Option<u32>,
+    /// So many bytes are certain to hold the first batch.
+    first_batch_len_max: u32,
 }
 
 impl FileRange {
     /// `len` bytes of `file` from `position`.
     pub fn new(file: File, position: u64, len: u32) -> Self {
-        Self { file, position, len, whole_len: None }
+        Self { file, position, len, whole_len: None, first_batch_len_max: len }
     }
 
-    pub(super) fn with_whole_len(self, whole_len: Option<u32>) -> Self {
-        Self { whole_len, ..self }
+    pub(super) fn with_batches(self, first_batch_len: u32, whole_len: Option<u32>) -> Self {
+        Self { whole_len, first_batch_len_max: first_batch_len, ..self }
+    }
+
+    /// Shortens the range to `max_bytes`, or to nothing where that might cut its first batch: a consumer fails on a partition
+    /// that has bytes but no whole batch (KIP-74).
+    #[inline]
+    pub fn limit(&mut self, max_bytes: u32) {
+        let len = self.len.min(max_bytes);
+        self.len = if len < self.first_batch_len_max { 0 } else { len };
     }
 
     /// Leaves out the last, partial batch if it is known. The client would discard it and fetch it again.

@@ -225,6 +225,11 @@ impl Log {
         }))
     }
 
+    /// True where `plan` ends with its segment at the latest, and the reader may see records in a later one, before `upto`.
+    pub fn continues_after(&self, plan: &ReadPlan, upto: Offset) -> bool {
+        !plan.is_empty() && self.segment_index(plan.segment) < self.segment_index(upto)
+    }
+
     /// What a look-up needs of the segments from the one at `index` on.
     fn views_from(&self, index: usize) -> Vec<SegmentView> {
         // All batches of later segments are beyond the offset, so the first of them that has any ends the look-up.
@@ -363,7 +368,8 @@ impl ReadLookup {
         let next_offset = next.filter(|_| len == available);
         let next_batch = if len < available { first_beyond(&file, first, len, limit).await } else { None };
         let whole_len = next_batch.map(|batch| batch.position - first.position);
-        let range = (len > 0).then(|| FileRange::new(file, u64::from(first.position), len).with_whole_len(whole_len));
+        let range =
+            (len > 0).then(|| FileRange::new(file, u64::from(first.position), len).with_batches(first.size, whole_len));
         let holds_one_batch = first.size <= len && len / 2 < first.size;
         let after_first = holds_one_batch.then(|| (first.last.plus(1), first.position + first.size));
         let (first_offset, segment, index) = (first.base, view.base, view.index);

@@ -6,7 +6,7 @@ use crate::append::header_of;
 use crate::files::{CLEANED_SUFFIX, FileKind};
 use crate::index::{Entry, Index, OffsetEntry, TimeEntry};
 use crate::replace::{ClosedSegment, Replacement, remove_cleaned, with_suffix};
-use crate::segment::{BatchMeta, Segment};
+use crate::segment::{BatchMeta, Segment, TxnIndexState};
 use crate::txn_index::AbortedTxn;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -84,6 +84,7 @@ impl Output {
         self.write_and_sync(old.last().map(|last| last.base)).map_err(CleanError::Write)?;
         self.segment.written.next = next;
         self.segment.synced = true;
+        self.segment.txn_index = TxnIndexState::Entries(self.aborted.len() as u32);
         self.segment.file = None;
         Ok(Replacement::new(self.dir, old, self.segment))
     }

@@ -167,6 +167,8 @@ pub struct Fetched {
     pub current_leader: Option<(BrokerId, LeaderEpoch)>,
     /// The follower that the consumer should fetch from.
     pub preferred_replica: Option<BrokerId>,
+    /// The records are in a closed segment, so waiting for `min_bytes` would add none.
+    pub is_catching_up: bool,
 }
 
 impl Fetched {
@@ -182,6 +184,7 @@ impl Fetched {
             diverging: None,
             aborted: None,
             preferred_replica: None,
+            is_catching_up: false,
             current_leader: None,
         }
     }

@@ -6,13 +6,8 @@ use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
 use corelog_base::{ErrorCode, LeaderEpoch, Offset};
-use corelog_log::{EpochEnd, Read, ReadError, ReadLookup, ReadPlan};
-
-enum Begin {
-    Answer(Fetched),
-    Planned(ReadPlan, Fetched),
-    Look(ReadLookup, Fetched),
-}
+use corelog_log::{EpochEnd, Read, ReadError, ReadPlan};
+use std::ops::ControlFlow;
 
 impl Partition {
     /// Reads from `ask.offset`. With `at_least_one` a first batch larger than the limit is returned
@@ -57,33 +52,19 @@ impl Partition {
     async fn read_replica(&self, ask: ReadAsk, at_least_one: bool, or_follower: bool) -> Fetched {
         loop {
             let generation = self.settled_generation().await;
-            let (looked, fetched) = match self.begin_read(&ask, at_least_one, or_follower) {
-                Begin::Answer(fetched) => return fetched,
-                Begin::Planned(plan, fetched) => (Ok(plan), fetched),
-                Begin::Look(lookup, fetched) => {
-                    // Boxed, like the other rare steps: a read at the log end should have a small future.
-                    let looked = Box::pin(lookup.run()).await;
-                    if self.settled_generation().await != generation {
-                        // A compacted segment took the place of what was looked into: old and new may be mixed.
-                        continue;
-                    }
-                    (looked, fetched)
-                }
+            let (read, fetched) = match self.begin_read(&ask, at_least_one, or_follower) {
+                ControlFlow::Break(fetched) => return fetched,
+                ControlFlow::Continue(begun) => begun,
             };
-            let plan = match looked {
-                Ok(plan) => plan,
-                // Local retention was faster.
-                Err(_) if self.is_remote(ask.offset) => continue,
-                Err(error) => return self.failed_read(ask.offset, &error),
-            };
-            if let Some(range) = &plan.range
-                && let Err(error) = range.file.check_readable(range.position, range.len as usize).await
-            {
-                return self.failed_read(ask.offset, &ReadError::from(error));
-            }
-            if self.with_log(|log| log.generation()) != generation {
+            let planned = self.plan_read(read, &ask, fetched).await;
+            // The plan, its aborted transactions and any error belong to the log as it was when the read began.
+            if self.with_log(|log| log.generation() != generation || ask.offset < log.local_start_offset()) {
                 continue;
             }
+            let (plan, fetched) = match planned {
+                Ok(planned) => planned,
+                Err(error) => return self.failed_read(ask.offset, &error),
+            };
             if self.is_refused_gap(ask.offset, &plan) {
                 self.suspect(ask.offset..ask.offset.plus(1));
                 return Fetched::failed(ErrorCode::KafkaStorageError);
@@ -91,21 +72,33 @@ impl Partition {
             self.note_served(ask.offset);
             self.note_read(Place::Offset(ask.offset));
             self.with_log(|log| log.remember(&plan));
-            let upto = Offset(fetched.last_stable_offset);
-            let lookup = match ask.reader {
-                Reader::CommittedConsumer => self.with_log(|log| log.aborted(&plan, ask.offset, upto)),
-                Reader::Consumer | Reader::Replica { .. } => None,
-            };
-            let Some(lookup) = lookup else { return with_records(fetched, plan) };
-            let aborted = Box::pin(lookup.run()).await;
-            if self.settled_generation().await != generation || self.is_remote(ask.offset) {
-                continue; // the same: an index without what the old bytes still hold would let it through
-            }
-            return match aborted {
-                Ok(aborted) => with_records(Fetched { aborted: Some(aborted), ..fetched }, plan),
-                Err(error) => self.failed_read(ask.offset, &ReadError::from(error)),
-            };
+            let state = self.state.borrow();
+            let is_catching_up = state.log.continues_after(&plan, readable_end(&state, ask.reader));
+            return Fetched { records: plan.range, is_catching_up, ..fetched };
         }
+    }
+
+    /// The steps that wait for files. They are boxed: a read at the log end should have a small future.
+    async fn plan_read(
+        &self,
+        read: Read,
+        ask: &ReadAsk,
+        mut fetched: Fetched,
+    ) -> Result<(ReadPlan, Fetched), ReadError> {
+        let plan = match read {
+            Read::Ready(plan) => plan,
+            Read::Lookup(lookup) => Box::pin(lookup.run()).await?,
+        };
+        if let Some(range) = &plan.range {
+            range.file.check_readable(range.position, range.len as usize).await?;
+        }
+        if ask.reader == Reader::CommittedConsumer
+            && let Some(lookup) =
+                self.with_log(|log| log.aborted(&plan, ask.offset, Offset(fetched.last_stable_offset)))
+        {
+            fetched.aborted = Some(Box::pin(lookup.run()).await?);
+        }
+        Ok((plan, fetched))
     }
 
     pub(super) fn failed_read(&self, offset: Offset, error: &ReadError) -> Fetched {
@@ -138,22 +131,26 @@ impl Partition {
         }
     }
 
-    fn begin_read(&self, ask: &ReadAsk, at_least_one: bool, or_follower: bool) -> Begin {
+    fn begin_read(
+        &self,
+        ask: &ReadAsk,
+        at_least_one: bool,
+        or_follower: bool,
+    ) -> ControlFlow<Fetched, (Read, Fetched)> {
         let state = self.state.borrow();
         if let Some(refusal) = refusal(&state, ask, or_follower) {
-            return Begin::Answer(refusal);
+            return ControlFlow::Break(refusal);
         }
         let (base, upto) = (told(&state, ask.reader), readable_end(&state, ask.reader));
         if ask.offset >= upto || (ask.max_bytes == 0 && !at_least_one) {
-            return Begin::Answer(base);
+            return ControlFlow::Break(base);
         }
         if state.log.is_remote(ask.offset) {
-            return Begin::Answer(moved(&state, ask.reader));
+            return ControlFlow::Break(moved(&state, ask.reader));
         }
         match state.log.read(ask.offset, ask.max_bytes, upto, at_least_one) {
-            Ok(Read::Ready(plan)) => Begin::Planned(plan, base),
-            Ok(Read::Lookup(lookup)) => Begin::Look(lookup, base),
-            Err(error) => Begin::Answer(Fetched::failed(read_code(&error))),
+            Ok(read) => ControlFlow::Continue((read, base)),
+            Err(error) => ControlFlow::Break(Fetched::failed(read_code(&error))),
         }
     }
 }
@@ -196,10 +193,6 @@ fn moved(state: &State, reader: Reader) -> Fetched {
     Fetched { error: ErrorCode::OffsetMovedToTieredStorage, ..told(state, reader) }
 }
 
-fn with_records(fetched: Fetched, plan: ReadPlan) -> Fetched {
-    Fetched { records: plan.range, ..fetched }
-}
-
 fn told(state: &State, reader: Reader) -> Fetched {
     Fetched {
         error: ErrorCode::None,
@@ -212,6 +205,7 @@ fn told(state: &State, reader: Reader) -> Fetched {
         aborted: (reader == Reader::CommittedConsumer).then(Vec::new),
         current_leader: None,
         preferred_replica: None,
+        is_catching_up: false,
     }
 }
 

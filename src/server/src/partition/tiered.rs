@@ -14,11 +14,6 @@ impl Partition {
         self.state.borrow().log.local_start_offset()
     }
 
-    /// True where `offset` can be read only from the remote tier.
-    pub(super) fn is_remote(&self, offset: Offset) -> bool {
-        self.state.borrow().log.is_remote(offset)
-    }
-
     /// Below this, no transaction is open.
     pub fn last_stable_offset(&self) -> Offset {
         self.state.borrow().last_stable_offset()

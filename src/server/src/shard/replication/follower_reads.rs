@@ -345,6 +345,7 @@ fn report(entry: &mut Entry, fetched: Fetched, follower_reads: bool, result: &mu
     use ErrorCode::{UnknownLeaderEpoch, UnknownTopicId, UnknownTopicOrPartition};
     let offsets = (!fetched.is_urgent()).then_some((fetched.high_watermark, fetched.log_start_offset));
     let sent = std::mem::replace(&mut entry.sent, offsets);
+    result.urgent |= fetched.is_catching_up;
     result.urgent |= match (sent, offsets) {
         // This broker is about to get the follower's metadata, and a Java follower would back off for a second.
         (_, None) => !matches!(fetched.error, UnknownLeaderEpoch | UnknownTopicId | UnknownTopicOrPartition),

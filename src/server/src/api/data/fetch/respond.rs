@@ -167,7 +167,8 @@ pub async fn trim_to_batches(plan: &mut Plan, max_bytes: u32) {
     }
 }
 
-/// Owners on several cores each filled the whole limit: the earlier partitions win.
+/// Owners on several cores each filled the whole limit: the earlier partitions win. One that is left without records keeps
+/// its turn in a session.
 fn trim(plan: &mut Plan, max_bytes: u32) {
     let mut left = max_bytes;
     let mut first = true;
@@ -175,11 +176,13 @@ fn trim(plan: &mut Plan, max_bytes: u32) {
         if answer.is_empty() {
             continue;
         }
-        if !std::mem::take(&mut first) {
-            let limit = left.min(cached.max_bytes.max(0) as u32);
-            answer.records.iter_mut().for_each(|range| range.len = range.len.min(limit));
-            answer.limit_remote(limit, false);
+        let limit = if first { u32::MAX } else { left.min(cached.max_bytes.max(0) as u32) };
+        answer.records.iter_mut().for_each(|range| range.limit(limit));
+        answer.limit_remote(limit, false);
+        if answer.is_empty() {
+            answer.aborted.iter_mut().for_each(Vec::clear);
         }
+        first &= answer.is_empty();
         left = left.saturating_sub(answer.len());
     }
 }

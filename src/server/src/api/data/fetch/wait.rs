@@ -95,7 +95,8 @@ fn is_local_with_records(shard: &Shard, plan: &Plan) -> bool {
 
 fn is_satisfied(plan: &Plan, limits: Limits) -> bool {
     let answers = || plan.partitions.iter().map(|planned| &planned.answer);
-    answers().map(|it| u64::from(it.len())).sum::<u64>() >= limits.min_bytes || answers().any(Fetched::is_urgent)
+    answers().map(|it| u64::from(it.len())).sum::<u64>() >= limits.min_bytes
+        || answers().any(|it| it.is_urgent() || it.is_catching_up)
 }
 
 /// Reads the partitions at the indexes `due`, or all, on the cores that own them now.
