@@ -93,3 +93,21 @@ pub(super) fn string_len(text: &str) -> Option<usize> {
         };
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_tokens_take_no_stack() {
+        let long = |part: &str| part.repeat(50_000);
+        let strings = ["注", "é", "a", "\\n", "\\x41", "\\u00e9", "\" \""];
+        let mut files = Vec::from(strings.map(|part| format!("option java_package = \"{}\";", long(part))));
+        files.push(format!("message {} {{}}", long("a_1")));
+        files.push(format!("package a{};", long(".a")));
+        files.push(format!("option (a) = 0.{};", long("1")));
+        files.push(format!("{}/*{}*/", long(" \n\t"), long("é")));
+        let parse_all = move || files.iter().for_each(|text| _ = parse("a", text, &mut Budget::new(10)).unwrap());
+        std::thread::Builder::new().stack_size(256 << 10).spawn(parse_all).unwrap().join().unwrap();
+    }
+}
