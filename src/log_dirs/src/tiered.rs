@@ -1,10 +1,17 @@
 //! Topics with tiered storage, which a node without an object store must not serve: it could neither read their older
 //! records nor upload new ones.
 
+use corelog_base::Uuid;
 use corelog_config::value::is_true;
 use corelog_metadata::{MetadataImage, ResourceType, TopicImage};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::io;
+use std::path::{Path, PathBuf};
 
 pub const KEY: &str = "remote.storage.enable";
+
+const DELETION_ORDER_PREFIX: &str = "corelog-remote-delete.";
 
 /// Why a member keeps a replica of such a topic offline.
 pub const TIERED_CAUSE: &str = "the topic has remote.storage.enable=true, but tiered storage is off on this broker";
@@ -15,7 +22,7 @@ pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
 }
 
 /// The topics that have tiered storage switched on.
-pub(super) fn topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
+pub fn topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
     image
         .configured(ResourceType::Topic)
         .filter(|name| is_tiered(image, name))
@@ -34,4 +41,21 @@ pub fn refusal(topic: &str) -> String {
          Set corelog.remote.url, or remote.log.storage.system.enable=true with the keys of the object store. No log \
          was changed"
     )
+}
+
+/// The empty file in a log directory that lets its broker delete the remote segments of a topic.
+pub fn deletion_order_path(log_dir: &Path, topic_id: Uuid) -> PathBuf {
+    log_dir.join(format!("{DELETION_ORDER_PREFIX}{topic_id}"))
+}
+
+/// Creates those files durably. Blocking.
+pub fn write_deletion_orders(log_dir: &Path, topic_ids: &[Uuid]) -> io::Result<()> {
+    topic_ids.iter().try_for_each(|id| File::open(&deletion_order_path(log_dir, *id), OpenMode::Create).map(drop))?;
+    fs::sync_dir(log_dir)
+}
+
+/// The topics that have such a file. Blocking.
+pub fn read_deletion_orders(log_dir: &Path) -> io::Result<Vec<Uuid>> {
+    let entries = fs::list_dir(log_dir, |_| false)?;
+    Ok(entries.iter().filter_map(|entry| Uuid::parse(entry.name.strip_prefix(DELETION_ORDER_PREFIX)?)).collect())
 }

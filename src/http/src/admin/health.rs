@@ -117,12 +117,15 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
 }
 
 fn remote_json(facts: &RemoteFacts) -> serde_json::Value {
+    let strays = facts.stray_topics.iter().take(FAULTS_LISTED_MAX);
+    let strays = strays.map(|(id, name)| serde_json::json!({ "topic": &**name, "topic_id": id.to_string() }));
     serde_json::json!({
         "location": facts.location,
         "ready": facts.is_ready,
         "copy_lag_bytes": facts.total.sizes.copy_lag_bytes,
         "copy_lag_segments": facts.total.sizes.copy_lag_segments,
         "failing_partitions": facts.failing_partitions,
+        "stray_topics": Vec::from_iter(strays),
         "error": facts.error,
     })
 }

@@ -7,7 +7,7 @@ use super::{on_owner, with_lineage};
 use crate::shard::Shard;
 use crate::shard::cluster::until_image_is_current;
 use corelog_base::local::join_all;
-use corelog_base::{BrokerId, TopicIdPartition, Uuid};
+use corelog_base::{BrokerId, TopicIdPartition};
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::MetadataImage;
 use corelog_remote_log::SegmentState;
@@ -32,16 +32,16 @@ type Doomed = (RemoteSegment, SegmentState);
 /// Finds the partitions all of whose segments have to go.
 #[derive(Default)]
 pub(super) struct Purges {
-    /// For the partitions of unknown topics: their segments, and in how many scans in a row they had as many.
-    unknown: RefCell<BTreeMap<TopicIdPartition, (usize, u32)>>,
-    /// The unknown topics that are certainly deleted, and not too new for this broker's image.
-    deleted: RefCell<BTreeSet<Uuid>>,
+    /// For the partitions of topics that are unknown or not tiered: their segments, and in how many scans in a row they had as
+    /// many.
+    unused: RefCell<BTreeMap<TopicIdPartition, (usize, u32)>>,
 }
 
 impl Purges {
-    pub(super) async fn due(&self, Metadata { shard, logs }: &Metadata) -> Vec<TopicIdPartition> {
-        let (node, before, mut due) = (shard.shared.identity.node_id, self.unknown.take(), Vec::new());
-        let (mut previous, mut steps) = (None, 0);
+    /// `is_caught_up`: the metadata topic has just been read to its end.
+    pub(super) async fn due(&self, Metadata { shard, logs }: &Metadata, is_caught_up: bool) -> Vec<TopicIdPartition> {
+        let (node, before, mut due) = (shard.shared.identity.node_id, self.unused.take(), Vec::new());
+        let (mut previous, mut steps, mut strays) = (None, 0, BTreeMap::new());
         loop {
             if steps >= STEPS_PER_TURN {
                 runtime::yield_now().await;
@@ -56,21 +56,27 @@ impl Purges {
             }
             for (id, segments) in index.partitions_of(topic_id).filter_map(|id| Some((id, index.segments(id)?))) {
                 steps += 1;
-                if topic.is_some() {
-                    due.extend(leads_disabled(&image, id, node).then_some(id));
-                    continue;
-                }
                 let count = segments.iter().len();
                 let scans = before.get(&id).filter(|(known, _)| *known == count).map_or(0, |(_, scans)| scans + 1);
-                self.unknown.borrow_mut().insert(id, (count, scans.min(SCANS_BEFORE_ANY)));
+                self.unused.borrow_mut().insert(id, (count, scans.min(SCANS_BEFORE_ANY)));
+                if scans >= SCANS_BEFORE_LEADER {
+                    strays.insert(topic_id, segments.topic().clone());
+                }
                 let has_uploaded = segments.iter().next_back().is_some_and(|last| last.broker == node);
                 let leads = index.source_of(id).and_then(|it| image.partition(&it)).is_some_and(|it| it.leader == node);
-                let is_due = has_uploaded || scans >= if leads { SCANS_BEFORE_LEADER } else { SCANS_BEFORE_ANY };
+                let is_due = match topic {
+                    Some(_) => leads_disabled(&image, id, node),
+                    None => has_uploaded || scans >= if leads { SCANS_BEFORE_LEADER } else { SCANS_BEFORE_ANY },
+                };
                 due.extend(is_due.then_some(id));
             }
         }
-        let topics: BTreeSet<_> = self.unknown.borrow().keys().map(|id| id.topic_id).collect();
-        self.deleted.borrow_mut().retain(|topic| topics.contains(topic));
+        let (orders, unused) =
+            (&shard.remote.deletion_orders, self.unused.borrow().keys().map(|id| id.topic_id).collect());
+        orders.refresh(shard, &unused, is_caught_up).await;
+        strays.retain(|topic_id, _| !orders.contains(topic_id));
+        logs.status.set_stray_topics(strays);
+        due.retain(|id| orders.contains(&id.topic_id));
         due
     }
 }
@@ -107,20 +113,17 @@ impl Manager {
         Ok(doomed.len() == SEGMENTS_PER_JOB)
     }
 
-    /// Deletes the segments of a topic that is gone or no longer tiered. True if there may be more.
+    /// Deletes the segments of a topic that has a deletion order. True if there may be more.
     pub(super) async fn purge(&self, id: TopicIdPartition) -> Result<bool, String> {
         let Metadata { shard, logs } = &self.metadata;
         let doomed: Vec<Doomed> = logs.index().segments(id).map_or_else(Vec::new, |segments| {
             segments.iter().take(SEGMENTS_PER_JOB).map(|segment| (segments.locate(segment), segment.state)).collect()
         });
-        // The image has to be newer than these segments: an older one lacks a new topic, or its tiered storage.
-        if !self.purges.deleted.borrow().contains(&id.topic_id) {
+        // The image has to be newer than these segments: tiered storage may have been turned on again.
+        if !is_deleted(shard, id) {
             until_image_is_current(shard).await?;
         }
         let (is_deleted, has_more) = (is_deleted(shard, id), doomed.len() == SEGMENTS_PER_JOB);
-        if is_deleted {
-            self.purges.deleted.borrow_mut().insert(id.topic_id);
-        }
         if is_deleted && !has_more {
             self.delete_unrecorded(&doomed).await?;
         }
@@ -129,6 +132,10 @@ impl Manager {
                 return Ok(false);
             }
             self.delete(doomed).await?;
+        }
+        if let Some((RemoteSegment { topic, .. }, _)) = doomed.first() {
+            let reason = if is_deleted { "the topic was deleted" } else { "its tiered storage was turned off" };
+            tracing::info!(%topic, topic_id = %id.topic_id, "deleted {} remote segments of {topic}-{}: {reason}", doomed.len(), id.partition);
         }
         Ok(has_more)
     }

@@ -89,7 +89,7 @@ impl Manager {
         let mut pause = UNREADY_PAUSE_MIN;
         loop {
             let read = self.read_metadata().await;
-            let scanned = self.scan().await;
+            let scanned = self.scan(read.is_ok()).await;
             // Brokers that start one after the other cannot create the topic at once, and nothing needs it yet.
             let error = read.err().filter(|_| !scanned.sizes.is_empty());
             self.report(error.or(scanned.gap));
@@ -110,12 +110,12 @@ impl Manager {
     }
 
     /// Submits the jobs that are due, and returns what the cores have found.
-    async fn scan(self: &Rc<Self>) -> Scanned {
+    async fn scan(self: &Rc<Self>, is_caught_up: bool) -> Scanned {
         let scanned = self.scan_cores().await;
         let mut due: BTreeSet<_> = scanned.with_uploads.iter().map(|id| (*id, Work::Copy)).collect();
         due.extend(scanned.with_deletions.iter().map(|id| (*id, Work::Expire)));
         self.metadata.logs.status.set_sizes(&scanned.sizes);
-        let purges = self.purges.due(&self.metadata).await.into_iter();
+        let purges = self.purges.due(&self.metadata, is_caught_up).await.into_iter();
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
         self.failures.borrow_mut().retain(|job, _| due.contains(job));
         let now = self.metadata.shard.now().mono;

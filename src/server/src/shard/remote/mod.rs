@@ -6,6 +6,7 @@
 mod aborted;
 mod copy;
 mod delete;
+mod deletion_orders;
 mod follower;
 mod manager;
 mod metadata;
@@ -53,6 +54,7 @@ pub struct RemoteLogs {
 #[derive(Default)]
 pub struct Remote {
     reads: read::Reads,
+    pub(super) deletion_orders: deletion_orders::DeletionOrders,
     open_transactions: aborted::OpenTransactions,
     summaries: RefCell<scan::Summaries>,
     /// The followers that look for their start in the remote tier.

@@ -7,7 +7,7 @@ use corelog_remote_storage::StorageStats;
 use corelog_ring::clock;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// A failed read counts as a problem this long, unless a read of the same offset succeeds.
@@ -72,6 +72,8 @@ pub struct RemoteFacts {
     pub topics: BTreeMap<Uuid, RemoteTopicFacts>,
     /// Partitions whose last upload or deletion failed.
     pub failing_partitions: usize,
+    /// Topics whose segments are kept although the metadata does not know them as tiered.
+    pub stray_topics: BTreeMap<Uuid, Arc<str>>,
     /// What is wrong now.
     pub error: Option<String>,
     /// The memory for remote records that are being read or sent.
@@ -89,6 +91,7 @@ struct State {
     total: RemoteTopicFacts,
     topics: BTreeMap<Uuid, RemoteTopicFacts>,
     failing_partitions: usize,
+    stray_topics: BTreeMap<Uuid, Arc<str>>,
     task_error: Option<String>,
     read_error: Option<(Instant, Place, String)>,
     catalog_error: Option<String>,
@@ -122,6 +125,18 @@ impl Status {
             state.total.sizes.add(*sizes);
             state.topics.entry(*topic).or_default().sizes = *sizes;
         }
+    }
+
+    pub(super) fn set_stray_topics(&self, topics: BTreeMap<Uuid, Arc<str>>) {
+        let mut state = self.state();
+        for (topic_id, topic) in topics.iter().filter(|(id, _)| !state.stray_topics.contains_key(id)) {
+            tracing::warn!(
+                %topic, %topic_id,
+                "keeping the remote segments of a topic that the metadata does not know as tiered; `corelog restore --from` \
+                 reads them, and `corelog stray-logs --drop-remote={topic_id}` deletes them"
+            );
+        }
+        state.stray_topics = topics;
     }
 
     pub(super) fn set_task_error(&self, failing_partitions: usize, error: Option<String>) {
@@ -163,6 +178,7 @@ impl RemoteLogs {
             total: state.total,
             topics: state.topics.clone(),
             failing_partitions: state.failing_partitions,
+            stray_topics: state.stray_topics.clone(),
             error: error.cloned(),
             read_times: state.read_times.snapshot(),
             read_bytes: self.read_bytes.load(Ordering::Relaxed),

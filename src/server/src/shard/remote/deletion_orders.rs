@@ -1,0 +1,91 @@
+//! The evidence that all remote segments of a topic may go: this broker has applied the topic's deletion or the end of its tiered
+//! storage, or an operator has said so. That the metadata lacks a topic is no evidence, because it may have been restored
+//! from an older copy.
+
+use crate::shard::Shard;
+use corelog_base::Uuid;
+use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use corelog_ring::{fs, runtime};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// An order outlasts its topic's segments by so many scans, for the uploads that were under way.
+const IDLE_SCANS_MAX: u32 = 20;
+
+/// On the first core.
+#[derive(Default)]
+pub struct DeletionOrders {
+    /// By topic id: the scans in a row that found nothing to delete.
+    idle_scans: RefCell<BTreeMap<Uuid, u32>>,
+    /// No log directory has taken their files yet.
+    unsaved: RefCell<Vec<Uuid>>,
+    is_loaded: Cell<bool>,
+}
+
+impl DeletionOrders {
+    pub(super) fn contains(&self, topic_id: &Uuid) -> bool {
+        self.idle_scans.borrow().contains_key(topic_id)
+    }
+
+    /// To be called before the cores take `image`.
+    pub async fn record(&self, shard: &Shard, image: &MetadataImage, delta: &MetadataDelta) {
+        let Some(logs) = shard.shared.remote_logs.get() else { return };
+        let before = shard.image();
+        let has_segments = |id: Uuid| logs.index().partitions_of(id).next().is_some();
+        let deleted = delta.deleted.iter().filter(|topic| is_tiered(&before, &topic.name) || has_segments(topic.id));
+        let disabled = delta
+            .changed_configs()
+            .filter(|(kind, name)| *kind == ResourceType::Topic && is_tiered(&before, name) && !is_tiered(image, name))
+            .filter_map(|(_, name)| before.topic_by_name(name));
+        for topic in deleted.chain(disabled) {
+            self.idle_scans.borrow_mut().insert(topic.id, 0);
+            self.unsaved.borrow_mut().push(topic.id);
+        }
+        self.save(shard).await;
+    }
+
+    async fn save(&self, shard: &Shard) {
+        let ids = self.unsaved.take();
+        if ids.is_empty() {
+            return;
+        }
+        let dirs = online_dirs(shard);
+        let write = move || (dirs.iter().any(|dir| write_deletion_orders(dir, &ids).is_ok()), ids);
+        if let (false, ids) = runtime::blocking(write).await {
+            self.unsaved.borrow_mut().extend(ids.into_iter().filter(|id| self.contains(id)));
+        }
+    }
+
+    /// Once per scan. `unused` are the topics that have segments, and are unknown or not tiered. Orders expire only while that
+    /// list `is_complete`.
+    pub(super) async fn refresh(&self, shard: &Shard, unused: &BTreeSet<Uuid>, is_complete: bool) {
+        self.save(shard).await;
+        if !self.is_loaded.replace(true) || unused.iter().any(|id| !self.contains(id)) {
+            let dirs = online_dirs(shard);
+            let read =
+                move || Vec::from_iter(dirs.iter().flat_map(|dir| read_deletion_orders(dir).unwrap_or_default()));
+            for id in runtime::blocking(read).await {
+                self.idle_scans.borrow_mut().entry(id).or_default();
+            }
+        }
+        let mut expired = Vec::new();
+        self.idle_scans.borrow_mut().retain(|id, scans| {
+            *scans = if is_complete && !unused.contains(id) { *scans + 1 } else { 0 };
+            if *scans == IDLE_SCANS_MAX {
+                expired.extend(online_dirs(shard).iter().map(|dir| deletion_order_path(dir, *id)));
+            }
+            *scans < IDLE_SCANS_MAX
+        });
+        if !expired.is_empty() {
+            // A file that stays expires again after the next start.
+            runtime::blocking(move || expired.iter().for_each(|path| _ = fs::remove_file(path))).await;
+        }
+    }
+}
+
+fn online_dirs(shard: &Shard) -> Vec<PathBuf> {
+    let online = shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
+    online.map(|dir| dir.path().to_owned()).collect()
+}
