@@ -178,9 +178,6 @@ def test_retention_is_kept_from_the_topic(broker, registry, make_broker):
     assert "cleanup.policy=compact" in registry.error("POST /subjects/s/versions", schema='"int"')["message"]
     admin.incremental_alter(other.address, (2, TOPIC, [("cleanup.policy", SET, "compact")]))
     assert registry.register("s", '"int"') == 1
-    ask(other, 20, 5, TopicNames=[TOPIC], TimeoutMs=30000)
-    eventually(lambda: registry("GET /subjects") == [], "the deletion")
-    assert registry.register("s", '"long"') == 2
 
 
 def test_a_deleted_id_is_not_given_again_after_compaction_and_a_restart_in_place(make_broker):

@@ -87,9 +87,33 @@ pub const MQTT_SESSIONS_TOPIC: &str = "__mqtt_sessions";
 /// MQTT's retained messages.
 pub const MQTT_RETAINED_TOPIC: &str = "__mqtt_retained";
 
+/// The schema registry's state.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
+/// A feature of the brokers that keeps its state in topics which Kafka does not count as internal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Service {
+    SchemaRegistry,
+    Mqtt,
+    TieredStorage,
+}
+
+impl Service {
+    /// The one list of those topics.
+    #[inline]
+    pub fn of_topic(name: &str) -> Option<Self> {
+        match name {
+            SCHEMAS_TOPIC => Some(Self::SchemaRegistry),
+            MQTT_SESSIONS_TOPIC | MQTT_RETAINED_TOPIC => Some(Self::Mqtt),
+            REMOTE_LOG_METADATA_TOPIC => Some(Self::TieredStorage),
+            _ => None,
+        }
+    }
+}
+
 /// True for the topics of the MQTT listener's state. They are ordinary topics, except that only brokers write them.
 pub fn is_mqtt_state(name: &str) -> bool {
-    matches!(name, MQTT_SESSIONS_TOPIC | MQTT_RETAINED_TOPIC)
+    Service::of_topic(name) == Some(Service::Mqtt)
 }
 
 /// True for the topics only coordinators write.

@@ -24,7 +24,7 @@ pub use annotations::check_body;
 pub use caller::{CLIENT_ID, Caller, LISTENER};
 pub use candidate::SchemaRequest;
 pub use changes::Change;
-pub use corelog_cluster::controller::SCHEMAS_TOPIC as TOPIC;
+pub use corelog_base::topic::SCHEMAS_TOPIC as TOPIC;
 pub use error::{Error, code};
 pub use image::{Image, Subject, Totals, Version, VersionNumber};
 pub use names::DEFAULT_CONTEXT;

@@ -1,7 +1,7 @@
 //! Reads the catalog and all manifests.
 
+use corelog_base::topic::SCHEMAS_TOPIC;
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
-use corelog_cluster::controller::SCHEMAS_TOPIC;
 use corelog_record::{BatchView, Records};
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Stored};
 use corelog_remote_storage::{

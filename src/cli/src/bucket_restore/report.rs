@@ -2,8 +2,8 @@
 
 use super::plan::Plan;
 use corelog_base::TimestampMs;
+use corelog_base::topic::SCHEMAS_TOPIC;
 use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
-use corelog_cluster::controller::SCHEMAS_TOPIC;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::URL_KEY;
 

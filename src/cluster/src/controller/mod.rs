@@ -24,7 +24,6 @@ pub use brokers::standalone::{
 };
 pub use config::{ControllerConfig, LocalNode, Mode, QuorumView};
 pub use configs::any_node::{QuorumRequest, alter_configs_in_quorum};
-pub use configs::schemas_topic::{SCHEMAS_TOPIC, check_schemas_topic};
 pub use configs::{AlterContext, Alteration, KeyChange, SET, alter_configs, apply_log_levels, check_before_forwarding};
 pub use features::update_features;
 pub use partitions::alter_partition::alter_partition;

@@ -18,6 +18,7 @@ mod limits;
 mod pace;
 mod quorum;
 mod security;
+mod service_topics;
 mod share;
 mod throttle;
 mod timeline;

@@ -2,8 +2,6 @@
 
 pub mod any_node;
 
-pub(super) mod schemas_topic;
-
 use super::{Decision, MIN_ISR, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::topic::validate_topic_name;
 use corelog_base::{BrokerId, ErrorCode, logging};
@@ -434,6 +432,15 @@ fn record(alteration: &Alteration, key: &str, new: &ConfigMap) -> MetadataRecord
         name: key.into(),
         value: new.get(key).map(|value| value.as_str().into()),
     })
+}
+
+impl Alteration {
+    /// A topic's overrides after this change. `None` for another resource, and for a change that the controller will refuse.
+    pub fn topic_overrides(&self, image: &MetadataImage) -> Option<ConfigMap> {
+        let old = (self.resource_type == ResourceType::Topic.id())
+            .then(|| image.config(ResourceType::Topic, &self.resource_name))?;
+        changed(&old, self, Table::topic(), no_list).ok()
+    }
 }
 
 #[cfg(test)]

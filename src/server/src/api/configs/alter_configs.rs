@@ -3,12 +3,13 @@
 use super::{forwarded, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::api::service_topics::ServiceTopics;
 use crate::shard::change_metadata;
 use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
     AlterContext, Alteration, KeyChange, QuorumRequest, Refusal, SET, alter_configs, alter_configs_in_quorum,
-    apply_log_levels, check_schemas_topic,
+    apply_log_levels,
 };
 use corelog_metadata::{MetadataImage, ResourceType};
 use corelog_protocol::Str;
@@ -60,11 +61,12 @@ pub(in crate::api) async fn alter(
     let resource = |alteration: &Alteration| (alteration.resource_type, alteration.resource_name.clone());
     alterations.iter().for_each(|alteration| *mentions.entry(resource(alteration)).or_default() += 1);
     let (mut outcomes, mut accepted) = (Vec::new(), Vec::new());
+    let service_topics = ServiceTopics::among(&ctx.shard, alterations.iter().map(|it| &*it.resource_name)).await;
     for alteration in alterations {
         // The controller refuses a resource that is named twice, so it must see both.
         let is_repeated = mentions.get(&resource(&alteration)) != Some(&1);
         let checked = if is_repeated { Ok(()) } else { check_security(ctx, &alteration).await };
-        let checked = checked.and_then(|()| check_service_topic(ctx, &alteration));
+        let checked = checked.and_then(|()| service_topics.check_config(&ctx.shard, &alteration));
         outcomes.push(checked.map(|()| accepted.push(alteration)));
     }
     let applied = apply(ctx, accepted, validate_only).await?;
@@ -138,15 +140,6 @@ async fn decide(
 /// A controller also stores the configurations of other nodes, and those that a broker has checked and forwarded.
 fn is_for_this_node(ctx: &RequestContext, alteration: &Alteration) -> bool {
     ctx.connection.forwarded.is_none() && alteration.resource_name.parse() == Ok(ctx.shard.shared.identity.node_id.0)
-}
-
-fn check_service_topic(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {
-    // Without the registry, `_schemas` may belong to another one.
-    let has_registry = ctx.shard.shared.config.settings.text("corelog.registry.listener").is_some();
-    if !has_registry && !corelog_base::topic::is_mqtt_state(&alteration.resource_name) {
-        return Ok(());
-    }
-    check_schemas_topic(&ctx.shard.image(), alteration, &ctx.shard.live().topic_defaults)
 }
 
 async fn check_security(ctx: &RequestContext, alteration: &Alteration) -> Result<(), Refusal> {

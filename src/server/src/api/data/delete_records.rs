@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::by_topic::by_topic;
 use crate::api::reply::Close;
+use crate::api::service_topics::ServiceTopics;
 use crate::partition::Watch;
 use crate::router::{self, Item};
 use crate::shard::Shard;
@@ -23,6 +24,7 @@ type Answer = Result<Offset, ErrorCode>;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DeleteRecordsRequest) -> Result<DeleteRecordsResponse, Close> {
+    let guarded = ServiceTopics::among(&ctx.shard, request.topics.iter().map(|topic| &*topic.name)).await;
     let image = ctx.shard.image();
     let mut items = Vec::new();
     let mut answers = Vec::new();
@@ -30,11 +32,13 @@ pub async fn handle(ctx: &RequestContext, request: DeleteRecordsRequest) -> Resu
     let topics = by_topic(topics, |partition| partition.partition_index);
     for (name, partitions) in &topics {
         let found = image.topic_by_name(name);
+        let is_guarded = guarded.check(name, "must keep its records").is_err();
         for partition in partitions {
             let id = found.map(|t| TopicIdPartition { topic_id: t.id, partition: partition.partition_index });
             match id.filter(|id| image.partition(id).is_some()) {
                 None => answers.push(Some(Err(ErrorCode::UnknownTopicOrPartition))),
                 Some(_) if is_internal(name) => answers.push(Some(Err(ErrorCode::InvalidTopicException))),
+                Some(_) if is_guarded => answers.push(Some(Err(ErrorCode::PolicyViolation))),
                 Some(id) => {
                     items.push(Item { slot: answers.len(), id, ask: partition.offset });
                     answers.push(None);

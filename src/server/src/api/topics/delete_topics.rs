@@ -2,13 +2,42 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::api::service_topics::ServiceTopics;
 use crate::shard::change_metadata;
+use corelog_base::Uuid;
 use corelog_cluster::controller::delete_topics;
+use corelog_protocol::Str;
 use corelog_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use corelog_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 
 /// Answers one request.
-pub async fn handle(ctx: &RequestContext, request: DeleteTopicsRequest) -> Result<DeleteTopicsResponse, Close> {
+pub async fn handle(ctx: &RequestContext, mut request: DeleteTopicsRequest) -> Result<DeleteTopicsResponse, Close> {
+    let refused = take_service_topics(ctx, &mut request).await;
+    let mut response = if ctx.shard.is_member() { ctx.forward(&request).await? } else { delete(ctx, request).await };
+    response.responses.extend(refused);
+    Ok(response)
+}
+
+async fn take_service_topics(ctx: &RequestContext, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
+    let image = ctx.shard.image();
+    let name_of = |id: &Uuid| image.topic_by_id(id).map_or("", |topic| &topic.name);
+    let names = request.topics.iter().map(|topic| topic.name.as_deref().unwrap_or(name_of(&topic.topic_id)));
+    let guarded = ServiceTopics::among(&ctx.shard, names.chain(request.topic_names.iter().map(|name| &**name))).await;
+    let mut refused = Vec::new();
+    let mut is_allowed = |name: &str, topic_id| {
+        let Err(refusal) = guarded.check(name, "cannot be deleted") else { return true };
+        let (name, error_code, error_message) = (Some(Str::from(name)), refusal.code.code(), refusal.text());
+        refused.push(DeletableTopicResult { name, topic_id, error_code, error_message });
+        false
+    };
+    request.topic_names.retain(|name| is_allowed(name, Uuid::ZERO));
+    request
+        .topics
+        .retain(|topic| is_allowed(topic.name.as_deref().unwrap_or(name_of(&topic.topic_id)), topic.topic_id));
+    refused
+}
+
+async fn delete(ctx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let enabled = ctx.shard.shared.config.topics.delete_enable;
     let version = ctx.api_version;
     let named = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
@@ -21,5 +50,5 @@ pub async fn handle(ctx: &RequestContext, request: DeleteTopicsRequest) -> Resul
             |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code: error.code(), ..Default::default() };
         named.into_iter().map(failed).collect()
     });
-    Ok(DeleteTopicsResponse { responses, ..Default::default() })
+    DeleteTopicsResponse { responses, ..Default::default() }
 }

@@ -2,6 +2,7 @@
 //! belongs on the blocking pool.
 
 use bytes::Bytes;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::varint;
 use corelog_protocol::MessageKind;
 use corelog_protocol::coordinator_log::CoordinatorLog;
@@ -16,7 +17,6 @@ use corelog_server::local::Permissions;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-const REMOTE_LOG_TOPIC: &str = "__remote_log_metadata";
 /// The parsed schemas that one decoder holds.
 const SCHEMAS_MAX: usize = 16;
 /// As JSON, a record of an internal topic can take a hundred times its size.
@@ -86,7 +86,9 @@ struct Known {
 impl Schemas {
     /// `None` for the topics of applications.
     pub fn of_internal_topic(name: &str) -> Option<Self> {
-        CoordinatorLog::of_topic(name).map(Self::Coordinator).or((name == REMOTE_LOG_TOPIC).then_some(Self::RemoteLog))
+        CoordinatorLog::of_topic(name)
+            .map(Self::Coordinator)
+            .or((name == REMOTE_LOG_METADATA_TOPIC).then_some(Self::RemoteLog))
     }
 
     pub fn decoder(&self) -> Decoder<'_> {

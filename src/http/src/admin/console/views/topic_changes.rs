@@ -5,9 +5,8 @@ use super::form::Form;
 use super::{Caller, Error, Result};
 use crate::admin::console::caller::CHANGE_TIMEOUT_MS;
 use crate::admin::console::partitions::leader_of;
-use crate::admin::console::records::Schemas;
 use corelog_base::local::join_all;
-use corelog_base::topic::is_mqtt_state;
+use corelog_base::topic::{Service, is_internal};
 use corelog_base::{BrokerId, ErrorCode};
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
@@ -60,7 +59,7 @@ pub(super) fn application_topic(
 ) -> Result<Arc<TopicImage>> {
     let name = &form.get::<String>("name")?;
     let topic = caller.topic(api_key, operation, name)?;
-    if Schemas::of_internal_topic(name).is_some() || is_mqtt_state(name) || name == corelog_registry::TOPIC {
+    if is_internal(name) || Service::of_topic(name).is_some() {
         return Err(Error::invalid(format!("Only the brokers may change the records of {name}.")));
     }
     Ok(topic)
