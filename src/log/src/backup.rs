@@ -1,11 +1,11 @@
 //! A log's part in a backup: its state at one instant, as hard links in a staging directory (docs/operate/BACKUP.md).
 
-use super::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
-use super::core::Log;
-use super::files::{CLEANED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
-use super::replace::with_suffix;
-use super::scan::Scanner;
-use super::txn_index;
+use crate::core::Log;
+use crate::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
+use crate::format::files::{CLEANED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::format::scan::Scanner;
+use crate::format::txn_index;
+use crate::removal::replace::with_suffix;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{copy, fs};
@@ -21,7 +21,11 @@ pub const LENGTHS: &str = "lengths.json";
 
 /// The staging directory of backup `id`. It has the layout of a log directory.
 pub fn staging_dir(log_dir: &Path, id: Uuid) -> PathBuf {
-    log_dir.join(super::names::suffixed(&TopicPartition::new(STAGING_TOPIC, 0), id, super::names::DELETE))
+    log_dir.join(crate::format::names::suffixed(
+        &TopicPartition::new(STAGING_TOPIC, 0),
+        id,
+        crate::format::names::DELETE,
+    ))
 }
 
 /// What a backup keeps a log from doing.

@@ -1,12 +1,12 @@
 //! Ending a log: clean close, deletion. Blocking: the owner takes the log out of its cell, with no job out, and runs
 //! these on the blocking pool.
 
-use super::core::{Log, Unsynced};
-use super::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
-use super::flush::{sync_all, unsynced_paths};
-use super::segment::TxnIndexState;
-use super::snapshot;
-use super::write::{write_index_tails, write_snapshot};
+use crate::appending::flush::{sync_all, unsynced_paths};
+use crate::appending::write::{write_index_tails, write_snapshot};
+use crate::core::{Log, Unsynced};
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
+use crate::format::snapshot;
+use crate::segment::TxnIndexState;
 use corelog_base::{Offset, Uuid};
 use corelog_ring::file::File;
 use corelog_ring::fs;
@@ -79,7 +79,7 @@ impl Log {
     /// Renames the directory to `topic-N.<id>-delete` and gives the new path; [`delete_dir`] removes it later.
     pub fn rename_for_delete(mut self, id: Uuid) -> io::Result<PathBuf> {
         self.offline = true;
-        let name = super::names::suffixed(&self.partition, id, super::names::DELETE);
+        let name = crate::format::names::suffixed(&self.partition, id, crate::format::names::DELETE);
         let path = self.dir.parent().map_or_else(|| PathBuf::from(&name), |p| p.join(&name));
         fs::rename(&self.dir, &path)?;
         Ok(path)

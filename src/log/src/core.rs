@@ -1,17 +1,17 @@
 //! The log itself: its segments, its cursors, what is queued.
 
-use super::backup::BackupHold;
-use super::config::LogConfig;
-use super::epochs::{EpochEnd, Epochs};
-use super::files::FileKind;
-use super::health::DirHealth;
-use super::hints::Hints;
-use super::journal::JournalState;
-use super::mend::Suspects;
-use super::producers::Producers;
-use super::queue::{Queued, QueuedBatch};
-use super::segment::{Segment, Tail};
-use super::tiered::TieredOffsets;
+use crate::appending::queue::{Queued, QueuedBatch};
+use crate::backup::BackupHold;
+use crate::config::LogConfig;
+use crate::directories::health::DirHealth;
+use crate::format::epochs::{EpochEnd, Epochs};
+use crate::format::files::FileKind;
+use crate::journal::JournalState;
+use crate::producers::Producers;
+use crate::reading::hints::Hints;
+use crate::recovery::mend::Suspects;
+use crate::segment::{Segment, Tail};
+use crate::tiered::TieredOffsets;
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition};
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! What can go wrong, one enum per operation. The partition layer maps each to Kafka's error code.
 
-use super::verification::Guard;
+use crate::appending::verification::Guard;
 use corelog_base::{Offset, ProducerEpoch, ProducerId};
 use std::io;
 

@@ -1,6 +1,6 @@
 //! What an operation will touch behind the pointers of a log: see [`corelog_ring::prefetch`].
 
-use super::core::Log;
+use crate::core::Log;
 use corelog_base::ProducerId;
 use corelog_record::BatchHeader;
 use corelog_ring::prefetch;

@@ -3,9 +3,9 @@
 
 mod table;
 
-use super::append::AppendOrigin;
-use super::error::AppendError;
-use super::verification::{Guard, Seen, Verification, Verifications};
+use crate::appending::append::AppendOrigin;
+use crate::appending::verification::{Guard, Seen, Verification, Verifications};
+use crate::error::AppendError;
 use arrayvec::ArrayVec;
 use corelog_base::state_budget::{Budget, Charge, Claim};
 use corelog_base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, footprint};

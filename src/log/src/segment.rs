@@ -1,8 +1,8 @@
 //! One segment: its file, how far it is written, its indexes.
 
-use super::config::LogConfig;
-use super::files::FileKind;
-use super::index::{Entry, Index, OffsetEntry, TimeEntry};
+use crate::config::LogConfig;
+use crate::format::files::FileKind;
+use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::File;
 use std::path::{Path, PathBuf};

@@ -4,8 +4,8 @@
 //! log start <= local log start <= tiered end <= written
 //! ```
 
-use super::core::Log;
-use super::epochs::{EpochStart, Epochs};
+use crate::core::Log;
+use crate::format::epochs::{EpochStart, Epochs};
 use corelog_base::Offset;
 
 /// How far the log is uploaded.

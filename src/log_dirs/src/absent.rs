@@ -6,7 +6,7 @@ use super::other_controllers::is_cluster_node;
 use super::pasted::{program, quoted};
 use corelog_base::{BrokerId, TopicIdPartition, TopicPartition, Uuid};
 use corelog_config::{Config, Role};
-use corelog_log::dirs::LogDirs;
+use corelog_log::directories::dirs::LogDirs;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_ring::fs;

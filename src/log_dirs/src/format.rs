@@ -5,7 +5,7 @@ use super::{all_dirs, permissions, random_uuid};
 use corelog_base::{TimestampMs, Uuid};
 use corelog_config::Config;
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
-use corelog_log::dir::{self, DirState};
+use corelog_log::directories::dir::{self, DirState};
 use corelog_metadata::MetadataRecord;
 use corelog_metadata::store::{self, BOOTSTRAP_CHECKPOINT, METADATA_PARTITION_DIR, Voter};
 use corelog_ring::fs;

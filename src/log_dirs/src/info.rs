@@ -4,7 +4,7 @@ use super::all_dirs;
 use super::format::read_meta;
 use corelog_config::Config;
 use corelog_config::meta_properties::MetaProperties;
-use corelog_log::dir::{self, DirState};
+use corelog_log::directories::dir::{self, DirState};
 use corelog_ring::fs;
 
 /// The state of a node's log directories.

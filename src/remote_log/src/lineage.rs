@@ -5,7 +5,7 @@
 
 use crate::{PartitionSegments, Segment};
 use corelog_base::{Offset, TimestampMs};
-use corelog_log::epochs::{EpochStart, Epochs};
+use corelog_log::format::epochs::{EpochStart, Epochs};
 
 /// A partition's finished segments, as one replica sees them.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use crate::{Lineage, Segment, SegmentState};
 use corelog_base::{Offset, TimestampMs};
-use corelog_log::epochs::EpochStart;
+use corelog_log::format::epochs::EpochStart;
 use std::ops::Range;
 
 /// The limits for both tiers together.

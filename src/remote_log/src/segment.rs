@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs, Uuid};
-use corelog_log::epochs::EpochStart;
+use corelog_log::format::epochs::EpochStart;
 use corelog_remote_storage::SegmentMetadata;
 
 /// Kafka's `RemoteLogSegmentState`. Only a finished segment is read.

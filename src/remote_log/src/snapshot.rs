@@ -5,7 +5,7 @@ use crate::segment::Extra;
 use crate::{PartitionSegments, Position, RemoteIndex, Segment, SegmentState};
 use bytes::{Buf, BufMut, TryGetError};
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, Uuid};
-use corelog_log::epochs::EpochStart;
+use corelog_log::format::epochs::EpochStart;
 
 /// In a log directory. Apache Kafka ignores it.
 pub const SNAPSHOT_FILE: &str = "corelog-remote-log-metadata";

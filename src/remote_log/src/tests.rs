@@ -3,7 +3,7 @@
 use crate::SegmentState::*;
 use crate::*;
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, Uuid};
-use corelog_log::epochs::Epochs;
+use corelog_log::format::epochs::Epochs;
 use corelog_record::BatchBuilder;
 use corelog_remote_storage::{RemoteSegment, SegmentMetadata};
 use rand::{Rng, SeedableRng};

@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{self, MOUNTS};
 use crate::workload::TOPIC;
-use corelog::log::files::PARTITION_METADATA;
+use corelog::log::format::files::PARTITION_METADATA;
 use corelog::ring::file::{File, OpenMode};
 use corelog::ring::fs;
 use corelog::ring::runtime::{Task, spawn};

@@ -1,8 +1,8 @@
 //! A replica's log, read from its machine's disk without the broker's help.
 
 use corelog::base::Uuid;
-use corelog::log::files::read_partition_metadata;
-use corelog::log::names::{self, DirKind};
+use corelog::log::format::files::read_partition_metadata;
+use corelog::log::format::names::{self, DirKind};
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::record::{self, BatchView};
 use corelog::ring::fs;

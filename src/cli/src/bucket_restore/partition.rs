@@ -1,8 +1,8 @@
 //! Decides which offsets of a partition come back. Pure.
 
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use corelog_log::epochs::Epochs;
-use corelog_log::snapshot;
+use corelog_log::format::epochs::Epochs;
+use corelog_log::format::snapshot;
 use corelog_remote_storage::SegmentMetadata;
 
 /// The remote part of a restored log.

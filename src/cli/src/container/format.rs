@@ -5,7 +5,7 @@ use crate::storage::{self, FormatArguments, StorageCommand};
 use clap::{Args, Command, FromArgMatches};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_config::{Config, Role};
-use corelog_log::dir::{self, DirState};
+use corelog_log::directories::dir::{self, DirState};
 use corelog_ring::{clock, fs};
 
 const FORMAT: &str = "CORELOG_FORMAT";

@@ -234,7 +234,7 @@ fn a_zookeeper_era_node_is_refused_until_it_is_taken_over() {
     assert_eq!((opened.cluster_id.as_str(), opened.dirs[0].meta().node_id), ("zkc", 1));
     let data = dir.path().join("data");
     assert!(data.join("meta.properties.zookeeper").exists());
-    let id = |name: &str| corelog_log::files::read_partition_metadata(&data.join(name)).unwrap().unwrap();
+    let id = |name: &str| corelog_log::format::files::read_partition_metadata(&data.join(name)).unwrap().unwrap();
     assert!(id("a-0") == id("a-1") && id("a-0") != id("b-0"));
 }
 

@@ -6,7 +6,7 @@ use super::replica::{LastBatch, is_recovered_since};
 use crate::peer::{Backoff, Connection, Node, PeerError, before};
 use corelog_base::Offset;
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_log::deleted::remove_after;
+use corelog_log::removal::deleted::remove_after;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::{ObservedLog, SnapshotFile, SnapshotId, StoreError, decode_batches};
 use corelog_protocol::ApiKey;

@@ -2,8 +2,8 @@
 
 use super::map::OffsetMap;
 use super::transactions::{Marker, Transactions};
+use crate::format::txn_index::AbortedTxn;
 use crate::producers::Producers;
-use crate::txn_index::AbortedTxn;
 use corelog_base::{Offset, ProducerEpoch, TimestampMs};
 use corelog_record::compression::{self, DecompressError};
 use corelog_record::{BatchHeader, BatchView, Compression, Record, Records, rewrite};

@@ -1,7 +1,7 @@
 //! Which closed segments become one (`Cleaner.groupSegmentsBySize`). Pure.
 
 use crate::LogConfig;
-use crate::replace::ClosedSegment;
+use crate::removal::replace::ClosedSegment;
 use corelog_base::Offset;
 
 /// Neighbours whose data and indexes together fit one segment. `end` is where the round ends.

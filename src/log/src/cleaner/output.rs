@@ -2,12 +2,12 @@
 //! Blocking.
 
 use super::error::CleanError;
-use crate::append::header_of;
-use crate::files::{CLEANED_SUFFIX, FileKind};
-use crate::index::{Entry, Index, OffsetEntry, TimeEntry};
-use crate::replace::{ClosedSegment, Replacement, remove_cleaned, with_suffix};
+use crate::appending::append::header_of;
+use crate::format::files::{CLEANED_SUFFIX, FileKind};
+use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
+use crate::format::txn_index::AbortedTxn;
+use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned, with_suffix};
 use crate::segment::{BatchMeta, Segment, TxnIndexState};
-use crate::txn_index::AbortedTxn;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -96,7 +96,7 @@ impl Output {
         if !self.aborted.is_empty() {
             let path = cleaned(&dir, base, FileKind::TxnIndex);
             let file = File::open(&path, OpenMode::CreateNew)?;
-            file.write_at(&crate::txn_index::encode(&self.aborted), 0)?;
+            file.write_at(&crate::format::txn_index::encode(&self.aborted), 0)?;
             files.push(FileKind::TxnIndex);
         }
         let modified = dated_as.map(|old| fs::mtime_ms(&FileKind::Log.path(&dir, old))).transpose()?;

@@ -2,7 +2,7 @@
 //! for a glance at segments' times, which only compaction lags ask for.
 
 use crate::LogConfig;
-use crate::replace::ClosedSegment;
+use crate::removal::replace::ClosedSegment;
 use corelog_base::{Offset, TimestampMs};
 use std::io;
 

@@ -1,10 +1,10 @@
 //! A closed segment's times, read from its files. Blocking.
 
 use super::range::SegmentTimes;
-use crate::append::header_of;
-use crate::files::FileKind;
-use crate::index::{Entry, TimeEntry};
-use crate::replace::ClosedSegment;
+use crate::appending::append::header_of;
+use crate::format::files::FileKind;
+use crate::format::index::{Entry, TimeEntry};
+use crate::removal::replace::ClosedSegment;
 use corelog_base::TimestampMs;
 use corelog_record::HEADER_LEN;
 use corelog_record::legacy::{LegacyEntry, is_legacy};

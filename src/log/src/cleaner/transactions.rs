@@ -1,7 +1,7 @@
 //! Which batches belong to aborted transactions, and which markers have no data left (`CleanedTransactionMetadata`).
 //! Fed with the batches of a log in their order.
 
-use crate::txn_index::AbortedTxn;
+use crate::format::txn_index::AbortedTxn;
 use corelog_base::{Offset, ProducerId};
 use corelog_record::{BatchHeader, BatchView, ControlType};
 use std::cmp::Reverse;

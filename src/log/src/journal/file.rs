@@ -2,8 +2,8 @@
 
 use super::Marker;
 use super::commit::{Commit, CoveredSegment};
-use crate::dirs::LogDirs;
-use crate::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
+use crate::appending::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
+use crate::directories::dirs::LogDirs;
 use corelog_base::local::join_all;
 use corelog_ring::file::{DurableFile, DurableWriteError, WeakFile};
 use corelog_ring::{errno, fs, runtime};

@@ -1,7 +1,7 @@
 //! The empty file in a partition's directory that makes journal entries for one segment valid. Blocking.
 
-use crate::files::{DELETED_SUFFIX, FileKind};
-use crate::flush::sync_if_there;
+use crate::appending::flush::sync_if_there;
+use crate::format::files::{DELETED_SUFFIX, FileKind};
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{fs, process};

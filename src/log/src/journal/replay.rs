@@ -2,8 +2,8 @@
 
 use super::commit::{BLOCK_BYTES, COMMIT_BYTES_MAX, Entry, HEADER_BYTES, Header, VERSION};
 use super::{Marker, is_journal_file};
-use crate::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
-use crate::reserve;
+use crate::appending::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
+use crate::directories::reserve;
 use corelog_base::topic::validate_topic_name;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{errno, fs};

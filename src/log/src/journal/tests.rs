@@ -2,8 +2,8 @@ use super::commit::{BLOCK_BYTES, HEADER_BYTES, Header};
 use super::state::ENTRY_BYTES_MAX;
 use super::*;
 use crate::cleaner::tests::support::{bytes_of, clean};
-use crate::dir::{LOCK, LogDir, format};
-use crate::files::FileKind;
+use crate::directories::dir::{LOCK, LogDir, format};
+use crate::format::files::FileKind;
 use crate::test_support::*;
 use crate::{Log, LogConfig, LogDirs};
 use bytes::Bytes;
@@ -217,7 +217,7 @@ fn the_flush_that_creates_a_marker_syncs_its_directory() {
 fn no_partition_has_the_name_of_a_journal_file() {
     let rig = Rig::with_commits(1);
     let files: Vec<_> = names(rig.dir.path()).into_iter().filter(|name| is_journal_file(name)).collect();
-    assert!(files.len() == 1 && crate::names::parse(&files[0]).is_none());
+    assert!(files.len() == 1 && crate::format::names::parse(&files[0]).is_none());
     for of_a_topic in [".corelog-journal-0-0", ".corelog-journal-0.0-0", ".corelog-journal-0.0-0/partition.metadata"] {
         assert!(!is_journal_file(of_a_topic), "{of_a_topic}");
     }

@@ -1,6 +1,6 @@
 //! Durability: what may be acknowledged when, and what a failing disk leaves.
 
-use crate::health::DirHealth;
+use crate::directories::health::DirHealth;
 use crate::test_support::*;
 use crate::{AppendError, AppendOrigin, Log, LogConfig, Recovery, WriteError};
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};

@@ -1,12 +1,13 @@
 //! The tables of docs/internals/STORAGE_FORMAT.md, "Byte by byte", against what is written.
 
-use crate::checkpoint::OffsetCheckpoint;
-use crate::epochs::Epochs;
-use crate::files::{PARTITION_METADATA, write_partition_metadata};
-use crate::index::{Entry, OffsetEntry, TimeEntry};
+use crate::LogDir;
+use crate::format::checkpoint::OffsetCheckpoint;
+use crate::format::epochs::Epochs;
+use crate::format::files::{PARTITION_METADATA, write_partition_metadata};
+use crate::format::index::{Entry, OffsetEntry, TimeEntry};
+use crate::format::snapshot;
+use crate::format::txn_index::AbortedTxn;
 use crate::producers::{ProducerBatch, ProducerEntry, Producers};
-use crate::txn_index::AbortedTxn;
-use crate::{LogDir, snapshot};
 use arrayvec::ArrayVec;
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition, Uuid};
 use corelog_config::meta_properties::MetaProperties;
@@ -215,16 +216,20 @@ fn texts_are_as_the_blocks_say() {
     assert_eq!(MetaProperties::parse(properties.as_bytes()).unwrap().text(), properties);
     std::fs::write(dir.path().join("meta.properties"), properties).unwrap();
     LogDir::open(dir.path()).unwrap().write_clean_shutdown(7).unwrap();
-    let clean = std::fs::read_to_string(dir.path().join(crate::dir::CLEAN_SHUTDOWN)).unwrap();
+    let clean = std::fs::read_to_string(dir.path().join(crate::directories::dir::CLEAN_SHUTDOWN)).unwrap();
     assert_eq!(clean, block("**`.kafka_cleanshutdown`**").trim_end());
 }
 
 #[test]
 fn every_suffix_and_checkpoint_is_named() {
-    use crate::{checkpoint, files, names, reserve};
+    use crate::directories::reserve;
+    use crate::format::checkpoint;
+    use crate::format::files;
+    use crate::format::names;
     let kinds = files::FileKind::ALL.map(|kind| kind.suffix());
     let suffixes = [files::DELETED_SUFFIX, files::CLEANED_SUFFIX, files::SWAP_SUFFIX, files::LEADER_EPOCH_CHECKPOINT];
-    let directories = [names::DELETE, names::FUTURE, names::STRAY, reserve::RESERVE, crate::dir::CLEAN_SHUTDOWN];
+    let directories =
+        [names::DELETE, names::FUTURE, names::STRAY, reserve::RESERVE, crate::directories::dir::CLEAN_SHUTDOWN];
     let texts = [checkpoint::RECOVERY_POINTS, checkpoint::LOG_STARTS, checkpoint::HIGH_WATERMARKS, checkpoint::CLEANED];
     for name in kinds.into_iter().chain(suffixes).chain(directories).chain(texts) {
         assert!(STORAGE.contains(&format!("{name}`")), "{name} is not named");

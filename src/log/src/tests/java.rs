@@ -1,7 +1,7 @@
 //! A directory written by Apache Kafka 4.3.1: `plain` (three segments, an idempotent producer) and `packed` (one
 //! batch or more of each codec, then transactions).
 
-use crate::dirs::{LogDirs, Wanted};
+use crate::directories::dirs::{LogDirs, Wanted};
 use crate::test_support::*;
 use crate::{Log, LogConfig, LogDir};
 use corelog_base::{Instant, LeaderEpoch, Now, Offset, ProducerId, TimestampMs, TopicIdPartition, Uuid};
@@ -30,7 +30,7 @@ fn then() -> Now {
 
 fn wanted(dir: &Path, topic: &str) -> Wanted {
     let name = corelog_base::TopicPartition::new(topic, 0);
-    let topic_id = crate::files::read_partition_metadata(&dir.join(name.to_string())).unwrap().unwrap();
+    let topic_id = crate::format::files::read_partition_metadata(&dir.join(name.to_string())).unwrap().unwrap();
     let config = LogConfig { segment_ms: 2000, index_interval_bytes: 512, ..LogConfig::default() };
     Wanted { id: TopicIdPartition { topic_id, partition: 0 }, name, directory: Uuid::ZERO, config: config.into() }
 }

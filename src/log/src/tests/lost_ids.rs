@@ -2,8 +2,8 @@
 
 use super::many::{TOPIC, dirs, wanted};
 use crate::Log;
-use crate::dirs::{LogDirs, Wanted};
-use crate::files::read_partition_metadata;
+use crate::directories::dirs::{LogDirs, Wanted};
+use crate::format::files::read_partition_metadata;
 use crate::test_support::{append, batch, now};
 use corelog_base::{Instant, Offset, Uuid};
 use std::path::Path;

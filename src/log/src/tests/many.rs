@@ -1,7 +1,7 @@
 //! All logs of a start opened at once, all of a stop closed at once.
 
-use crate::dir::{LogDir, format};
-use crate::dirs::{LogDirs, Wanted};
+use crate::directories::dir::{LogDir, format};
+use crate::directories::dirs::{LogDirs, Wanted};
 use crate::test_support::{append, batch, now};
 use crate::{Log, LogConfig};
 use corelog_base::{Instant, Offset, TopicIdPartition, TopicPartition, Uuid};

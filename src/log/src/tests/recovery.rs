@@ -1,7 +1,7 @@
-use crate::epochs::Epochs;
-use crate::found::FoundSegment;
-use crate::rebuild::check_segment;
-use crate::scan::Unsound;
+use crate::format::epochs::Epochs;
+use crate::format::scan::Unsound;
+use crate::recovery::found::FoundSegment;
+use crate::recovery::rebuild::check_segment;
 use crate::test_support::*;
 use crate::{AppendError, AppendOrigin, LogConfig, Recovery};
 use corelog_base::{LeaderEpoch, Offset, ProducerId, TimestampMs};

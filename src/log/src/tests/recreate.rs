@@ -1,8 +1,8 @@
 //! A log that takes the name of a deleted one.
 
 use super::many::{dirs, wanted};
-use crate::dir::CheckpointEntry;
-use crate::dirs::{LogDirs, Wanted};
+use crate::directories::dir::CheckpointEntry;
+use crate::directories::dirs::{LogDirs, Wanted};
 use crate::test_support::{append, batch, now};
 use corelog_base::{Instant, Offset, Uuid};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Which segments retention takes, and what the log is like afterwards.
 
-use crate::deleted::{Snapshots, rename_segments};
-use crate::retention::{Breach, Expired};
+use crate::removal::deleted::{Snapshots, rename_segments};
+use crate::removal::retention::{Breach, Expired};
 use crate::test_support::*;
 use crate::{Log, LogConfig, Recovery};
 use bytes::Bytes;

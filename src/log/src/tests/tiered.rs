@@ -1,10 +1,11 @@
 //! A log whose older records are in the remote tier.
 
-use crate::deleted::{Snapshots, rename_segments};
-use crate::files::FileKind;
+use crate::format::files::FileKind;
+use crate::format::snapshot;
+use crate::removal::deleted::{Snapshots, rename_segments};
 use crate::test_support::*;
 use crate::tiered::RemotePrefix;
-use crate::{Log, LogConfig, TieredConfig, snapshot};
+use crate::{Log, LogConfig, TieredConfig};
 use corelog_base::{Instant, Now, Offset, ProducerId, TimestampMs};
 use std::path::Path;
 

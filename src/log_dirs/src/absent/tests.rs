@@ -1,7 +1,7 @@
 use super::*;
 use corelog_base::Offset;
 use corelog_config::meta_properties::MetaProperties;
-use corelog_log::dir::{LogDir, format};
+use corelog_log::directories::dir::{LogDir, format};
 use corelog_metadata::image::Provenance;
 use corelog_metadata::loader::Loader;
 use corelog_protocol::messages::{FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};

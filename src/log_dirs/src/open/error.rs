@@ -4,7 +4,7 @@ use super::ZOOKEEPER;
 use crate::format::FormatError;
 use crate::takeover::StartRefusal;
 use corelog_base::Uuid;
-use corelog_log::dir::LogDirError;
+use corelog_log::directories::dir::LogDirError;
 use corelog_metadata::store::METADATA_PARTITION_DIR;
 use std::io;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{BrokerId, Uuid};
 use corelog_config::meta_properties::AnyMeta;
 use corelog_config::{Config, Role};
-use corelog_log::names::DirKind;
+use corelog_log::format::names::DirKind;
 use corelog_metadata::PartitionRegistration;
 use corelog_metadata::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 use corelog_metadata::image::MetadataImage;

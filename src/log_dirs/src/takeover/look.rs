@@ -3,11 +3,11 @@
 use super::report::Report;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{AnyMeta, META_PROPERTIES};
-use corelog_log::checkpoint::{OffsetCheckpoint, RECOVERY_POINTS};
-use corelog_log::dir::CLEAN_SHUTDOWN;
-use corelog_log::files::{FileKind, read_partition_metadata};
+use corelog_log::directories::dir::CLEAN_SHUTDOWN;
+use corelog_log::format::checkpoint::{OffsetCheckpoint, RECOVERY_POINTS};
+use corelog_log::format::files::{FileKind, read_partition_metadata};
+use corelog_log::format::names::{self, DirKind};
 use corelog_log::journal;
-use corelog_log::names::{self, DirKind};
 use corelog_record::header::{MAGIC_AT, MAGIC_V2};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;

@@ -8,7 +8,7 @@ use crate::member::check_several_dirs;
 use corelog_base::BrokerId;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_config::Role;
-use corelog_log::names::DirKind;
+use corelog_log::format::names::DirKind;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::REGISTERED;
 use std::collections::BTreeSet;

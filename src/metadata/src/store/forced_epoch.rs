@@ -5,7 +5,7 @@ use super::bootstrap::{Voter, voters_control};
 use super::{QuorumState, StoreConfig, StoreError, VoterLog, disk_marker};
 use crate::{MetadataImage, MetadataRecord};
 use corelog_base::{BrokerId, LeaderEpoch, Now, Offset, Uuid};
-use corelog_log::files::FileKind;
+use corelog_log::format::files::FileKind;
 use corelog_protocol::messages::{AbortTransactionRecord, LeaderChangeMessage, leader_change_message};
 use corelog_ring::fs;
 

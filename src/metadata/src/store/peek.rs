@@ -10,7 +10,7 @@ use super::{LogEnd, METADATA_PARTITION_DIR, StoreError};
 use crate::image::MetadataImage;
 use crate::loader::Loader;
 use corelog_base::{LeaderEpoch, Offset};
-use corelog_log::files::FileKind;
+use corelog_log::format::files::FileKind;
 use corelog_ring::fs;
 use std::path::Path;
 

@@ -11,7 +11,7 @@ use crate::image::{MetadataImage, Provenance};
 use crate::loader::Loader;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition, Uuid};
-use corelog_log::files::{FileKind, write_partition_metadata};
+use corelog_log::format::files::{FileKind, write_partition_metadata};
 use corelog_log::{Log, LogConfig, Recovery, UnrecoveredLog};
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};

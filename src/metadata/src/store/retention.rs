@@ -4,7 +4,7 @@
 use super::snapshots::{DELETED_SUFFIX, SnapshotFile};
 use super::{MetadataLog, SnapshotId};
 use corelog_base::{Now, Offset, TimestampMs};
-use corelog_log::deleted::{Snapshots, rename_segments};
+use corelog_log::removal::deleted::{Snapshots, rename_segments};
 use corelog_ring::fs;
 use std::io;
 use std::path::PathBuf;

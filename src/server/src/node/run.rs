@@ -10,7 +10,7 @@ use crate::shard::placement::balancer;
 use crate::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, open_files_budget};
 use corelog_base::Uuid;
 use corelog_config::{Config, Role};
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs as storage;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::Peeked;

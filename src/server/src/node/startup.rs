@@ -7,7 +7,7 @@ use crate::network::{self, BoundListener};
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
 use crate::shard::{Shard, ShardIndex, remote, wanted_logs};
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::{Peeked, StoreConfig, StoreError};

@@ -5,7 +5,7 @@ use crate::shard::maintenance::release_reserves;
 use crate::shard::placement::relocation;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
-use corelog_log::dirs::LogDirs;
+use corelog_log::directories::dirs::LogDirs;
 use corelog_ring::runtime;
 use std::rc::Rc;
 

@@ -4,7 +4,7 @@ use super::Partition;
 use corelog_base::Offset;
 use corelog_log::cleaner::range::LogState;
 use corelog_log::cleaner::{LastRecord, last_records};
-use corelog_log::replace::Replacement;
+use corelog_log::removal::replace::Replacement;
 use corelog_ring::runtime;
 use std::collections::HashMap;
 use std::io;

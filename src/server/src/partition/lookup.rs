@@ -6,7 +6,7 @@ use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TimestampMs};
-use corelog_log::timestamp::{TimestampLookup, TimestampOffset};
+use corelog_log::reading::timestamp::{TimestampLookup, TimestampOffset};
 
 /// The replica id of tools that look at any replica.
 pub const DEBUGGING_REPLICA: BrokerId = BrokerId(-2);

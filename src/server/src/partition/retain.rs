@@ -2,7 +2,7 @@
 
 use super::Partition;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs};
-use corelog_log::retention::Expired;
+use corelog_log::removal::retention::Expired;
 
 /// "Everything that is committed" in a DeleteRecords request.
 const HIGH_WATERMARK: i64 = -1;

@@ -58,13 +58,13 @@ pub struct SharedServices {
     /// What clients are told, one per listener.
     pub endpoints: Vec<Endpoint>,
     /// The log dirs.
-    pub log_dirs: Arc<corelog_log::dirs::LogDirs>,
+    pub log_dirs: Arc<corelog_log::directories::dirs::LogDirs>,
     /// The replicas that cannot do their job; empty on a standalone node.
     pub replica_faults: ReplicaFaults,
     /// True on a member while a disk blocks it.
     pub refuses_connections: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
-    pub metadata_dir: Option<Arc<corelog_log::dir::LogDir>>,
+    pub metadata_dir: Option<Arc<corelog_log::directories::dir::LogDir>>,
     /// The mailbox of this node's controller, if it has one.
     pub(crate) controller: Option<Sender<Job>>,
     /// So many files of logs may be open in the process; beyond, idle ones are closed.

@@ -6,7 +6,7 @@ use crate::partition::Partition;
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicPartition};
 use corelog_log::Log;
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -4,7 +4,7 @@ use super::print_outcome;
 use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_log::dir::{LogDirError, lock_for_command};
+use corelog_log::directories::dir::{LogDirError, lock_for_command};
 use corelog_log::journal;
 use corelog_ring::fs;
 use std::io::{self, ErrorKind};

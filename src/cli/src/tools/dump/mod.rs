@@ -14,7 +14,7 @@ pub use arguments::{DumpArguments, STRING_DECODER};
 pub use decoder::Decoder;
 
 use super::FileError;
-use corelog_log::files::FileKind;
+use corelog_log::format::files::FileKind;
 use lines::Lines;
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -3,7 +3,7 @@
 use super::DumpError;
 use super::lines::{Lines, int};
 use crate::tools::FileError;
-use corelog_log::snapshot;
+use corelog_log::format::snapshot;
 use corelog_ring::fs;
 use std::path::Path;
 

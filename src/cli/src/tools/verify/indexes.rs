@@ -4,8 +4,8 @@ use super::report::Report;
 use super::segment::Spot;
 use crate::tools::FileError;
 use corelog_base::Offset;
-use corelog_log::files::FileKind;
-use corelog_log::index::{Entry, OffsetEntry, TimeEntry};
+use corelog_log::format::files::FileKind;
+use corelog_log::format::index::{Entry, OffsetEntry, TimeEntry};
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
 

@@ -13,7 +13,7 @@ pub use report::{Report, Summary};
 
 use super::FileError;
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_log::names;
+use corelog_log::format::names;
 use corelog_ring::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -5,11 +5,13 @@ use super::segment::{self, Walk};
 use crate::tools::FileError;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition};
-use corelog_log::checkpoint::{CLEANED, OffsetCheckpoint};
-use corelog_log::epochs::Epochs;
-use corelog_log::files::{self, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, SWAP_SUFFIX};
+use corelog_log::format::checkpoint::{CLEANED, OffsetCheckpoint};
+use corelog_log::format::epochs::Epochs;
+use corelog_log::format::files::{
+    self, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, SWAP_SUFFIX,
+};
+use corelog_log::format::snapshot;
 use corelog_log::journal::is_journal_marker;
-use corelog_log::snapshot;
 use corelog_metadata::store::{self, SnapshotId};
 use corelog_ring::fs::{self, DirEntry};
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use super::*;
 use corelog_base::Offset;
-use corelog_log::files::FileKind;
+use corelog_log::format::files::FileKind;
 
 /// A log directory that Apache Kafka 4.3.1 wrote and stopped cleanly.
 const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../log/testdata/kafka-4.3.1");

@@ -4,7 +4,7 @@ use super::{Quorum, convert};
 use crate::raft::driver::DELETE_DELAY;
 use crate::raft::replica::{DiskState, Election, Event, Rewrite};
 use corelog_base::{Instant, LeaderEpoch, Offset};
-use corelog_log::deleted::remove_after;
+use corelog_log::removal::deleted::remove_after;
 use corelog_metadata::store::disk_marker::Verdict;
 use corelog_metadata::store::{Peeked, QuorumState, SnapshotFile, StoreConfig, StoreError, VoterLog, disk_marker};
 use corelog_ring::{clock, runtime};

@@ -37,7 +37,7 @@ use corelog_base::request_budget::RequestBudgetUsage;
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, TimestampMs};
 use corelog_config::{MetricNames, Role};
-use corelog_log::dirs::LogDirs;
+use corelog_log::directories::dirs::LogDirs;
 use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;

@@ -3,8 +3,8 @@
 use super::support::*;
 use crate::Recovery;
 use crate::cleaner::{Round, RoundStep};
-use crate::files::FileKind;
-use crate::replace::Replacement;
+use crate::format::files::FileKind;
+use crate::removal::replace::Replacement;
 use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchBuilder;
 use std::path::Path;
@@ -81,9 +81,9 @@ fn a_crash_while_the_new_segment_is_written_leaves_no_trace() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, replacement, _) = prepared(dir.path());
     let before = told(&mut log);
-    let cleaned = crate::replace::with_suffix(
+    let cleaned = crate::removal::replace::with_suffix(
         FileKind::Log.path(log.dir(), replacement.old[0].base),
-        crate::files::CLEANED_SUFFIX,
+        crate::format::files::CLEANED_SUFFIX,
     );
     let half = std::fs::read(&cleaned).unwrap();
     std::fs::write(&cleaned, &half[..half.len() / 2]).unwrap();

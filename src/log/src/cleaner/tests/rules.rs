@@ -2,8 +2,8 @@
 
 use super::support::*;
 use crate::cleaner::CleanError;
-use crate::files::FileKind;
-use crate::txn_index::{self, AbortedTxn};
+use crate::format::files::FileKind;
+use crate::format::txn_index::{self, AbortedTxn};
 use crate::{AppendOrigin, Log};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs};

@@ -2,7 +2,7 @@ use super::*;
 use crate::MetadataDelta;
 use corelog_base::{Instant, TimestampMs, TopicIdPartition};
 use corelog_config::Config;
-use corelog_log::files::FileKind;
+use corelog_log::format::files::FileKind;
 use corelog_protocol::messages::{ClearElrRecord, FeatureLevelRecord, NoOpRecord, PartitionRecord, TopicRecord};
 use corelog_ring::runtime::block_on_test;
 use tempfile::TempDir;

@@ -8,7 +8,7 @@ use crate::router::{self, Item};
 use crate::shard::Shard;
 use crate::shard::log_dir_moves::is_cordoned;
 use corelog_base::{ErrorCode, TopicIdPartition};
-use corelog_log::names;
+use corelog_log::format::names;
 use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use corelog_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,

@@ -6,7 +6,7 @@ use super::Member;
 use crate::shard::replication::has_session_expired;
 use crate::shard::{CONTROLLER, ShardIndex};
 use corelog_base::{BrokerId, Offset};
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::runtime;
 use corelog_ring::watchdog::{self, Watchdog};

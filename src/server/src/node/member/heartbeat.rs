@@ -5,7 +5,7 @@ use super::{Member, registration};
 use crate::shard::{ControllerChannel, Ending, local_controller_facts};
 use corelog_base::{ErrorCode, Instant, Uuid};
 use corelog_cluster::peer::{PeerError, before};
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_metadata::features::METADATA_VERSION_CORDONING;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
 use corelog_ring::{clock, runtime};

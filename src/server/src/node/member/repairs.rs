@@ -5,7 +5,7 @@ use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::{Instant, PartitionEpoch, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::member::TIERED_CAUSE;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use corelog_ring::{clock, runtime};

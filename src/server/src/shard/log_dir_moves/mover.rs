@@ -16,7 +16,7 @@ use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::controller::assign_directory;
 use corelog_log::close::delete_dir;
-use corelog_log::future::FutureOf;
+use corelog_log::directories::future::FutureOf;
 use corelog_log::{Log, Read, ReadError, WriteError};
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;

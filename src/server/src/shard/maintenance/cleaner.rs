@@ -13,7 +13,7 @@ use corelog_base::local::{Event, join_all};
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
-use corelog_log::deleted::remove_after;
+use corelog_log::removal::deleted::remove_after;
 use corelog_ring::process::limits;
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;

@@ -10,7 +10,7 @@ use corelog_base::Instant;
 use corelog_base::local::Event;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_log::Log;
-use corelog_log::dir::LogDir;
+use corelog_log::directories::dir::LogDir;
 use corelog_log::journal::{Commit, JournalError, JournalFile, JournalFlush};
 use corelog_ring::runtime;
 use futures_lite::future;

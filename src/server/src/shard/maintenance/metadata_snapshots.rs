@@ -2,7 +2,7 @@
 //! core; no timer runs while the metadata is unchanged.
 
 use crate::shard::Shard;
-use corelog_log::deleted::remove_after;
+use corelog_log::removal::deleted::remove_after;
 use corelog_metadata::store::{MetadataLog, SnapshotJob};
 use corelog_ring::runtime;
 use std::cell::Cell;

@@ -10,7 +10,7 @@ use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
-use corelog_log::deleted::{Snapshots, delete_segments};
+use corelog_log::removal::deleted::{Snapshots, delete_segments};
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::io;

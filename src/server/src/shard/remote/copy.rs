@@ -7,7 +7,7 @@ use super::{RemoteLogs, may_lack_records, on_owner};
 use crate::partition::Partition;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Log;
-use corelog_log::upload::{UploadFiles, UploadSource};
+use corelog_log::reading::upload::{UploadFiles, UploadSource};
 use corelog_log_dirs::random_uuid;
 use corelog_remote_log::{SegmentState, encode_segment};
 use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetadata};

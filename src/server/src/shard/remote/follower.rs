@@ -7,8 +7,8 @@ use crate::partition::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::FetchPosition;
-use corelog_log::epochs::Epochs;
-use corelog_log::snapshot;
+use corelog_log::format::epochs::Epochs;
+use corelog_log::format::snapshot;
 use corelog_log::tiered::RemotePrefix;
 use corelog_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,

@@ -1,0 +1,229 @@
+//! Making what is written durable.
+
+use crate::core::Log;
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::journal::Marker;
+use crate::removal::replace::SEGMENT_FILES;
+use crate::segment::Segment;
+use corelog_base::Offset;
+use corelog_ring::file::File;
+use corelog_ring::{errno, fs, runtime};
+use std::cell::Cell;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// With more files than this to sync, one `syncfs` is cheaper.
+pub(crate) const SYNCS_ONE_BY_ONE_MAX: usize = 200;
+
+/// One flush: everything that was written when it began. Owns what it needs.
+#[derive(Debug)]
+pub struct FlushJob {
+    upto: Offset,
+    dir: Arc<Path>,
+    /// The active segment.
+    active: Option<File>,
+    /// Closed segments that are still open from writing: who wrote is told of every write that failed since.
+    pub(crate) written: Vec<File>,
+    /// Other files of closed segments, snapshots, the epoch file.
+    paths: Vec<PathBuf>,
+    /// Base offsets of the closed segments among them.
+    closed: Vec<Offset>,
+    pub(crate) sync_dir: bool,
+    created: bool,
+    /// The journal marker of a closed segment, to be removed.
+    old_marker: Option<Marker>,
+    /// The one to create for the active segment. Cleared if there is no space for it.
+    new_marker: Cell<Option<Marker>>,
+}
+
+impl Log {
+    /// True when so much is written and not flushed as `flush.messages` does not allow. With `flush.messages=1`, the
+    /// sync class, that is anything at all.
+    #[inline]
+    pub fn must_flush(&self) -> bool {
+        self.written_offset().since(self.durable_offset()) >= self.config.flush_messages.max(1)
+    }
+
+    /// How far records may be acknowledged and shown: all that is written, but what [`Self::must_flush`] only to where
+    /// it is durable.
+    #[inline]
+    pub fn committable_offset(&self) -> Offset {
+        if self.must_flush() { self.durable_offset() } else { self.written_offset() }
+    }
+
+    /// Begins a flush of everything that is written. `None` when all of it is on the device, or a flush is out.
+    pub fn begin_flush(&mut self) -> Option<FlushJob> {
+        if self.flushing || self.is_offline() {
+            return None;
+        }
+        let upto = self.written_offset();
+        let unsynced = std::mem::take(&mut self.unsynced);
+        let last = self.segments.len() - 1;
+        let mut paths: Vec<PathBuf> = Vec::new();
+        let (mut closed, mut written) = (Vec::new(), Vec::new());
+        for segment in self.segments.iter().take(last).filter(|s| !s.synced) {
+            closed.push(segment.base);
+            written.extend(segment.file.clone());
+            paths.extend(unsynced_paths(segment, &self.dir));
+        }
+        paths.extend(unsynced.snapshots.iter().map(|s| FileKind::Snapshot.path(&self.dir, *s)));
+        if unsynced.epochs {
+            paths.push(self.dir.join(LEADER_EPOCH_CHECKPOINT));
+        }
+        if upto <= self.flushed && paths.is_empty() && !unsynced.dir {
+            self.unsynced = unsynced;
+            return None;
+        }
+        self.flushing = true;
+        let (old_marker, new_marker) = self.restart_journal();
+        let active = self.active();
+        let active_file = active.file.clone().filter(|_| active.written.size > 0);
+        if active.file.is_none() && active.written.size > 0 {
+            paths.push(active.path(&self.dir));
+        }
+        let created = unsynced.created;
+        let sync_dir = created || unsynced.dir || unsynced.epochs || !unsynced.snapshots.is_empty();
+        Some(FlushJob {
+            upto,
+            dir: self.dir.clone(),
+            active: active_file,
+            written,
+            paths,
+            closed,
+            sync_dir: sync_dir || old_marker.is_some() || new_marker.is_some(),
+            created,
+            old_marker,
+            new_marker: Cell::new(new_marker),
+        })
+    }
+
+    /// A flush of the segments begins. Returns the journal markers that it has to remove and to create.
+    fn restart_journal(&mut self) -> (Option<Marker>, Option<Marker>) {
+        let (base, size) = (self.active().base, self.active().written.size);
+        let needs_marker = self.flushes_every_write() && size > 0;
+        let Some(journal) = &mut self.journal else { return (None, None) };
+        journal.restart_at(size);
+        match journal.marker {
+            Some(marker) if marker.segment == base => (None, None),
+            old => (old, needs_marker.then(|| Marker::random(base))),
+        }
+    }
+
+    /// Flushes what recovery kept, where `flush.messages` ask for that: it is shown from now on, and must not vanish
+    /// with a power cut. Blocking.
+    pub(crate) fn flush_recovered(&mut self) -> io::Result<()> {
+        if !self.must_flush() {
+            return Ok(());
+        }
+        let Some(job) = self.begin_flush() else { return Ok(()) };
+        let synced = sync_all(&job.written, &job.paths, job.sync_dir.then_some(&*job.dir), job.created);
+        let synced = synced.and_then(|()| job.active.as_ref().map_or(Ok(()), File::sync_data));
+        self.complete_flush(job, synced).map(drop)
+    }
+
+    /// Takes a flush back: the recovery point moves up to what it covered.
+    ///
+    /// # Errors
+    /// Its error; the log is offline then, and so must its log directory be: a later fsync may succeed although the
+    /// bytes are lost.
+    pub fn complete_flush(&mut self, job: FlushJob, result: io::Result<()>) -> io::Result<Offset> {
+        self.flushing = false;
+        if let Err(error) = result {
+            self.fail(&error);
+            return Err(error);
+        }
+        if self.is_offline() {
+            return Ok(self.flushed);
+        }
+        self.flushed = self.flushed.max(job.upto.min(self.written_offset()));
+        if let Some(journal) = &mut self.journal {
+            journal.marker = job.new_marker.get().or(journal.marker.filter(|_| job.old_marker.is_none()));
+        }
+        let read = self.hints.reading();
+        for segment in self.segments.iter_mut().filter(|segment| job.closed.contains(&segment.base)) {
+            segment.synced = true;
+            if read != Some(segment.base) {
+                segment.file = None;
+            }
+        }
+        self.check_order();
+        Ok(self.flushed)
+    }
+}
+
+impl FlushJob {
+    /// True when closed segments are part of it.
+    pub fn closes_segments(&self) -> bool {
+        !self.closed.is_empty()
+    }
+
+    /// Performs the flush.
+    pub async fn run(&self) -> io::Result<()> {
+        if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
+            let (written, paths, dir) = (self.written.clone(), self.paths.clone(), self.dir.clone());
+            let (sync_dir, created) = (self.sync_dir, self.created);
+            let (old_marker, new_marker) = (self.old_marker, self.new_marker.get());
+            let synced = runtime::blocking(move || {
+                sync_files(&written, &paths)?;
+                let marker = replace_marker(&dir, old_marker, new_marker)?;
+                if sync_dir {
+                    sync_partition_dir(&dir, created)?;
+                }
+                io::Result::Ok(marker)
+            });
+            self.new_marker.set(synced.await?);
+        }
+        match &self.active {
+            Some(file) => file.fdatasync().await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the marker that was created. Without one the log's flushes just do not use the journal. Blocking.
+fn replace_marker(dir: &Path, old: Option<Marker>, new: Option<Marker>) -> io::Result<Option<Marker>> {
+    old.map_or(Ok(()), |old| fs::remove_file(&old.path(dir)))?;
+    match new.map(|new| new.create(dir)) {
+        Some(Err(error)) if errno::is_lack_of_resources(&error) => Ok(None),
+        Some(Err(error)) => Err(error),
+        Some(Ok(())) | None => Ok(new),
+    }
+}
+
+/// The files of a segment that have to be opened to be synced.
+pub(crate) fn unsynced_paths(segment: &Segment, dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_open = segment.file.is_some();
+    let kinds = SEGMENT_FILES.into_iter().filter(move |kind| !(is_open && *kind == FileKind::Log));
+    kinds.map(|kind| kind.path(dir, segment.base))
+}
+
+/// Syncs files, open ones and others, and the directory they are in; where that was `created`, its `partition.metadata`
+/// and its parent too. A file that is gone was deleted by retention meanwhile. Blocking.
+pub(crate) fn sync_all(written: &[File], paths: &[PathBuf], dir: Option<&Path>, created: bool) -> io::Result<()> {
+    sync_files(written, paths)?;
+    dir.map_or(Ok(()), |dir| sync_partition_dir(dir, created))
+}
+
+fn sync_files(written: &[File], paths: &[PathBuf]) -> io::Result<()> {
+    written.iter().try_for_each(File::sync_data)?;
+    paths.iter().try_for_each(|path| sync_if_there(path))
+}
+
+fn sync_partition_dir(dir: &Path, created: bool) -> io::Result<()> {
+    if created {
+        sync_if_there(&dir.join(PARTITION_METADATA))?;
+    }
+    fs::sync_dir(dir)?;
+    match dir.parent().filter(|_| created) {
+        Some(parent) => fs::sync_dir(parent),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn sync_if_there(path: &Path) -> io::Result<()> {
+    match fs::sync_file(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}

@@ -1,0 +1,410 @@
+//! Step two of an append: one job writes everything that is queued, with one vectored write.
+
+use crate::appending::queue::{Queued, QueuedBatch};
+use crate::backup::BackupHold;
+use crate::core::Log;
+use crate::error::WriteError;
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::format::index::{OffsetEntry, TimeEntry};
+use crate::format::txn_index::{self, AbortedTxn};
+use crate::producers::{FirstSequence, Undo};
+use crate::segment::{Segment, TxnIndexState};
+use bytes::Bytes;
+use corelog_base::{Offset, TimestampMs};
+use corelog_ring::errno;
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::runtime;
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A segment to close and one to open, before the data is written.
+#[derive(Debug)]
+struct Roll {
+    dir: Arc<Path>,
+    base: Offset,
+    created: TimestampMs,
+    snapshot: Vec<u8>,
+}
+
+/// An index page to write.
+#[derive(Clone, Debug)]
+struct IndexWrite {
+    path: PathBuf,
+    at: u64,
+    bytes: Vec<u8>,
+}
+
+/// The files to prepare before the data: done on the blocking pool, and seldom.
+#[derive(Debug)]
+struct Prelude {
+    dir: Arc<Path>,
+    /// The segment file the data goes to, if it is not open yet.
+    open: Option<(PathBuf, OpenMode)>,
+    indexes: Vec<IndexWrite>,
+    snapshot: Option<(PathBuf, Vec<u8>)>,
+    epochs: Option<String>,
+    syncs_topic_id: bool,
+}
+
+/// Everything that was queued for one segment, to be written at once. Owns what it needs: the shard runs it without
+/// holding the log, and must give it back to [`Log::complete_write`] whatever became of it.
+#[derive(Debug)]
+pub struct WriteJob {
+    /// Boxed, like `roll`: most jobs have neither, and a job is moved several times.
+    prelude: Option<Box<Prelude>>,
+    roll: Option<Box<Roll>>,
+    file: Option<File>,
+    position: u64,
+    /// Without rolls. Usually the log's whole queue, so taking them allocates nothing.
+    batches: VecDeque<Queued>,
+    /// Bytes of the offset and the time index that the prelude writes.
+    index_bytes: (usize, usize),
+    /// Of [`Self::try_run`], for [`Self::run`] to handle.
+    error: Option<io::Error>,
+}
+
+/// What became of a write job.
+#[derive(Debug)]
+pub struct Written {
+    /// Everything before this offset is written.
+    pub end: Offset,
+    /// The job failed: everything accepted at or after `end` is gone, also what was queued behind the job.
+    pub failed: Option<WriteError>,
+    /// More is queued: take the next job.
+    pub more: bool,
+    /// A segment was closed: a flush is due, in the background.
+    pub rolled: bool,
+    /// The batches among those that are gone whose producers the log no longer knows.
+    pub lost_first_batches: Vec<FirstSequence>,
+}
+
+impl Log {
+    /// For a member, as in Kafka. Its topic may be replaced while it is down, so it cannot adopt a log whose id a power
+    /// cut has taken, and would lose the records in it.
+    pub fn sync_topic_id_before_first_write(&mut self) {
+        self.unsynced.topic_id_first = self.unsynced.created;
+    }
+
+    /// Takes what is queued, up to the next roll, as one job. `None` when nothing is queued or a job is out.
+    pub fn take_write(&mut self) -> Option<WriteJob> {
+        if self.writing || self.queue.is_empty() || self.backup_hold == BackupHold::SegmentsAndWrites {
+            return None;
+        }
+        let active = self.active();
+        let mut job = WriteJob {
+            prelude: None,
+            roll: None,
+            file: active.file.clone(),
+            position: u64::from(active.written.size),
+            batches: VecDeque::new(),
+            index_bytes: (0, 0),
+            error: None,
+        };
+        if self.needs_prelude() {
+            self.take_batches_of_one_segment(&mut job);
+            job.prelude = self.prepare(&mut job);
+        } else {
+            // The job takes the queue with its allocation, so an idle log holds none.
+            job.batches = std::mem::take(&mut self.queue);
+        }
+        self.writing = true;
+        Some(job)
+    }
+
+    /// False where all that is queued goes to the open active segment, and no other file changes.
+    fn needs_prelude(&self) -> bool {
+        let active = self.active();
+        active.file.is_none()
+            || active.written.size == 0
+            || active.offset_index.page_due()
+            || active.time_index.page_due()
+            || self.epochs_unwritten
+            || self.epoch_begun
+            || self.queue.iter().any(|queued| queued.batch().is_none_or(|batch| batch.aborted.is_some()))
+    }
+
+    #[cold]
+    fn take_batches_of_one_segment(&mut self, job: &mut WriteJob) {
+        if let Some(Queued::Roll { base, snapshot, created }) = self.queue.front_mut() {
+            let (dir, snapshot) = (self.dir.clone(), std::mem::take(snapshot));
+            job.roll = Some(Box::new(Roll { dir, base: *base, created: *created, snapshot }));
+            (job.file, job.position) = (None, 0);
+            self.queue.pop_front();
+        }
+        job.batches = match self.queue.iter().position(|queued| queued.batch().is_none()) {
+            Some(count) => self.queue.drain(..count).collect(),
+            None => std::mem::take(&mut self.queue),
+        };
+    }
+
+    /// Decides what must be done before the job writes.
+    #[cold]
+    fn prepare(&mut self, job: &mut WriteJob) -> Option<Box<Prelude>> {
+        let (dir, last) = (&self.dir, self.segments.len() - 1);
+        let rolling = job.roll.is_some();
+        let active = &mut self.segments[last];
+        if rolling {
+            active.finish_time_index();
+        }
+        let mut indexes = Vec::new();
+        if rolling || active.offset_index.page_due() || active.time_index.page_due() {
+            job.index_bytes = (active.offset_index.tail().len(), active.time_index.tail().len());
+            indexes = index_writes(active, dir, rolling);
+        }
+        let aborted: Vec<AbortedTxn> = job.batches().filter_map(|batch| batch.aborted.as_deref().copied()).collect();
+        if !aborted.is_empty() {
+            let (base, entries) = job.roll.as_ref().map_or((active.base, active.txn_entries()), |roll| (roll.base, 0));
+            indexes.push(IndexWrite {
+                path: FileKind::TxnIndex.path(dir, base),
+                at: u64::from(entries) * txn_index::ENTRY_LEN as u64,
+                bytes: txn_index::encode(&aborted),
+            });
+        }
+        let open = match &job.roll {
+            Some(roll) => Some((FileKind::Log.path(dir, roll.base), OpenMode::Create)),
+            None => {
+                // Creating a segment that was deleted by hand would leave a hole in place of its records.
+                let mode = if job.position == 0 { OpenMode::Create } else { OpenMode::ReadWrite };
+                job.file.is_none().then(|| (active.path(dir), mode))
+            }
+        };
+        let snapshot =
+            job.roll.as_mut().map(|r| (FileKind::Snapshot.path(dir, r.base), std::mem::take(&mut r.snapshot)));
+        let unwritten = std::mem::take(&mut self.epochs_unwritten) | std::mem::take(&mut self.epoch_begun);
+        let epochs = unwritten.then(|| self.epochs.encode());
+        self.unsynced.epochs |= epochs.is_some();
+        let needed = open.is_some() || !indexes.is_empty() || snapshot.is_some() || epochs.is_some();
+        let syncs_topic_id = self.unsynced.topic_id_first && job.position == 0;
+        (needed || syncs_topic_id)
+            .then(|| Box::new(Prelude { dir: dir.clone(), open, indexes, snapshot, epochs, syncs_topic_id }))
+    }
+
+    /// Takes a job back. On success its batches are written and readable. On failure everything accepted behind them
+    /// is dropped: the cursors, the producers and the epochs go back to what is written. After
+    /// [`WriteError::Failed`] the log is offline; the shard takes the whole log directory offline.
+    pub fn complete_write(&mut self, job: WriteJob, result: Result<(), WriteError>) -> Written {
+        self.writing = false;
+        let rolled = job.roll.is_some();
+        let mut lost_first_batches = Vec::new();
+        let failed = match result {
+            Ok(()) => {
+                self.job_written(job);
+                None
+            }
+            Err(error) => {
+                lost_first_batches = self.roll_back(job);
+                match &error {
+                    WriteError::Failed(e) => self.fail(e),
+                    WriteError::DiskFull(e) if errno::is_disk_full(e) => self.health.set_full(),
+                    WriteError::DiskFull(_) => {}
+                }
+                Some(error)
+            }
+        };
+        self.check_order();
+        let rolled = rolled && failed.is_none();
+        Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled, lost_first_batches }
+    }
+
+    fn job_written(&mut self, job: WriteJob) {
+        let interval = self.config.index_interval_bytes;
+        let active = self.active_mut();
+        if job.index_bytes != (0, 0) {
+            active.offset_index.tail_written::<OffsetEntry>(job.index_bytes.0);
+            active.time_index.tail_written::<TimeEntry>(job.index_bytes.1);
+        }
+        if let Some(roll) = &job.roll {
+            // The old file stays open until it is synced: a file opened anew may not be told of a write that failed.
+            active.modified = None;
+            self.segments.push_back(Segment::new(roll.base, roll.created));
+            self.unsynced.snapshots.push(roll.base);
+        }
+        if job.opened_new() {
+            self.unsynced.dir = true;
+        }
+        self.used = true;
+        let uses_journal = self.flushes_every_write() && job.roll.is_none();
+        match &mut self.journal {
+            Some(journal) if uses_journal => journal.written(job.position, job.parts()),
+            Some(journal) => journal.release(),
+            None => {}
+        }
+        let active = self.active_mut();
+        for batch in job.batches() {
+            active.batch_written(&batch.meta, interval);
+            if batch.aborted.is_some() {
+                active.txn_index = TxnIndexState::Entries(active.txn_entries() + 1);
+            }
+        }
+        active.file = job.file;
+        let (base, next, size) = (active.base, active.written.next, active.written.size);
+        self.hints.note_end(base, next, size);
+    }
+
+    #[cold]
+    fn roll_back(&mut self, job: WriteJob) -> Vec<FirstSequence> {
+        let lost = job.batches.into_iter().chain(self.queue.drain(..));
+        let undo: Vec<Undo> = lost.filter_map(|queued| queued.into_batch()?.undo).collect();
+        let first_batches = undo.iter().filter_map(Undo::first_sequence).collect();
+        for one in undo.into_iter().rev() {
+            self.producers.undo(one);
+        }
+        self.charge_producers();
+        self.reset_accepted();
+        self.epochs.pull_back(self.written_offset());
+        self.epochs_unwritten = true;
+        first_batches
+    }
+}
+
+impl WriteJob {
+    /// Bytes the job writes.
+    pub fn len(&self) -> usize {
+        self.batches().map(|batch| batch.meta.size as usize).sum()
+    }
+
+    /// True when the job only rolls.
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &QueuedBatch> {
+        self.batches.iter().filter_map(Queued::batch)
+    }
+
+    fn parts(&self) -> Vec<Bytes> {
+        let mut parts = Vec::with_capacity(2 * self.batches.len());
+        for batch in self.batches() {
+            parts.extend(Some(batch.head.as_slice()).filter(|head| !head.is_empty()).map(Bytes::copy_from_slice));
+            parts.push(batch.rest.clone());
+        }
+        parts
+    }
+
+    fn opened_new(&self) -> bool {
+        self.roll.is_some() || self.position == 0
+    }
+
+    /// Performs the job if that takes one write on the core. Where this returns false, call [`Self::run`].
+    pub fn try_run(&mut self) -> bool {
+        let (Some(file), None) = (&self.file, &self.prelude) else { return false };
+        let mut parts: SmallVec<[IoSlice<'_>; 8]> = SmallVec::with_capacity(2 * self.batches.len());
+        for batch in self.batches() {
+            parts.push(IoSlice::new(batch.head.as_slice()));
+            parts.push(IoSlice::new(&batch.rest));
+        }
+        let Some(result) = file.try_write_vectored(&parts, self.position) else { return false };
+        drop(parts);
+        self.error = result.err();
+        self.error.is_none()
+    }
+
+    /// Performs the job. Blocking steps (opening, rolling, index pages) run on the blocking pool. When the disk is
+    /// full, the torn tail has been cut off before this returns.
+    pub async fn run(&mut self) -> Result<(), WriteError> {
+        let result = self.write().await;
+        match result {
+            Ok(()) => Ok(()),
+            Err(error) if errno::is_disk_full(&error) || errno::is_out_of_descriptors(&error) => {
+                match Box::pin(self.cut_torn_tail()).await {
+                    Ok(()) => Err(WriteError::DiskFull(error)),
+                    Err(again) => Err(WriteError::Failed(again)),
+                }
+            }
+            Err(error) => Err(WriteError::Failed(error)),
+        }
+    }
+
+    async fn write(&mut self) -> io::Result<()> {
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+        if let Some(prelude) = self.prelude.take() {
+            if let Some(file) = runtime::blocking(move || Prelude::perform(*prelude)).await? {
+                self.file = Some(file);
+            }
+        }
+        let Some(file) = &self.file else { return Err(io::Error::other("the segment is not open")) };
+        file.write_vectored(self.parts(), self.position).await
+    }
+
+    async fn cut_torn_tail(&self) -> io::Result<()> {
+        let (file, position) = (self.file.clone(), self.position);
+        let begun = self.roll.as_ref().map(|roll| (roll.dir.clone(), roll.base));
+        runtime::blocking(move || match begun {
+            // What is accepted next may still go to the segment before: a file of a segment that never began would
+            // cut that one off at the next start.
+            Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
+                .iter()
+                .try_for_each(|kind| corelog_ring::fs::remove_file(&kind.path(&dir, base))),
+            None => file.map_or(Ok(()), |file| file.set_len(position)),
+        })
+        .await
+    }
+}
+
+impl Prelude {
+    /// Blocking. The epoch file comes before the first batch of its epoch.
+    fn perform(self) -> io::Result<Option<File>> {
+        if self.syncs_topic_id {
+            corelog_ring::fs::sync_file(&self.dir.join(PARTITION_METADATA))?;
+        }
+        for index in self.indexes {
+            write_index(&index)?;
+        }
+        if let Some((path, bytes)) = self.snapshot {
+            write_snapshot(&path, &bytes)?;
+        }
+        if let Some(text) = self.epochs {
+            corelog_ring::fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), text.as_bytes())?;
+        }
+        self.open.map(|(path, mode)| File::open(&path, mode)).transpose()
+    }
+}
+
+/// The pages of both indexes that are not in their files; `all`: also when there is nothing, so that both files
+/// exist.
+fn index_writes(segment: &Segment, dir: &Path, all: bool) -> Vec<IndexWrite> {
+    let write = |kind: FileKind, entries: u32, size: usize, tail: &[u8]| IndexWrite {
+        path: kind.path(dir, segment.base),
+        at: u64::from(entries) * size as u64,
+        bytes: tail.to_vec(),
+    };
+    let (offset, time) = (&segment.offset_index, &segment.time_index);
+    let mut writes = vec![
+        write(FileKind::OffsetIndex, offset.entries_on_disk(), 8, offset.tail()),
+        write(FileKind::TimeIndex, time.entries_on_disk(), 12, time.tail()),
+    ];
+    writes.retain(|w| all || !w.bytes.is_empty());
+    writes
+}
+
+/// Writes an index page, and cuts what stood behind it: nothing valid does.
+fn write_index(write: &IndexWrite) -> io::Result<()> {
+    let file = File::open(&write.path, OpenMode::Create)?;
+    file.write_at(&write.bytes, write.at)?;
+    let end = write.at + write.bytes.len() as u64;
+    // Cutting a file that ends there already would be a change of its inode.
+    if file.len()? == end { Ok(()) } else { file.set_len(end) }
+}
+
+/// Writes a producer snapshot. A crash may leave a part of it: its checksum tells. Blocking.
+pub(crate) fn write_snapshot(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = File::open(path, OpenMode::Create)?;
+    file.write_at(bytes, 0)?;
+    if file.len()? == bytes.len() as u64 { Ok(()) } else { file.set_len(bytes.len() as u64) }
+}
+
+/// Writes what is missing in a segment's index files. Blocking.
+pub(crate) fn write_index_tails(segment: &mut Segment, dir: &Path) -> io::Result<()> {
+    for write in index_writes(segment, dir, true) {
+        write_index(&write)?;
+    }
+    let lens = (segment.offset_index.tail().len(), segment.time_index.tail().len());
+    segment.offset_index.tail_written::<OffsetEntry>(lens.0);
+    segment.time_index.tail_written::<TimeEntry>(lens.1);
+    Ok(())
+}

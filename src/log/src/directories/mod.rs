@@ -1,0 +1,12 @@
+//! The log directories of a node, and which log is where.
+
+pub(crate) mod checkpoint_table;
+pub mod dir;
+pub mod dirs;
+pub mod future;
+pub mod health;
+pub(crate) mod open;
+pub(crate) mod opened_logs;
+pub(crate) mod places;
+pub mod reserve;
+pub(crate) mod shut;

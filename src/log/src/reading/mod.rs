@@ -1,0 +1,9 @@
+//! Finding the bytes for a fetch, a search by time or an upload.
+
+pub mod aborted;
+pub(crate) mod hints;
+pub(crate) mod range;
+pub mod read;
+pub mod timestamp;
+pub mod upload;
+pub(crate) mod walk;

@@ -1,0 +1,144 @@
+//! The files of a closed segment, for its upload to the remote tier.
+
+use crate::core::Log;
+use crate::format::epochs::Epochs;
+use crate::format::files::FileKind;
+use crate::format::index::{Entry, OffsetEntry, TimeEntry};
+use crate::format::scan::Scanner;
+use crate::format::snapshot;
+use crate::format::txn_index;
+use crate::recovery::rebuild::replay_producers;
+use crate::segment::{Segment, Tail, TxnIndexState};
+use corelog_base::{Offset, TimestampMs};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The next segment to upload. Borrows nothing of the log.
+#[derive(Debug)]
+pub struct UploadSource {
+    /// Its base offset.
+    pub base: Offset,
+    /// The base offset of the next segment.
+    pub next: Offset,
+    /// Its bytes.
+    pub size: u32,
+    /// The leader epochs from the log start offset to `next`.
+    pub epochs: Epochs,
+    dir: Arc<Path>,
+    /// The local segments up to this one.
+    segments: Vec<(Offset, Tail)>,
+    largest_time: Option<TimestampMs>,
+    index_entries: (u32, u32),
+    has_txn_index: bool,
+}
+
+/// What is uploaded.
+#[derive(Debug)]
+pub struct UploadFiles {
+    /// The segment.
+    pub log: File,
+    /// The offset after its last batch. It is before the next segment if the log was compacted, or has lost records.
+    pub records_end: Offset,
+    /// Its largest timestamp or, if its records have none, when it was written.
+    pub max_timestamp: TimestampMs,
+    /// `.index`
+    pub offset_index: Vec<u8>,
+    /// `.timeindex`
+    pub time_index: Vec<u8>,
+    /// `.txnindex`, unless that is empty.
+    pub txn_index: Option<Vec<u8>>,
+    /// The producers at the end of the segment.
+    pub producer_snapshot: Vec<u8>,
+}
+
+impl Log {
+    /// Whether [`Self::next_upload`] has a segment.
+    pub fn has_upload(&self, last_stable: Offset) -> bool {
+        self.upload_index(last_stable).is_some()
+    }
+
+    /// The first closed segment that is not uploaded, if it ends at `last_stable` or before.
+    pub fn next_upload(&self, last_stable: Offset) -> Option<UploadSource> {
+        let index = self.upload_index(last_stable)?;
+        let (segment, next) = (&self.segments[index], self.segments[index + 1].base);
+        let mut epochs = self.epochs.clone();
+        epochs.truncate_from_end(next);
+        Some(UploadSource {
+            base: segment.base,
+            next,
+            size: segment.written.size,
+            epochs,
+            dir: self.dir.clone(),
+            segments: self.segments.range(..=index).map(|segment| (segment.base, segment.written)).collect(),
+            largest_time: segment.largest_time(),
+            index_entries: (segment.offset_index.entries_on_disk(), segment.time_index.entries_on_disk()),
+            has_txn_index: segment.txn_index != TxnIndexState::Entries(0),
+        })
+    }
+
+    fn upload_index(&self, last_stable: Offset) -> Option<usize> {
+        let is_usable = self.is_copied() && !self.is_offline() && !self.is_replacing();
+        let index = self.segment_index(self.tiered_offsets().filter(|_| is_usable)?.end);
+        self.segments.get(index + 1).filter(|next| next.base <= last_stable).map(|_| index)
+    }
+}
+
+impl UploadSource {
+    /// Blocking. A missing index is an error: without its transaction index a segment would serve aborted records.
+    pub fn read(&self) -> io::Result<UploadFiles> {
+        let path = |kind: FileKind| kind.path(&self.dir, self.base);
+        let index = |kind: FileKind, len: usize| {
+            let mut bytes = if len == 0 { Vec::new() } else { fs::read(&path(kind))? };
+            bytes.truncate(len);
+            io::Result::Ok(bytes)
+        };
+        let log = File::open(&path(FileKind::Log), OpenMode::Read)?;
+        let time_index = index(FileKind::TimeIndex, self.index_entries.1 as usize * TimeEntry::SIZE)?;
+        let last_entry = time_index.chunks_exact(TimeEntry::SIZE).last().map(|it| TimeEntry::parse(it, self.base));
+        let max_timestamp = match self.largest_time.or(last_entry.map(|it| it.timestamp).filter(|it| it.0 >= 0)) {
+            Some(timestamp) => timestamp,
+            None => TimestampMs(fs::mtime_ms(&path(FileKind::Log))?),
+        };
+        let txn_index = if self.has_txn_index { fs::read(&path(FileKind::TxnIndex))? } else { Vec::new() };
+        if txn_index::decode(&txn_index, self.base).is_none() {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "its transaction index is malformed"));
+        }
+        let offset_index = index(FileKind::OffsetIndex, self.index_entries.0 as usize * OffsetEntry::SIZE)?;
+        let last_indexed = offset_index.chunks_exact(OffsetEntry::SIZE).last();
+        let records_end =
+            match self.records_end(&log, last_indexed.map_or(0, |it| OffsetEntry::parse(it, self.base).position))? {
+                end if end == self.next => end,
+                _ => self.records_end(&log, 0)?,
+            };
+        Ok(UploadFiles {
+            log,
+            records_end,
+            max_timestamp,
+            offset_index,
+            time_index,
+            txn_index: Some(txn_index).filter(|bytes| !bytes.is_empty()),
+            producer_snapshot: snapshot::read(&self.dir, self.next).map_or_else(|| self.replay_producers(), Ok)?,
+        })
+    }
+
+    fn records_end(&self, log: &File, from: u32) -> io::Result<Offset> {
+        let (mut scanner, mut end) =
+            (Scanner::new(log.clone(), from.min(self.size).into(), self.size.into(), false), self.base);
+        while let Some(Ok(batch)) = scanner.next()? {
+            end = Offset(batch.meta.last.0.saturating_add(1));
+        }
+        Ok(end)
+    }
+
+    /// For a snapshot that is missing or malformed.
+    fn replay_producers(&self) -> io::Result<Vec<u8>> {
+        let segment = |&(base, written): &(Offset, Tail)| Segment { written, ..Segment::new(base, written.created) };
+        let segments: Vec<_> = self.segments.iter().map(segment).collect();
+        let has_snapshot = |base: &Offset| fs::exists(&FileKind::Snapshot.path(&self.dir, *base));
+        let snapshots: Vec<_> = segments.iter().map(|segment| segment.base).filter(has_snapshot).collect();
+        Ok(snapshot::encode(&replay_producers(&self.dir, &segments, &snapshots, self.next)?))
+    }
+}

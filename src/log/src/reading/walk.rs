@@ -1,0 +1,75 @@
+//! Steps through the batch headers of a segment file.
+
+use crate::appending::append::header_of;
+use corelog_base::Offset;
+use corelog_record::header::{HEADER_LEN, MAGIC_AT};
+use corelog_record::legacy::LegacyEntry;
+use corelog_ring::file::File;
+use std::io;
+
+/// A batch found in a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BatchPlace {
+    pub base: Offset,
+    pub last: Offset,
+    pub position: u32,
+    pub size: u32,
+    pub max_timestamp: corelog_base::TimestampMs,
+}
+
+/// Steps from batch header to batch header.
+pub(crate) struct Walk {
+    file: File,
+    position: u32,
+    end: u32,
+    window: bytes::Bytes,
+    window_at: u32,
+    /// Bytes of the next read: one header, unless the batches are small.
+    read_bytes: usize,
+}
+
+/// What a walk reads at once after a small batch.
+const WINDOW: usize = 8 * 1024;
+
+impl Walk {
+    pub(crate) fn new(file: File, position: u32, end: u32) -> Self {
+        Self { file, position, end, window: bytes::Bytes::new(), window_at: 0, read_bytes: HEADER_LEN }
+    }
+
+    /// The next batch; `None` at the end.
+    pub(crate) async fn next(&mut self) -> io::Result<Option<BatchPlace>> {
+        if self.position >= self.end {
+            return Ok(None);
+        }
+        let mut place = self.in_window();
+        if place.is_none() {
+            self.window = self.file.read(u64::from(self.position), self.read_bytes).await?;
+            self.window_at = self.position;
+            place = self.in_window();
+        }
+        let place = place.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("no batch at position {} of a segment", self.position))
+        })?;
+        self.position = self.position.saturating_add(place.size);
+        self.read_bytes = if place.size as usize <= WINDOW / 4 { WINDOW } else { HEADER_LEN };
+        Ok(Some(place))
+    }
+
+    fn in_window(&self) -> Option<BatchPlace> {
+        let at = self.position.checked_sub(self.window_at)? as usize;
+        place_of(self.window.get(at..)?, self.position)
+    }
+}
+
+/// Reads the head of a batch of any format. `None` when there are too few bytes, or they are no head.
+pub(crate) fn place_of(bytes: &[u8], position: u32) -> Option<BatchPlace> {
+    if *bytes.get(MAGIC_AT)? < 2 {
+        let entry = LegacyEntry::parse_head(bytes).ok()?;
+        let (base, max_timestamp) = (entry.offset, entry.timestamp);
+        return Some(BatchPlace { base, last: base, position, size: entry.size as u32, max_timestamp });
+    }
+    let header = header_of(bytes)?;
+    let size = u32::try_from(header.size()?).ok()?;
+    let (base, last) = (header.base_offset(), header.last_offset());
+    Some(BatchPlace { base, last, position, size, max_timestamp: header.max_timestamp() })
+}

@@ -1,0 +1,145 @@
+//! Evidence that a log has lost records which were on the device, as after a mistaken `rm` or a file system repair.
+
+use crate::config::LogConfig;
+use crate::core::Log;
+use crate::directories::dir::{CheckpointEntry, LogDir, random_id};
+use crate::directories::dirs::{LogDirs, locked};
+use crate::format::epochs::Epochs;
+use crate::format::files::{LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
+use crate::format::names;
+use crate::recovery::found::Found;
+use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+/// An empty file in a member's log that lacks a segment. Recovery removes the evidence, and a restart may come before the
+/// log is rebuilt.
+pub(crate) const DAMAGE_MARKER: &str = "corelog-damaged";
+
+/// What a log lacks when it is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The whole log.
+    All,
+    /// The records before this offset, which it had reached.
+    End(Offset),
+    /// The segment that held this offset.
+    Segment(Offset),
+    /// A segment, as an earlier start has found.
+    Marked,
+}
+
+impl std::fmt::Display for Loss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::All => f.write_str("the log starts empty"),
+            Self::End(offset) => write!(f, "the log ends before offset {offset}, which it had reached"),
+            Self::Segment(offset) => write!(f, "the segment with offset {offset} is missing"),
+            Self::Marked => f.write_str("an earlier start found a segment missing"),
+        }
+    }
+}
+
+/// What the files and checkpoints promise before a log is recovered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expected {
+    end: Offset,
+    missing_segment: Option<Offset>,
+    is_marked: bool,
+}
+
+impl Expected {
+    /// After an unclean shutdown a shorter log is normal. So is a later start than the checkpoint's, if segments were being
+    /// deleted or the log was just emptied. Blocking.
+    pub(crate) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, config: &LogConfig) -> Self {
+        let first = found.segments.keys().next().copied().unwrap_or_default();
+        let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
+        let is_empty = found.segments.values().all(|segment| segment.size == 0);
+        let was_deleting = found.deleted_segments.range(..first).next().is_some();
+        // A tiered log starts before its first segment.
+        let knows_start = config.tiered.is_none() && (was_clean || !(config.compact || is_empty || was_deleting));
+        // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
+        let lacks_start =
+            knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
+        Self {
+            end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
+            missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
+            is_marked: found.has_damage_marker,
+        }
+    }
+}
+
+fn has_epoch_at_zero(path: &Path) -> bool {
+    let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
+    Epochs::decode(&String::from_utf8_lossy(&text))
+        .is_some_and(|it| it.entries().first().is_some_and(|it| it.start == Offset::ZERO))
+}
+
+impl LogDirs {
+    /// Notes a loss for whoever opens the log next. A loss that is already noted stays.
+    pub fn note_loss(&self, id: TopicIdPartition, loss: Loss) {
+        locked(&self.losses).entry(id).or_insert(loss);
+    }
+
+    /// What the log that was just opened lacks.
+    pub fn take_loss(&self, id: &TopicIdPartition) -> Option<Loss> {
+        locked(&self.losses).remove(id)
+    }
+
+    pub(crate) fn compare_with_expected(&self, id: TopicIdPartition, log: &Log, expected: Expected) {
+        let end = (log.end_offset() < expected.end).then_some(Loss::End(expected.end));
+        let segment = expected.missing_segment.filter(|base| *base < log.end_offset()).map(Loss::Segment);
+        if segment.is_some() && self.marks_damage.load(Ordering::Relaxed) {
+            let created =
+                File::open(&log.dir().join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(log.dir()));
+            if let Err(error) = created {
+                tracing::warn!(dir = %log.dir().display(), %error, "cannot mark the log as damaged; a restart may forget it");
+            }
+        }
+        if let Some(loss) = end.or(segment).or(expected.is_marked.then_some(Loss::Marked)) {
+            self.note_loss(id, loss);
+        }
+    }
+
+    /// For a member, before it opens its logs: other replicas may have what they lack.
+    pub fn mark_damaged_logs(&self) {
+        self.marks_damage.store(true, Ordering::Relaxed);
+    }
+
+    /// No other replica exists, so the next start has nothing to repair. Blocking.
+    pub fn unmark_damaged(&self, name: &TopicPartition) -> io::Result<()> {
+        self.of_partition(name).map_or(Ok(()), |dir| fs::remove_file(&log_path(dir, name).join(DAMAGE_MARKER)))
+    }
+
+    /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.
+    pub fn discard(&self, id: TopicIdPartition, name: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        let Some(dir) = self.of_partition(name) else { return Ok(None) };
+        let (path, stray) = (log_path(dir, name), dir.path().join(names::suffixed(name, random_id(), names::STRAY)));
+        let exists = fs::exists(&path);
+        if exists {
+            fs::rename(&path, &stray)?;
+        }
+        locked(&self.losses).insert(id, Loss::All);
+        dir.forget(name);
+        dir.write_checkpoints()?;
+        Ok(exists.then_some(stray))
+    }
+
+    /// Rewrites `partition.metadata` if it is malformed. True if it was. Blocking.
+    pub fn restore_topic_id(&self, name: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
+        let Some(path) = self.of_partition(name).map(|dir| log_path(dir, name)) else { return Ok(false) };
+        match read_partition_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                restore_partition_metadata(&path, topic_id).map(|()| true)
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+fn log_path(dir: &LogDir, name: &TopicPartition) -> PathBuf {
+    dir.path().join(name.to_string())
+}

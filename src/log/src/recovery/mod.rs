@@ -1,0 +1,10 @@
+//! Opening a log, and rebuilding what is damaged or derived from its batches.
+
+pub(crate) mod found;
+pub mod loss;
+pub mod mend;
+pub mod progress;
+pub(crate) mod rebuild;
+pub(crate) mod recent_batches;
+pub mod recover;
+pub(crate) mod txn_rebuild;

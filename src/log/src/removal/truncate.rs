@@ -1,0 +1,246 @@
+//! Truncation. It blocks, so a log that serves hands a copy of its state to a job and takes the result back.
+
+use crate::appending::write::{write_index_tails, write_snapshot};
+use crate::backup::unshare;
+use crate::core::Log;
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
+use crate::format::scan::Scanner;
+use crate::format::snapshot;
+use crate::reading::hints::Hints;
+use crate::recovery::rebuild::{ProducerReplay, replay_producers};
+use crate::recovery::recent_batches;
+use crate::recovery::recover::{create_segment_file, delete_segment};
+use crate::recovery::txn_rebuild;
+use crate::removal::replace::SEGMENT_FILES;
+use crate::segment::{Segment, TxnIndexState};
+use crate::tiered::RemotePrefix;
+use corelog_base::{Offset, TimestampMs};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::collections::VecDeque;
+use std::io;
+
+/// What a follower removes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Truncation {
+    /// Everything from the batch that holds this offset on.
+    To(Offset),
+    /// Everything; the log starts again at this offset.
+    StartAt(Offset),
+    /// Everything; the log starts again after the records in the remote tier.
+    StartAfter(Box<RemotePrefix>),
+}
+
+/// Must be given back to [`Log::complete_truncation`].
+pub struct TruncationJob {
+    log: Log,
+    truncation: Truncation,
+}
+
+impl TruncationJob {
+    /// Truncates, durably: a deleted segment that came back after a power cut would overlap new records. Blocking.
+    pub fn run(&mut self) -> io::Result<()> {
+        match &self.truncation {
+            Truncation::To(offset) => drop(self.log.truncate_to(*offset)?),
+            Truncation::StartAt(offset) => self.log.truncate_fully_and_start_at(*offset)?,
+            Truncation::StartAfter(prefix) => self.log.restart_after(prefix)?,
+        }
+        fs::sync_dir(&self.log.dir)
+    }
+}
+
+impl Log {
+    /// `None` until the log is idle. Then no write, flush, compaction or retention starts until the job is back.
+    pub fn begin_truncation(&mut self, truncation: Truncation) -> Option<TruncationJob> {
+        if !self.is_idle() {
+            return None;
+        }
+        self.generation += 1;
+        let log = Self {
+            partition: self.partition.clone(),
+            dir: self.dir.clone(),
+            config: self.config.clone(),
+            segments: self.segments.clone(),
+            tiered: None,
+            journal: self.journal.clone(),
+            queue: VecDeque::new(),
+            epochs: self.epochs.clone(),
+            unsynced: self.unsynced.clone(),
+            producers: self.producers.clone(),
+            hints: Hints::default(),
+            suspects: self.suspects.clone(),
+            health: self.health.clone(),
+            ..*self
+        };
+        (self.writing, self.flushing, self.replacing) = (true, true, true);
+        Some(TruncationJob { log, truncation })
+    }
+
+    /// Takes the job's result. After a failure the log is offline.
+    pub fn complete_truncation(&mut self, job: TruncationJob, result: &io::Result<()>) {
+        if let Err(error) = result {
+            (self.writing, self.flushing, self.replacing) = (false, false, false);
+            self.fail(error);
+        } else {
+            let config = self.config.clone();
+            *self = Self { offline: self.offline, backup_hold: self.backup_hold, ..job.log };
+            self.set_config(config);
+        }
+        self.generation += 1;
+    }
+
+    /// Cuts the log so that it ends at `target` or, where a batch spans it, before that batch. What was accepted and
+    /// not written is dropped. True when the log became shorter.
+    pub fn truncate_to(&mut self, target: Offset) -> io::Result<bool> {
+        self.assert_no_job("truncated")?;
+        self.queue.clear();
+        self.reset_accepted();
+        if target >= self.written_offset() {
+            self.epochs_unwritten |= self.epochs.truncate_from_end(self.written_offset());
+            return Ok(false);
+        }
+        self.revoke_journal_marker()?;
+        if self.segments.front().is_some_and(|s| s.base > target) {
+            // A tiered log keeps its start offset, or it would give up the remote records when it leads.
+            self.truncate_fully_and_start_at(target.min(self.start))?;
+            return Ok(true);
+        }
+        while self.active().base > target {
+            let Some(segment) = self.segments.pop_back() else { break };
+            delete_segment(&self.dir, segment.base)?;
+        }
+        let (dir, interval) = (self.dir.clone(), self.config.index_interval_bytes);
+        let snapshots = self.snapshots()?;
+        let segments = self.segments.make_contiguous();
+        let mut replay = ProducerReplay::from_snapshot(&dir, segments, &snapshots, target)?;
+        replay.read(&dir, segments.split_last().map_or(&[], |(_, closed)| closed))?;
+        let active = self.active_mut();
+        SEGMENT_FILES.iter().try_for_each(|kind| unshare(&kind.path(&dir, active.base)))?;
+        let file = File::open(&active.path(&dir), OpenMode::ReadWrite)?;
+        let cut = cut_segment(active, &file, target, interval, &mut replay)?;
+        file.set_len(u64::from(cut.written.size))?;
+        file.sync_data()?;
+        *active = cut;
+        active.txn_index = TxnIndexState::Entries(txn_rebuild::cut(&dir, active)?);
+        write_index_tails(active, &dir)?;
+        active.file = Some(file);
+        let end = self.written_offset();
+        self.epochs.truncate_from_end(end);
+        fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
+        self.start = self.start.min(end);
+        self.flushed = self.flushed.min(end);
+        self.delete_snapshots_after(end)?;
+        self.producers = if replay.from <= end {
+            replay.producers
+        } else {
+            // Compaction has removed the batches just before the snapshot.
+            replay_producers(&dir, self.segments.make_contiguous(), &snapshots, end)?
+        };
+        recent_batches::restore(&dir, self.segments.make_contiguous(), &mut self.producers, TimestampMs(0))?;
+        self.after_truncation();
+        Ok(true)
+    }
+
+    /// Deletes everything and begins anew, empty, at `offset`.
+    pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> io::Result<()> {
+        self.delete_all_segments(offset)?;
+        self.active_mut().file = Some(create_segment_file(&self.dir.clone(), offset)?);
+        self.epochs.clear();
+        fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
+        self.start = offset;
+        self.flushed = offset;
+        self.delete_snapshots_after(Offset(-1))?;
+        self.producers.clear();
+        self.after_truncation();
+        Ok(())
+    }
+
+    /// Deletes everything and begins anew, empty, after the records in the remote tier. Blocking and durable: the segment
+    /// is created last, so that after a crash the log either has the state of `prefix` or ends before it.
+    pub fn restart_after(&mut self, prefix: &RemotePrefix) -> io::Result<()> {
+        let producers = snapshot::decode(&prefix.producer_snapshot)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the producer snapshot is malformed"))?;
+        self.delete_all_segments(prefix.end)?;
+        self.delete_snapshots_after(Offset(-1))?;
+        fs::sync_dir(&self.dir)?;
+        (self.start, self.flushed) = (prefix.log_start.min(prefix.end), prefix.end);
+        (self.epochs, self.producers) = (prefix.epochs.clone(), producers);
+        self.epochs.truncate_from_end(prefix.end);
+        self.epochs.truncate_from_start(self.start);
+        let snapshot_path = self.file_path(FileKind::Snapshot, prefix.end);
+        write_snapshot(&snapshot_path, &prefix.producer_snapshot)?;
+        fs::sync_file(&snapshot_path)?;
+        fs::write_atomic(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
+        self.active_mut().file = Some(create_segment_file(&self.dir.clone(), prefix.end)?);
+        self.after_truncation();
+        fs::sync_dir(&self.dir)
+    }
+
+    /// Leaves an empty segment at `offset`, which has no file yet.
+    fn delete_all_segments(&mut self, offset: Offset) -> io::Result<()> {
+        self.assert_no_job("truncated")?;
+        self.queue.clear();
+        self.revoke_journal_marker()?;
+        // From the newest: a crash in between leaves a log without a hole.
+        for segment in std::mem::take(&mut self.segments).iter().rev() {
+            delete_segment(&self.dir, segment.base)?;
+        }
+        self.segments.push_back(Segment::new(offset, self.accepted.created));
+        Ok(())
+    }
+
+    fn after_truncation(&mut self) {
+        self.tiered = None;
+        self.epochs_unwritten = false;
+        self.epoch_begun = false;
+        (self.unsynced.dir, self.unsynced.epochs) = (true, true);
+        self.hints.clear();
+        self.charge_producers();
+        self.reset_accepted();
+        self.check_order();
+    }
+
+    /// The offsets of the producer snapshots, ascending.
+    fn snapshots(&self) -> io::Result<Vec<Offset>> {
+        let files = fs::read_dir(&self.dir)?.into_iter().filter_map(|entry| FileKind::parse(&entry.name));
+        let mut offsets: Vec<_> = files.filter(|(kind, _)| *kind == FileKind::Snapshot).map(|(_, at)| at).collect();
+        offsets.sort();
+        Ok(offsets)
+    }
+
+    fn delete_snapshots_after(&self, end: Offset) -> io::Result<()> {
+        let mut later = self.snapshots()?.into_iter().filter(|offset| *offset > end);
+        later.try_for_each(|offset| fs::remove_file(&FileKind::Snapshot.path(&self.dir, offset)))
+    }
+
+    fn assert_no_job(&self, what: &str) -> io::Result<()> {
+        if self.writing || self.flushing || self.replacing {
+            return Err(io::Error::other(format!(
+                "{}: cannot be {what} while I/O on the log is in progress",
+                self.partition
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// The segment as it is when it ends before the batch that holds `target`; its indexes wait in memory. The batches
+/// that stay are added to `replay`.
+fn cut_segment(
+    segment: &Segment,
+    file: &File,
+    target: Offset,
+    interval: u32,
+    replay: &mut ProducerReplay,
+) -> io::Result<Segment> {
+    let mut cut = Segment::new(segment.base, segment.written.created);
+    let mut scanner = Scanner::new(file.clone(), 0, u64::from(segment.written.size), false);
+    while let Some(Ok(batch)) = scanner.next()? {
+        if batch.meta.last >= target {
+            break;
+        }
+        cut.batch_written(&batch.meta, interval);
+        replay.add(&batch);
+    }
+    Ok(cut)
+}
