@@ -1,6 +1,7 @@
 //! A connection to one node that opens itself when it is needed.
 
 use super::link::Link;
+use super::refusals::Refusals;
 use super::{Cause, Node, PeerError, Traffic, before, sasl};
 use corelog_base::Instant;
 use corelog_protocol::{ApiKey, Request, Str};
@@ -32,13 +33,21 @@ pub struct Connection {
     /// Taken out while in use, so that an interrupted exchange closes the socket.
     link: Option<Box<Link>>,
     reauthenticate_at: Option<Instant>,
+    refusals: Refusals,
     traffic: Rc<Cell<Traffic>>,
 }
 
 impl Connection {
     /// Not connected yet.
     pub fn new(node: Node, options: ConnectionOptions) -> Self {
-        Self { node, options, link: None, reauthenticate_at: None, traffic: Rc::default() }
+        Self {
+            node,
+            options,
+            link: None,
+            reauthenticate_at: None,
+            refusals: Refusals::default(),
+            traffic: Rc::default(),
+        }
     }
 
     /// The other end.
@@ -54,7 +63,12 @@ impl Connection {
     /// Sends `request` in the highest common version. `timeout` includes connecting. Records in the response are
     /// slices of one buffer.
     pub async fn send<R: Request>(&mut self, request: &R, timeout: Duration) -> Result<R::Response, PeerError> {
-        self.with_link(timeout, async |link| link.exchange(request, link.version(R::API)?).await).await
+        let response =
+            self.with_link(timeout, async |link| link.exchange(request, link.version(R::API)?).await).await?;
+        if self.refusals.note(&response, clock::mono()) {
+            self.link = None;
+        }
+        Ok(response)
     }
 
     /// The version that [`Self::send`] uses for `api`.

@@ -7,6 +7,7 @@ pub mod envelope;
 mod error;
 mod link;
 mod pool;
+mod refusals;
 mod sasl;
 #[cfg(test)]
 mod tests;
