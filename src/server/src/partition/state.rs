@@ -39,6 +39,8 @@ pub struct State<A = Acks> {
     pub deferred: Option<Arc<PartitionRegistration>>,
     /// The active segment may hold batches that the leader had compacted.
     pub has_gaps: bool,
+    /// As the registration says.
+    is_in_isr: bool,
     /// Decides whether this follower may append such batches.
     pub copy: LogCopy,
     registration: Option<Arc<PartitionRegistration>>,
@@ -59,6 +61,7 @@ impl<A> State<A> {
             truncations: self.truncations,
             deferred: self.deferred,
             has_gaps: self.has_gaps,
+            is_in_isr: self.is_in_isr,
             copy: self.copy,
             registration: self.registration,
         };
@@ -82,6 +85,7 @@ impl State {
             truncations: 0,
             deferred: None,
             has_gaps: false,
+            is_in_isr: false,
             copy: LogCopy::default(),
             registration: None,
         }
@@ -102,6 +106,7 @@ impl State {
         } else if let Role::Leader(isr) = &mut self.role {
             isr.apply(&registration, now);
         }
+        self.is_in_isr = registration.isr.contains(&node);
         self.registration = Some(registration);
     }
 
@@ -161,8 +166,8 @@ impl State {
     /// The same for a read that a follower may serve too, if `or_follower`.
     pub fn check_reader(&self, current: LeaderEpoch, or_follower: bool) -> Result<(), ErrorCode> {
         match (self.check_leader(current), &self.role) {
-            // Only once the leader has found that this log does not diverge.
-            (Err(ErrorCode::NotLeaderOrFollower), Role::Follower(Some(_))) if or_follower => Ok(()),
+            // Only once the leader has found that this log does not diverge. Outside the ISR it may get no more records.
+            (Err(ErrorCode::NotLeaderOrFollower), Role::Follower(Some(_))) if or_follower && self.is_in_isr => Ok(()),
             (checked, _) => checked,
         }
     }
