@@ -4,7 +4,9 @@ use super::coordination::transactions::transaction_version;
 use super::maintenance::cleaner::wake_cleaner;
 use super::opening::open_logs;
 use super::security::quotas::take_quotas;
+use super::settings::flushes_transactions;
 use super::{Shard, removal};
+use corelog_base::topic::TRANSACTION_STATE_TOPIC;
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_config::TopicConfig;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
@@ -45,6 +47,7 @@ impl Shard {
         open_logs(self, &image, gained).await;
         let version = transaction_version(&self.image());
         take_quotas(self, &image);
+        let reconfigured = reconfigured_topics(&self.image(), &image, delta);
         *self.image.borrow_mut() = image;
         if version != transaction_version(&self.image()) {
             self.coordinators.configure_transactions(self);
@@ -55,7 +58,7 @@ impl Shard {
         if self.is_member() {
             self.replication.take_image(self, delta, resettled);
         }
-        self.reconfigure(delta, resettled).await;
+        self.reconfigure(reconfigured, resettled).await;
         removal::remove(self, delta.deleted_partitions(), ErrorCode::UnknownTopicOrPartition).await;
         removal::remove(self, reassigned.into_iter(), ErrorCode::NotLeaderOrFollower).await;
         self.coordinators.follow_leadership(self);
@@ -64,9 +67,7 @@ impl Shard {
     }
 
     /// Changed settings of topics, and the broker's where topics take theirs from it, hold from the next append on.
-    async fn reconfigure(self: &Rc<Self>, delta: &MetadataDelta, all: bool) {
-        let topics: HashSet<&str> =
-            delta.changed_configs().filter(|(kind, _)| *kind == ResourceType::Topic).map(|(_, name)| name).collect();
+    async fn reconfigure(self: &Rc<Self>, topics: HashSet<&str>, all: bool) {
         if topics.is_empty() && !all {
             return;
         }
@@ -89,4 +90,18 @@ impl Shard {
         }
         wake_cleaner(self);
     }
+}
+
+fn reconfigured_topics<'a>(
+    before: &MetadataImage,
+    image: &MetadataImage,
+    delta: &'a MetadataDelta,
+) -> HashSet<&'a str> {
+    let mut topics: HashSet<&str> =
+        delta.changed_configs().filter(|(kind, _)| *kind == ResourceType::Topic).map(|(_, name)| name).collect();
+    let has_changed = |name: &str| flushes_transactions(before, name) != flushes_transactions(image, name);
+    if topics.iter().any(|name| has_changed(name)) || delta.deleted_topics().any(|(_, name)| has_changed(name)) {
+        topics.insert(TRANSACTION_STATE_TOPIC);
+    }
+    topics
 }

@@ -6,6 +6,7 @@ use super::security::connection_limits::Bounds;
 use super::{CONTROLLER, Shard};
 use corelog_base::state_budget::StateKind;
 use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, is_internal};
+use corelog_base::topic::{Service, TRANSACTION_STATE_TOPIC};
 use corelog_config::{LiveSettings, TopicConfig, topic};
 use corelog_log::{LogConfig, TieredConfig, TimestampType};
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
@@ -67,6 +68,9 @@ impl Shard {
         let mut config = topic::resolve(image.topic_overrides(name), &self.live.borrow().topic_defaults);
         if name == REMOTE_LOG_METADATA_TOPIC {
             // Its records let replicas delete their segments, so a power cut must not take them.
+            config.flush_messages = 1;
+        } else if name == TRANSACTION_STATE_TOPIC && follows_flushed_topics(image) {
+            // A transaction whose records survive a power cut without the coordinator's state would never end.
             config.flush_messages = 1;
         }
         config.remote_storage_enable &= !is_internal(name) && name != REMOTE_LOG_METADATA_TOPIC;
@@ -139,4 +143,17 @@ fn with_tiering(config: LogConfig, topic: &TopicConfig) -> LogConfig {
         retention_bytes: topic.local_retention_bytes,
         ..config
     }
+}
+
+const FLUSH_MESSAGES: &str = "flush.messages";
+
+fn follows_flushed_topics(image: &MetadataImage) -> bool {
+    image.config_value(ResourceType::Topic, TRANSACTION_STATE_TOPIC, FLUSH_MESSAGES).is_none()
+        && image.configured(ResourceType::Topic).any(|name| flushes_transactions(image, name))
+}
+
+/// Whether `topic` can be part of a transaction, and has its own `flush.messages=1`.
+pub(super) fn flushes_transactions(image: &MetadataImage, topic: &str) -> bool {
+    let value = image.config_value(ResourceType::Topic, topic, FLUSH_MESSAGES);
+    value.is_some_and(|value| value.trim().parse() == Ok(1)) && Service::of_topic(topic).is_none()
 }
