@@ -45,9 +45,9 @@ pub fn is_disk_full(error: &io::Error) -> bool {
 }
 
 /// What a sync says. A full disk is what a *write* says: a sync that fails tells of bytes that were taken and are lost,
-/// whatever its reason, and the kernel tells it once. So [`is_disk_full`] is never true of it.
+/// whatever its reason, and the kernel tells it once. So [`is_lack_of_resources`] is never true of it.
 pub(crate) fn of_sync(result: io::Result<()>) -> io::Result<()> {
-    result.map_err(|e| if is_disk_full(&e) { io::Error::other(format!("fsync failed: {e}")) } else { e })
+    result.map_err(|e| if is_lack_of_resources(&e) { io::Error::other(format!("fsync failed: {e}")) } else { e })
 }
 
 /// No descriptor or memory left for another connection: accepting waits a while.
@@ -60,9 +60,9 @@ pub fn is_lack_of_resources(error: &io::Error) -> bool {
     is_disk_full(error) || is_out_of_descriptors(error)
 }
 
-/// False for a missing or malformed file, and for a lack of space: the disk has not failed.
+/// False for a missing or malformed file, and for a lack of resources: the disk has not failed.
 pub fn is_of_disk(error: &io::Error) -> bool {
-    !is_of_one_file(error) && !is_disk_full(error)
+    !is_of_one_file(error) && !is_lack_of_resources(error)
 }
 
 /// A file is missing or malformed, which says nothing about its disk.

@@ -368,6 +368,14 @@ pub fn is_locked(path: &Path) -> io::Result<bool> {
     Ok(whole.l_type != libc::F_UNLCK as libc::c_short)
 }
 
+/// The length of a file. It needs no descriptor.
+pub fn len(path: &Path) -> io::Result<u64> {
+    match sim::disk() {
+        Some(disk) => Ok(disk.stat(path)?.len),
+        None => Ok(std::fs::metadata(path)?.len()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -45,7 +45,7 @@ pub mod process;
 mod reactor;
 mod read_failures;
 mod residency;
-mod retry;
+pub mod retry;
 pub mod rotating_file;
 pub mod runtime;
 pub mod selftest;

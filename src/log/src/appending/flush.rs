@@ -7,7 +7,7 @@ use crate::removal::replace::SEGMENT_FILES;
 use crate::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::file::File;
-use corelog_ring::{errno, fs, runtime};
+use corelog_ring::{errno, fs, retry};
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) const SYNCS_ONE_BY_ONE_MAX: usize = 200;
 
 /// One flush: everything that was written when it began. Owns what it needs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FlushJob {
     upto: Offset,
     dir: Arc<Path>,
@@ -161,18 +161,16 @@ impl FlushJob {
     /// Performs the flush.
     pub async fn run(&self) -> io::Result<()> {
         if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
-            let (written, paths, dir) = (self.written.clone(), self.paths.clone(), self.dir.clone());
-            let (sync_dir, created) = (self.sync_dir, self.created);
-            let (old_marker, new_marker) = (self.old_marker, self.new_marker.get());
-            let synced = runtime::blocking(move || {
-                sync_files(&written, &paths)?;
-                let marker = replace_marker(&dir, old_marker, new_marker)?;
-                if sync_dir {
-                    sync_partition_dir(&dir, created)?;
+            let (_, synced) = retry::through_shortage(self.clone(), |job| {
+                sync_files(&job.written, &job.paths)?;
+                job.new_marker.set(replace_marker(&job.dir, job.old_marker, job.new_marker.get())?);
+                if job.sync_dir {
+                    sync_partition_dir(&job.dir, job.created)?;
                 }
-                io::Result::Ok(marker)
-            });
-            self.new_marker.set(synced.await?);
+                Ok(job.new_marker.get())
+            })
+            .await;
+            self.new_marker.set(synced?);
         }
         match &self.active {
             Some(file) => file.fdatasync().await,
@@ -185,7 +183,7 @@ impl FlushJob {
 fn replace_marker(dir: &Path, old: Option<Marker>, new: Option<Marker>) -> io::Result<Option<Marker>> {
     old.map_or(Ok(()), |old| fs::remove_file(&old.path(dir)))?;
     match new.map(|new| new.create(dir)) {
-        Some(Err(error)) if errno::is_lack_of_resources(&error) => Ok(None),
+        Some(Err(error)) if errno::is_disk_full(&error) => Ok(None),
         Some(Err(error)) => Err(error),
         Some(Ok(())) | None => Ok(new),
     }

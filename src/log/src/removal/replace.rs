@@ -41,23 +41,28 @@ pub struct Replacement {
     /// The new one.
     pub(crate) new: Segment,
     dir: Arc<Path>,
+    /// How many steps of the swap are done.
+    steps_done: usize,
 }
 
 impl Replacement {
     /// `new` takes the place of `old` in the log in `dir`.
     pub(crate) fn new(dir: Arc<Path>, old: Vec<ClosedSegment>, new: Segment) -> Self {
-        Self { old, new, dir }
+        Self { old, new, dir, steps_done: 0 }
     }
 
     /// Gives the new files their names, and the old ones theirs. Blocking. Gives the files that may be removed now.
     ///
     /// # Errors
-    /// Of a rename or an fsync: the partition's directory is then as after a crash, which only a start puts right.
-    pub fn swap(&self) -> io::Result<Vec<PathBuf>> {
+    /// Of a rename or an fsync: the partition's directory is then as after a crash, until another call goes on from there.
+    pub fn swap(&mut self) -> io::Result<Vec<PathBuf>> {
         // The flush after a roll removes the segment's marker, but it may not have run yet.
         Marker::revoke_in(&self.dir, |segment| self.old.iter().any(|old| old.base == segment))?;
         let steps = self.steps();
-        steps.iter().try_for_each(Step::perform)?;
+        for step in &steps[self.steps_done..] {
+            step.perform()?;
+            self.steps_done += 1;
+        }
         Ok(steps.into_iter().filter_map(|step| step.deletes()).collect())
     }
 

@@ -5,7 +5,7 @@ use corelog_base::Offset;
 use corelog_log::cleaner::range::LogState;
 use corelog_log::cleaner::{LastRecord, last_records};
 use corelog_log::removal::replace::Replacement;
-use corelog_ring::runtime;
+use corelog_ring::{retry, runtime};
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
@@ -41,11 +41,7 @@ impl Partition {
             runtime::blocking(move || replacement.discard()).await?;
             return Ok(None);
         }
-        let (replacement, swapped) = runtime::blocking(move || {
-            let swapped = replacement.swap();
-            (replacement, swapped)
-        })
-        .await;
+        let (replacement, swapped) = retry::through_shortage(replacement, Replacement::swap).await;
         let result = match swapped {
             Ok(removable) => {
                 self.with_log(|log| log.complete_replace(replacement));

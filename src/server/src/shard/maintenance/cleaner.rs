@@ -10,7 +10,7 @@ use crate::partition::Partition;
 use crate::shard::failure::disk_failed;
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::local::{Event, join_all};
-use corelog_base::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
 use corelog_log::removal::deleted::remove_after;
@@ -18,7 +18,7 @@ use corelog_ring::process::limits;
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -29,6 +29,9 @@ use std::time::Duration;
 const STEP_BYTES: u64 = 1 << 20;
 /// A compaction lag ends by the wall clock, which may be set meanwhile: it is looked at again after this time at most.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(600);
+/// A round that found no space or descriptors is repeated after this time, or after `RETRY_FACTOR` times its duration.
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(5);
+const RETRY_FACTOR: u32 = 10;
 
 /// One core's part.
 #[derive(Default)]
@@ -37,6 +40,8 @@ pub struct Cleaner {
     busy: RefCell<HashSet<TopicIdPartition>>,
     /// Logs whose cleaning failed: left alone until the next start (`uncleanable-partitions-count`).
     uncleanable: RefCell<HashSet<TopicIdPartition>>,
+    /// Logs whose last round lacked resources. The others are cleaned meanwhile.
+    retry_at: RefCell<HashMap<TopicIdPartition, Instant>>,
     /// On the first core: something may have become cleanable.
     woken: Event,
     pending: Cell<bool>,
@@ -103,7 +108,7 @@ impl Cleaner {
     }
 
     /// A round ended early: the log is left alone if it is the log's fault, its directory goes offline if that failed.
-    fn round_failed(&self, shard: &Rc<Shard>, id: TopicIdPartition, error: &CleanError) {
+    fn round_failed(&self, shard: &Rc<Shard>, id: TopicIdPartition, error: &CleanError, begun: Instant) {
         let Some(partition) = shard.partition(&id) else { return };
         match error {
             // Deleted or replaced meanwhile: the next round sees what is there.
@@ -113,7 +118,9 @@ impl Cleaner {
                     "compaction aborted because segments were deleted meanwhile"
                 );
             }
-            CleanError::Write(e) if errno::is_disk_full(e) || errno::is_out_of_descriptors(e) => {
+            CleanError::Read(e) | CleanError::Write(e) if errno::is_lack_of_resources(e) => {
+                let now = shard.now().mono;
+                self.retry_at.borrow_mut().insert(id, now.plus(RETRY_AFTER_MIN.max(now.since(begun) * RETRY_FACTOR)));
                 tracing::warn!(
                     topic = %partition.name.topic, partition = %partition.name, error = %e,
                     "compaction aborted; retrying later"
@@ -189,8 +196,11 @@ async fn survey_all(shard: &Rc<Shard>) -> (Option<(ShardIndex, TopicIdPartition)
 
 /// Looks at this core's compacted logs.
 async fn survey(shard: Rc<Shard>) -> Survey {
-    let mut survey = Survey { dirtiest: None, look_again: None };
-    for id in ids_where(&shard, |config| config.compact) {
+    let (retry_at, now) = (&shard.maintenance.cleaner.retry_at, shard.now());
+    retry_at.borrow_mut().retain(|_, at| *at > now.mono);
+    let next_retry = retry_at.borrow().values().min().map(|at| at.since(now.mono).as_millis() as i64);
+    let mut survey = Survey { dirtiest: None, look_again: next_retry.map(|ms| TimestampMs(now.wall.0 + ms)) };
+    for id in ids_where(&shard, |config| config.compact).into_iter().filter(|id| !retry_at.borrow().contains_key(id)) {
         let Some(partition) = shard.partition(&id).filter(|_| !shard.maintenance.cleaner.is_paused(&id)) else {
             continue;
         };
@@ -203,6 +213,7 @@ async fn survey(shard: Rc<Shard>) -> Survey {
                     topic = %partition.name.topic, partition = %partition.name, error = %e,
                     "the log cleaner cannot inspect the log; retrying later"
                 );
+                survey.look_again = Some(now.wall);
                 continue;
             }
         };
@@ -242,21 +253,24 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
     Ok(Some(found))
 }
 
-/// Runs one round over a log of this core. True when it got somewhere.
+/// Runs one round over a log of this core. True where the next round may follow without a pause.
 async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
     if !shard.maintenance.cleaner.busy.borrow_mut().insert(id) {
         return false;
     }
     let running = &shard.stats.cleaned.running;
     running.set(running.get() + 1);
+    let begun = shard.now().mono;
     let outcome = run_round(&shard, id).await;
     running.set(running.get() - 1);
     shard.maintenance.cleaner.busy.borrow_mut().remove(&id);
     match outcome {
         Ok(done) => done,
         Err(error) => {
-            shard.maintenance.cleaner.round_failed(&shard, id, &error);
-            false
+            shard.maintenance.cleaner.round_failed(&shard, id, &error, begun);
+            // The next log has its turn at once, unless this one would be chosen again.
+            wake_cleaner(&shard);
+            shard.maintenance.cleaner.retry_at.borrow().contains_key(&id)
         }
     }
 }

@@ -10,7 +10,7 @@ use corelog_cluster::replication::ReplicaFault;
 use corelog_log::directories::dir::{DirState, state_of};
 use corelog_log::recovery::loss::Loss;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
-use corelog_ring::{errno, runtime};
+use corelog_ring::{errno, retry, runtime};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
@@ -62,12 +62,15 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
     if !shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, partition)) {
         return true;
     }
+    let is_follower = partition.follows().is_some();
     let was_incomplete = shard.shared.replica_faults.get(&id) == Some(ReplicaFault::Incomplete);
     let loss = if was_incomplete { Loss::All } else { Loss::End(partition.written_offset()) };
     shard.shared.log_dirs.note_loss(id, loss);
     partition.with_log(|log| log.set_offline());
     take_offline(shard, id);
-    set_fault(shard, id, &name, ReplicaFault::Closed, error);
+    // A follower's log is as after a crash, so it needs no rebuild.
+    let can_reopen = errno::is_lack_of_resources(error) && is_follower;
+    set_fault(shard, id, &name, if can_reopen { ReplicaFault::NoResources } else { ReplicaFault::Closed }, error);
     let (shard, partition, error) = (shard.clone(), partition.clone(), io::Error::new(error.kind(), error.to_string()));
     runtime::spawn(async move {
         // Whoever opens or removes the log next waits for this pause to end.
@@ -77,7 +80,7 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
         removal::until_unused(partition).await;
         shard.maintenance.cleaner.resume(&shard, id);
         let path = dir.clone();
-        if !matches!(runtime::blocking(move || state_of(&path)).await, Ok(DirState::Formatted)) {
+        if !matches!(retry::through_shortage(path, |path| state_of(path)).await.1, Ok(DirState::Formatted)) {
             dir_failed(&shard, &dir, &name.to_string(), &error);
         }
     })
