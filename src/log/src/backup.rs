@@ -5,6 +5,7 @@ use crate::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetChec
 use crate::format::files::{CLEANED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::format::scan::Scanner;
 use crate::format::txn_index;
+use crate::removal::disk;
 use crate::removal::replace::with_suffix;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
@@ -95,7 +96,7 @@ impl Staging {
     /// Creates it empty, replacing an earlier attempt.
     pub fn create(log_dir: &Path, id: Uuid) -> io::Result<Self> {
         let dir = staging_dir(log_dir, id);
-        fs::remove_dir_all(&dir)?;
+        disk::delete_auxiliary_dir(&dir)?;
         fs::create_dir(&dir)?;
         copy::make_private(&dir)?;
         Ok(Self { log_dir: log_dir.to_owned(), dir, lengths: BTreeMap::new(), checkpoints: BTreeMap::new() })
@@ -204,6 +205,6 @@ pub(super) fn unshare(path: &Path) -> io::Result<()> {
     let private = with_suffix(path.to_owned(), &format!(".private{CLEANED_SUFFIX}"));
     copy::duplicate(path, &private, File::open(path, OpenMode::Read)?.len()?, false)
         .and_then(|_| fs::sync_file(&private))
-        .and_then(|()| fs::rename(&private, path))
-        .inspect_err(|_| _ = fs::remove_file(&private))
+        .and_then(|()| disk::replace_by_copy(&private, path))
+        .inspect_err(|_| _ = disk::delete_auxiliary(&private))
 }

@@ -1,4 +1,4 @@
-//! Ending a log: clean close, deletion. Blocking: the owner takes the log out of its cell, with no job out, and runs
+//! Closing a log cleanly. Blocking: the owner takes the log out of its cell, with no job out, and runs
 //! these on the blocking pool.
 
 use crate::appending::flush::{sync_all, unsynced_paths};
@@ -6,8 +6,9 @@ use crate::appending::write::{write_index_tails, write_snapshot};
 use crate::core::{Log, Unsynced};
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::format::snapshot;
+use crate::removal::disk;
 use crate::segment::TxnIndexState;
-use corelog_base::{Offset, Uuid};
+use corelog_base::Offset;
 use corelog_ring::file::File;
 use corelog_ring::fs;
 use std::io;
@@ -75,15 +76,6 @@ impl Log {
         let loose = Loose { dir: loose.then_some(dir), written, paths, created: self.unsynced.created, journal_marker };
         Ok((Closed { recovery_point: end, start_offset: self.start }, loose))
     }
-
-    /// Renames the directory to `topic-N.<id>-delete` and gives the new path; [`delete_dir`] removes it later.
-    pub fn rename_for_delete(mut self, id: Uuid) -> io::Result<PathBuf> {
-        self.offline = true;
-        let name = crate::format::names::suffixed(&self.partition, id, crate::format::names::DELETE);
-        let path = self.dir.parent().map_or_else(|| PathBuf::from(&name), |p| p.join(&name));
-        fs::rename(&self.dir, &path)?;
-        Ok(path)
-    }
 }
 
 /// Files of a closed log that are not on the device yet.
@@ -114,7 +106,7 @@ impl Loose {
 
     /// After the sync, the log no longer needs the journal. Blocking.
     fn remove_journal_marker(&self) -> io::Result<()> {
-        self.journal_marker.as_deref().map_or(Ok(()), fs::remove_file)
+        self.journal_marker.as_deref().map_or(Ok(()), disk::delete_auxiliary)
     }
 }
 
@@ -122,9 +114,4 @@ impl Unsynced {
     pub(super) fn any(&self) -> bool {
         self.created || self.dir || self.epochs || !self.snapshots.is_empty()
     }
-}
-
-/// Deletes a partition's directory and all that is in it.
-pub fn delete_dir(path: &std::path::Path) -> io::Result<()> {
-    fs::remove_dir_all(path)
 }

@@ -12,7 +12,6 @@ use crate::reading::hints::Hints;
 use crate::recovery::mend::Suspects;
 use crate::segment::{Segment, Tail};
 use crate::tiered::TieredOffsets;
-use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -63,6 +62,8 @@ pub struct Log {
     pub(super) suspects: Suspects,
     /// Files were used since [`Log::take_used`] was last called.
     pub(super) used: bool,
+    /// Records are missing before others that are intact, and no repair has ended since.
+    pub(super) is_damaged: bool,
     /// The log's directory failed: nothing is appended any more.
     pub(super) offline: bool,
     /// The same, known to all logs of the directory at once.
@@ -228,24 +229,6 @@ impl Log {
             self.queue = VecDeque::with_capacity(1);
         }
         self.queue.push_back(Queued::Batch(batch));
-    }
-
-    /// Takes the batches that were accepted and wait to be written, each with the offsets it got. The log then ends where
-    /// it is written to.
-    pub fn take_queued(&mut self) -> Vec<Bytes> {
-        let batches = self.queue.drain(..).filter_map(Queued::into_batch).map(QueuedBatch::into_bytes).collect();
-        self.reset_accepted();
-        batches
-    }
-
-    /// Takes over what `other`, of which this is a copy, knows beside its batches: its settings, its producers, also those whose batches
-    /// are gone, and the newest leader epoch.
-    pub fn take_over(&mut self, other: &mut Self) {
-        self.producers = std::mem::take(&mut other.producers);
-        (self.config, self.tiered) = (other.config.clone(), other.tiered.take());
-        if let Some(latest) = other.epochs.latest().filter(|e| self.latest_epoch().is_none_or(|own| e.epoch > own)) {
-            self.note_epoch(latest.epoch, latest.start.max(self.start));
-        }
     }
 
     /// Takes note that leader `epoch` begins at `start`; call it at become-leader, before the first append.

@@ -7,12 +7,12 @@ use corelog_config::Config;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::format::files::read_partition_metadata;
-use corelog_log::format::names;
 use corelog_log::recovery::loss::Loss;
+use corelog_log::removal::stray::{Cause, set_aside_log};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_metadata::store::{METADATA_PARTITION_DIR, StoreError};
-use corelog_ring::{fs, parallel};
+use corelog_ring::parallel;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 
@@ -129,8 +129,7 @@ fn set_aside_if_stray(dirs: &LogDirs, name: &TopicPartition, assigned: Option<Uu
     if assigned.is_some() && read_partition_metadata(&path).map_or(true, |found| found == assigned) {
         return Ok(());
     }
-    let stray = dir.path().join(names::suffixed(name, super::random_uuid(), names::STRAY));
-    fs::rename(&path, &stray)?;
+    let stray = set_aside_log(&path, name, Cause::Unknown)?;
     tracing::warn!(
         topic = %name.topic, partition = %name,
         "the log of {name} is not a replica of this broker: kept as {}",

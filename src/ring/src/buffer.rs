@@ -50,8 +50,17 @@ impl Buffer {
     /// Copies `bytes` behind what is filled.
     #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
+        self.before_growth(bytes.len());
         self.memory.extend_from_slice(bytes);
         self.charge_more(bytes.len());
+    }
+
+    /// A reallocation need not keep the bytes of the spare capacity.
+    #[inline]
+    fn before_growth(&mut self, more: usize) {
+        if more > self.spare_bytes() {
+            self.initialized = self.memory.len();
+        }
     }
 
     /// How many more bytes fit without growing.
@@ -64,12 +73,13 @@ impl Buffer {
     /// was there: only memory that was never written is zeroed.
     #[inline]
     pub fn room(&mut self, len: usize) -> &mut [u8] {
+        self.before_growth(len);
         self.memory.reserve(len);
         let filled = self.memory.len();
         let room = &mut self.memory.spare_capacity_mut()[..len];
         let written = self.initialized.saturating_sub(filled).min(len);
         self.initialized = self.initialized.max(filled + len);
-        // SAFETY: the first `written` bytes were initialized before, and a reallocation keeps them. The rest is zeroed here.
+        // SAFETY: the first `written` bytes were initialized in this allocation. The rest is zeroed here.
         unsafe {
             room.as_mut_ptr().add(written).write_bytes(0, len - written);
             std::slice::from_raw_parts_mut(room.as_mut_ptr().cast(), len)
@@ -112,6 +122,7 @@ impl Buffer {
 
     /// Makes room for `more` bytes behind what is filled. False when there is no memory.
     pub(super) fn make_room_for(&mut self, more: usize) -> bool {
+        self.before_growth(more);
         self.memory.try_reserve_exact(more).is_ok()
     }
 

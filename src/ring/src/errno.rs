@@ -39,6 +39,11 @@ pub(crate) fn is_unsupported(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL))
 }
 
+/// The error of a write that finds no space.
+pub fn disk_full() -> io::Error {
+    io::Error::from_raw_os_error(libc::ENOSPC)
+}
+
 /// The disk or the quota is used up: a write that fails so takes no log dir offline.
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
+/// Between two attempts that lack resources.
+pub const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Retries for a few seconds while the error is of the kind `in_use`. Blocking; for startup only.
 ///

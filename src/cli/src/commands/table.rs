@@ -8,6 +8,7 @@ pub const TOOLS: &[Tool] = &[
     local::cluster_setup::TOOL,
     local::dump_log::TOOL,
     local::verify::TOOL,
+    local::stray_logs::TOOL,
     local::replay_journal::TOOL,
     local::takeover::TOOL,
     local::doctor::TOOL,

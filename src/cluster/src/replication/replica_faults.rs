@@ -13,10 +13,12 @@ pub enum ReplicaFault {
     NoResources,
     /// The log cannot be opened for another reason.
     Unopened,
-    /// The log was closed because a file that it had to change is missing or malformed, or a truncation found no space.
+    /// The log was closed because a file that it had to change is missing or malformed, or its holes cannot be filled.
     Closed,
     /// The log is open, but a segment is missing or corrupt.
     Damaged,
+    /// The log lacks records that the leader lacks too. A replica that may have them does not answer.
+    AwaitingReplica,
     /// The log has lost its end, and the controller may still take it for complete.
     Incomplete,
     /// A new log is being copied from the leader. The controller knows that it is behind.
@@ -27,11 +29,12 @@ pub enum ReplicaFault {
 
 impl ReplicaFault {
     /// Every fault.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoResources,
         Self::Unopened,
         Self::Closed,
         Self::Damaged,
+        Self::AwaitingReplica,
         Self::Incomplete,
         Self::Rebuilding,
         Self::Tiered,
@@ -44,6 +47,7 @@ impl ReplicaFault {
             Self::Unopened => "unopened",
             Self::Closed => "closed",
             Self::Damaged => "damaged",
+            Self::AwaitingReplica => "awaiting_replica",
             Self::Incomplete => "incomplete",
             Self::Rebuilding => "rebuilding",
             Self::Tiered => "tiered",
@@ -73,8 +77,8 @@ pub enum Repair {
     RestoreTopicId,
     /// Set the log aside and copy the leader's.
     Rebuild,
-    /// Serve what is left: no other replica can take over.
-    ServeDamaged,
+    /// Fetch what the log lacks from the other replicas.
+    FillHoles,
     /// Close the log.
     Close,
     /// The controller no longer takes the log for complete, or there is no other replica.
@@ -108,6 +112,11 @@ impl<'a> ReplicaStanding<'a> {
         }
     }
 
+    /// True where this replica leads, and no other can take over.
+    pub fn is_last_leader(&self) -> bool {
+        self.leader() == Leader::This && !self.has_successor
+    }
+
     fn is_offline(&self) -> bool {
         self.partition.directory_of(self.node) == Uuid::LOST
     }
@@ -138,7 +147,9 @@ impl<'a> ReplicaStanding<'a> {
                 | ReplicaFault::Tiered,
             ) => true,
             Some(ReplicaFault::Damaged) => gives_way(self.has_complete_peer()),
-            Some(ReplicaFault::Rebuilding) | None => !is_dir_writable && gives_way(false),
+            Some(ReplicaFault::Rebuilding | ReplicaFault::AwaitingReplica) | None => {
+                !is_dir_writable && gives_way(false)
+            }
         }
     }
 
@@ -160,16 +171,12 @@ impl<'a> ReplicaStanding<'a> {
         match fault {
             ReplicaFault::Tiered if is_tiered => Some(Repair::Close),
             ReplicaFault::Tiered | ReplicaFault::NoResources => Some(Repair::Reopen),
-            ReplicaFault::Unopened | ReplicaFault::Closed | ReplicaFault::Damaged if can_rebuild => {
-                Some(Repair::Rebuild)
-            }
+            ReplicaFault::Unopened | ReplicaFault::Closed if can_rebuild => Some(Repair::Rebuild),
             ReplicaFault::Unopened if is_last => Some(Repair::RestoreTopicId),
             ReplicaFault::Unopened => Some(Repair::Reopen),
             // A shorter log must not go on in the same leader epoch.
             ReplicaFault::Closed => (self.is_offline() && self.leader() == Leader::None).then_some(Repair::Reopen),
-            ReplicaFault::Damaged => {
-                (self.leader() == Leader::This && !self.has_successor).then_some(Repair::ServeDamaged)
-            }
+            ReplicaFault::Damaged | ReplicaFault::AwaitingReplica => Some(Repair::FillHoles),
             ReplicaFault::Incomplete
                 if !self.partition.is_electable(self.node) || self.partition.replicas.len() == 1 =>
             {
@@ -227,7 +234,7 @@ mod tests {
         let (waiting, last) = (partition(-1, &[], &[1, 2], &[]), partition(-1, &[], &[1, 2], &[1, 2]));
         assert!(first(&waiting).must_be_offline(Some(Damaged), true));
         assert!(!first(&last).must_be_offline(Some(Damaged), true));
-        assert_eq!(first(&partition(1, &[1], &[], &[])).next_repair(Damaged, false), Some(Repair::ServeDamaged));
+        assert!(first(&partition(1, &[1], &[], &[])).is_last_leader());
         assert_eq!(first(&last).next_repair(Unopened, false), Some(Repair::RestoreTopicId));
         assert_eq!(first(&waiting).next_repair(Unopened, false), Some(Repair::Reopen));
     }
@@ -242,7 +249,7 @@ mod tests {
                 (partition(2, &[1, 2], &[], &[1]), false),
                 (partition(-1, &[], &[2], &[1]), false),
             ] {
-                let expected = may_discard && matches!(fault, Unopened | Closed | Damaged);
+                let expected = may_discard && matches!(fault, Unopened | Closed);
                 let repair = first(&partition).next_repair(fault, false);
                 assert_eq!(repair == Some(Repair::Rebuild), expected, "{fault:?} {partition:?}");
             }

@@ -6,7 +6,7 @@ use corelog_base::BrokerId;
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
-use corelog_server::monitor::{FaultRecord, RemoteFacts, Standing};
+use corelog_server::monitor::{FaultRecord, RemoteFacts, Standing, StraySummary};
 use std::rc::Rc;
 
 /// Partitions of the image that are read before other tasks get their turn.
@@ -19,7 +19,7 @@ const FAULTS_LISTED_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Ok,
-    /// It serves, but some log directories take no writes, some replicas have a fault, tiered storage fails, or it has split off from its
+    /// It serves, but some log directories take no writes, some replicas have a fault, records are only in stray logs, tiered storage fails, or it has split off from its
     /// cluster.
     Degraded,
     /// It does not serve, or takes no writes at all.
@@ -78,7 +78,12 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let (fault_count, faults) = node.shared().replica_faults.sample(FAULTS_LISTED_MAX);
     let cluster = admin.cluster.latest();
     let remote = monitor.remote_storage();
-    let has_problem = fault_count > 0 || cluster.is_split_off() || remote.as_ref().is_some_and(|it| it.error.is_some());
+    let strays = node.shared().stray_logs.summary(FAULTS_LISTED_MAX);
+    let has_problem = fault_count > 0
+        || strays.with_missing_records > 0
+        || !strays.dirs_over_limit.is_empty()
+        || cluster.is_split_off()
+        || remote.as_ref().is_some_and(|it| it.error.is_some());
     let status = if status == Status::Ok && has_problem { Status::Degraded } else { status };
     let identity = &node.shared().identity;
     let mut report = serde_json::json!({
@@ -93,6 +98,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "full_log_dirs": full,
         "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
+    if strays.count > 0 {
+        report["stray_logs"] = strays_json(&strays);
+    }
     if let Some(remote) = &remote {
         report["remote_storage"] = remote_json(remote);
     }
@@ -114,6 +122,23 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
             .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&node.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, format!("{report}\n"))
+}
+
+fn strays_json(strays: &StraySummary) -> serde_json::Value {
+    let logs = strays.sample.iter().map(|(log, has_missing_records)| {
+        serde_json::json!({
+            "path": log.path.display().to_string(),
+            "cause": log.cause.name(),
+            "bytes": log.bytes,
+            "has_missing_records": has_missing_records,
+        })
+    });
+    serde_json::json!({
+        "count": strays.count,
+        "bytes": strays.bytes,
+        "log_dirs_over_limit": Vec::from_iter(strays.dirs_over_limit.iter().map(|dir| dir.display().to_string())),
+        "logs": Vec::from_iter(logs),
+    })
 }
 
 fn remote_json(facts: &RemoteFacts) -> serde_json::Value {

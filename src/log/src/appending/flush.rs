@@ -3,6 +3,7 @@
 use crate::core::Log;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::journal::Marker;
+use crate::removal::disk;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::segment::Segment;
 use corelog_base::Offset;
@@ -181,7 +182,7 @@ impl FlushJob {
 
 /// Returns the marker that was created. Without one the log's flushes just do not use the journal. Blocking.
 fn replace_marker(dir: &Path, old: Option<Marker>, new: Option<Marker>) -> io::Result<Option<Marker>> {
-    old.map_or(Ok(()), |old| fs::remove_file(&old.path(dir)))?;
+    old.map_or(Ok(()), |old| disk::delete_auxiliary(&old.path(dir)))?;
     match new.map(|new| new.create(dir)) {
         Some(Err(error)) if errno::is_disk_full(&error) => Ok(None),
         Some(Err(error)) => Err(error),

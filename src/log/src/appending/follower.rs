@@ -1,4 +1,4 @@
-//! Appending another log's batches as they are: on a follower, and in a copy for another log dir.
+//! Appending the leader's batches as they are.
 
 use crate::appending::append::{AppendInfo, header_of, marker_of};
 use crate::appending::queue::{Head, QueuedBatch};
@@ -130,7 +130,7 @@ impl Log {
         newest.map_or(TimestampMs::NONE, |segment| segment.written.max_time.timestamp)
     }
 
-    /// Closes the segment behind the batches just accepted. Recovery takes a gap in the active segment for damage, once the
+    /// Closes the segment behind the batches just accepted. Older releases take a gap in the active segment for damage, once the
     /// topic is no longer compacted.
     pub fn roll_after_accepted(&mut self, now: Now) {
         self.accept_roll(self.end_offset(), now.wall);

@@ -55,15 +55,7 @@ pub struct QueuedBatch {
     pub aborted: Option<Box<AbortedTxn>>,
 }
 
-impl QueuedBatch {
-    /// The whole batch.
-    pub(crate) fn into_bytes(self) -> Bytes {
-        match self.head {
-            Head::None => self.rest,
-            head => [head.as_slice(), &self.rest].concat().into(),
-        }
-    }
-}
+impl QueuedBatch {}
 
 /// The first bytes of a batch, which the leader has changed.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA
 use crate::format::index::{OffsetEntry, TimeEntry};
 use crate::format::txn_index::{self, AbortedTxn};
 use crate::producers::{FirstSequence, Undo};
+use crate::removal::{Reason, disk};
 use crate::segment::{Segment, TxnIndexState};
 use bytes::Bytes;
 use corelog_base::{Offset, TimestampMs};
@@ -339,8 +340,10 @@ impl WriteJob {
             // cut that one off at the next start.
             Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
                 .iter()
-                .try_for_each(|kind| corelog_ring::fs::remove_file(&kind.path(&dir, base))),
-            None => file.map_or(Ok(()), |file| file.set_len(position)),
+                .try_for_each(|kind| disk::delete_file(&kind.path(&dir, base), Reason::TornEnd)),
+            None => {
+                file.map_or(Ok(()), |file| disk::cut(&file, Path::new("the active segment"), position, Reason::TornEnd))
+            }
         })
         .await
     }
@@ -388,14 +391,14 @@ fn write_index(write: &IndexWrite) -> io::Result<()> {
     file.write_at(&write.bytes, write.at)?;
     let end = write.at + write.bytes.len() as u64;
     // Cutting a file that ends there already would be a change of its inode.
-    if file.len()? == end { Ok(()) } else { file.set_len(end) }
+    if file.len()? == end { Ok(()) } else { disk::cut_auxiliary(&file, &write.path, end) }
 }
 
 /// Writes a producer snapshot. A crash may leave a part of it: its checksum tells. Blocking.
 pub(crate) fn write_snapshot(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = File::open(path, OpenMode::Create)?;
     file.write_at(bytes, 0)?;
-    if file.len()? == bytes.len() as u64 { Ok(()) } else { file.set_len(bytes.len() as u64) }
+    if file.len()? == bytes.len() as u64 { Ok(()) } else { disk::cut_auxiliary(&file, path, bytes.len() as u64) }
 }
 
 /// Writes what is missing in a segment's index files. Blocking.

@@ -44,3 +44,12 @@ impl std::error::Error for CleanError {
         }
     }
 }
+
+impl From<CleanError> for io::Error {
+    fn from(error: CleanError) -> Self {
+        match error {
+            CleanError::Read(error) | CleanError::Write(error) => error,
+            CleanError::Uncleanable { .. } => Self::new(io::ErrorKind::InvalidData, error),
+        }
+    }
+}

@@ -10,7 +10,7 @@ mod filter;
 mod groups;
 mod legacy;
 mod map;
-mod output;
+pub(crate) mod output;
 pub mod range;
 pub mod round;
 mod source;

@@ -2,10 +2,11 @@
 //! Blocking.
 
 use super::error::CleanError;
-use crate::appending::append::header_of;
 use crate::format::files::{CLEANED_SUFFIX, FileKind};
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
+use crate::format::scan::Scanner;
 use crate::format::txn_index::AbortedTxn;
+use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned, with_suffix};
 use crate::segment::{BatchMeta, Segment, TxnIndexState};
 use corelog_base::{Offset, TimestampMs};
@@ -51,6 +52,11 @@ impl Output {
     /// Bytes so far.
     pub fn size(&self) -> u32 {
         self.segment.written.size
+    }
+
+    /// Reads what it has so far.
+    pub fn scan(&self) -> Scanner {
+        Scanner::new(self.file.clone(), 0, self.size().into(), false)
     }
 
     /// Adds an aborted transaction whose marker is in this segment.
@@ -138,13 +144,7 @@ fn cleaned(dir: &Path, base: Offset, kind: FileKind) -> PathBuf {
 
 /// The batch in front of `bytes`, and what follows it.
 fn meta_of(bytes: &[u8]) -> Option<(BatchMeta, &[u8])> {
-    let header = header_of(bytes)?;
-    let size = header.size()?;
-    let meta = BatchMeta {
-        base: header.base_offset(),
-        last: header.last_offset(),
-        size: u32::try_from(size).ok()?,
-        max_timestamp: header.max_timestamp(),
-    };
-    Some((meta, bytes.get(size..)?))
+    let place = place_of(bytes, 0)?;
+    let meta = BatchMeta { base: place.base, last: place.last, size: place.size, max_timestamp: place.max_timestamp };
+    Some((meta, bytes.get(place.size as usize..)?))
 }

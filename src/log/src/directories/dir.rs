@@ -1,12 +1,12 @@
 //! A log directory: its identity, lock, clean shutdown marker and partitions. Blocking.
 
-use crate::close::delete_dir;
 use crate::directories::checkpoint_table::CheckpointFile::{self, Cleaned, HighWatermarks, LogStarts, RecoveryPoints};
 use crate::directories::checkpoint_table::{CheckpointTable, Offsets};
 use crate::directories::health::DirHealth;
 use crate::format::checkpoint::OffsetCheckpoint;
 use crate::format::names::{self, DirKind};
 use crate::journal;
+use crate::removal::disk;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
@@ -261,7 +261,7 @@ impl LogDir {
                 continue;
             }
             match kind {
-                DirKind::Delete => delete_dir(&path)?,
+                DirKind::Delete => disk::delete_auxiliary_dir(&path)?,
                 DirKind::Live | DirKind::Future | DirKind::Stray => dirs.push(PartitionDir { path, kind, partition }),
             }
         }
@@ -386,7 +386,7 @@ fn take_clean_shutdown(dir: &Path) -> io::Result<Option<i64>> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(e),
     };
-    fs::remove_file(&path)?;
+    disk::delete_auxiliary(&path)?;
     fs::sync_dir(dir)?;
     let epoch = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
     Ok(Some(epoch.and_then(|v| v.get("brokerEpoch")?.as_i64()).unwrap_or(-1)))

@@ -10,9 +10,10 @@ use crate::format::files::{PARTITION_METADATA, read_partition_metadata};
 use crate::format::names::{self, DirKind};
 use crate::recovery::loss::Loss;
 use crate::recovery::progress::Progress;
+use crate::removal::{Reason, disk};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
-use corelog_ring::fs;
-use std::collections::{HashMap, HashSet};
+use corelog_ring::{errno, fs};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,6 +42,8 @@ pub struct LogDirs {
     places: Mutex<Places>,
     /// Unfinished copies found at the start (`-future`), and in which directory.
     pub(crate) futures: Mutex<HashMap<TopicPartition, (usize, PathBuf)>>,
+    /// Where replicas that do not exist yet are to be created.
+    pub(crate) preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     /// The other directories of partitions that are in two: the longer log counts.
     pub(crate) doubles: Mutex<HashMap<TopicPartition, usize>>,
     /// How far the recovery of this start has come.
@@ -86,6 +89,7 @@ impl LogDirs {
             offline,
             places: Mutex::new(places),
             futures: Mutex::new(futures),
+            preferred: Mutex::default(),
             doubles: Mutex::new(doubles),
             recovery: Mutex::default(),
             interrupted: AtomicBool::new(false),
@@ -190,7 +194,9 @@ impl LogDirs {
         }
         let online = |at: &usize| !self.dirs[*at].health().has_failed();
         let assigned = self.dirs.iter().position(|d| d.meta().directory_id == Some(wanted.directory));
-        let at = match assigned {
+        let preferred =
+            locked(&self.preferred).get(&wanted.name).copied().filter(|at| online(at) && !self.dirs[*at].is_cordoned());
+        let at = match preferred.or(assigned) {
             Some(at) => Some(at).filter(online),
             None => {
                 let open = |at: &usize| !self.dirs[*at].is_cordoned();
@@ -224,11 +230,16 @@ impl LogDirs {
     }
 
     /// Renames the directory of a closed log for deletion, and frees its name. Returns the new path, for
-    /// [`crate::close::delete_dir`]. The checkpoints must be written before another log takes the name.
-    pub fn delete(&self, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
+    /// [`disk::delete_auxiliary_dir`]. The checkpoints must be written before another log takes the name.
+    pub fn delete(&self, topic_id: Uuid, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
         let Some(dir) = self.of_partition(partition) else { return Ok(None) };
         let renamed = dir.path().join(names::suffixed(partition, random_id(), names::DELETE));
-        fs::rename(&dir.path().join(partition.to_string()), &renamed)?;
+        let path = dir.path().join(partition.to_string());
+        // An earlier attempt may have found no descriptor for the sync.
+        if fs::exists(&path) {
+            disk::mark_log_deleted(&path, &renamed, Reason::ReplicaDeleted(topic_id))?;
+        }
+        fs::sync_dir(dir.path())?;
         self.free_name(dir, partition);
         Ok(Some(renamed))
     }
@@ -243,10 +254,11 @@ impl LogDirs {
         let path = dir.path().join(partition.to_string());
         if !dir.health().has_failed() && fs::exists(&path) {
             match read_partition_metadata(&path) {
-                Ok(found) if found == Some(id.topic_id) => return self.delete(partition),
-                Ok(None) if is_unfinished(&path)? => return self.delete(partition),
+                Ok(found) if found == Some(id.topic_id) => return self.delete(id.topic_id, partition),
+                Ok(None) if is_unfinished(&path)? => return self.delete(id.topic_id, partition),
                 // Opening the next log of this name deals with it.
                 Ok(Some(_)) => return Ok(None),
+                Err(error) if errno::is_lack_of_resources(&error) => return Err(error),
                 Ok(None) | Err(_) => set_aside(dir, &path, partition, None)?,
             }
         }

@@ -5,6 +5,7 @@ pub mod dir;
 pub mod dirs;
 pub mod future;
 pub mod health;
+pub mod log_copy;
 pub(crate) mod open;
 pub(crate) mod opened_logs;
 pub(crate) mod places;

@@ -1,19 +1,19 @@
 //! Opens logs: singly for new partitions, or in parallel at startup (`num.recovery.threads.per.data.dir`). Blocking.
 
 use crate::core::Log;
-use crate::directories::dir::{LogDir, random_id};
+use crate::directories::dir::LogDir;
 use crate::directories::dirs::{LogDirs, Wanted, locked};
 use crate::directories::health::DirHealth;
 use crate::format::files::{
     PARTITION_METADATA, is_partition_metadata_lost, restore_partition_metadata, write_partition_metadata,
 };
-use crate::format::names;
 use crate::journal::Marker;
 use crate::recovery::loss::Expected;
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
+use crate::removal::stray::{Cause, set_aside_log};
 use corelog_base::{Instant, Now, Offset, TimestampMs, TopicIdPartition, TopicPartition, Uuid};
-use corelog_ring::{fs, parallel};
+use corelog_ring::parallel;
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::io;
@@ -82,7 +82,7 @@ impl LogDirs {
     fn open_prepared(&self, prepared: Prepared, now: Now) -> io::Result<Log> {
         let mut log = prepared.log.recover(prepared.recovery, now)?;
         log.belongs_to(&prepared.health);
-        self.compare_with_expected(prepared.id, &log, prepared.expected);
+        self.compare_with_expected(prepared.id, &mut log, prepared.expected);
         self.opened_or_deleted.fetch_add(1, Ordering::Relaxed);
         Ok(log)
     }
@@ -172,7 +172,7 @@ impl LogDirs {
         };
         if let Ok(mut log) = one.log.recover_telling(one.recovery, now, &checked) {
             log.belongs_to(&one.health);
-            self.compare_with_expected(one.id, &log, one.expected);
+            self.compare_with_expected(one.id, &mut log, one.expected);
             if !one.recovery.clean {
                 self.found_after_crash(log.partition(), one.id.topic_id, log.end_offset());
             }
@@ -229,7 +229,7 @@ impl LogDirs {
 
     /// Looks into the directory of a partition, or creates it.
     fn prepare(&self, wanted: &Wanted, at_start: bool) -> io::Result<Prepared> {
-        let double = locked(&self.doubles).remove(&wanted.name);
+        let double = locked(&self.doubles).get(&wanted.name).copied();
         if let (Some(other), Some(place)) = (double, self.place_of(&wanted.name)) {
             self.choose(wanted, place, other)?;
         }
@@ -270,7 +270,11 @@ impl LogDirs {
             dir.list_log_start(&wanted.name);
         }
         let bytes_to_check = log.bytes_to_check(recovery);
-        let expected = Expected::of(&path, log.found(), &known, dir.was_clean(), &wanted.config);
+        let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
+        log.cleaned = dir.cleaned(&wanted.name);
+        if self.marks_damage.load(Ordering::Relaxed) {
+            expected.hold_missing_segments(&path, &mut log.found, known.log_start)?;
+        }
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })
     }
 }
@@ -282,9 +286,11 @@ impl LogDirs {
         let end_in = |at: usize| {
             let dir = self.dirs().get(at).ok_or_else(|| io::Error::other("its log directory is offline"))?;
             let path = dir.path().join(wanted.name.to_string());
-            let log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
+            let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
+            log.cleaned = dir.cleaned(&wanted.name);
             let of_this_topic = log.topic_id() == Some(wanted.id.topic_id);
-            let recovery = Recovery { clean: false, recovery_point: Offset::ZERO, log_start: Offset::ZERO };
+            let recovery_point = dir.checkpoint(&wanted.name).recovery_point;
+            let recovery = Recovery { clean: false, recovery_point, log_start: Offset::ZERO };
             let now = Now { mono: Instant(0), wall: TimestampMs::NONE };
             Ok::<_, io::Error>(((of_this_topic, log.recover(recovery, now)?.end_offset()), dir, path))
         };
@@ -296,14 +302,17 @@ impl LogDirs {
             "the partition is in two log directories; setting this copy aside because it is shorter or has another \
              topic id"
         );
+        locked(&self.doubles).remove(&wanted.name);
         self.places().insert(wanted.name.clone(), taken);
-        set_aside(left.1, &left.2, &wanted.name, Some(wanted.id.topic_id))
+        set_aside_log(&left.2, &wanted.name, Cause::Move)?;
+        left.1.forget(&wanted.name);
+        left.1.write_checkpoints()
     }
 }
 
 /// Renames a directory that belongs to another topic of the same name.
 pub(crate) fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, found: Option<Uuid>) -> io::Result<()> {
-    let to = dir.path().join(names::suffixed(partition, random_id(), names::STRAY));
+    let to = set_aside_log(path, partition, Cause::Unknown)?;
     match found {
         Some(id) => tracing::warn!(
             topic = %partition.topic, %partition,
@@ -318,7 +327,6 @@ pub(crate) fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, f
             to.display()
         ),
     }
-    fs::rename(path, &to)?;
     dir.forget(partition);
     dir.write_checkpoints()
 }

@@ -5,8 +5,9 @@ use crate::close::{Closed, Loose};
 use crate::core::Log;
 use crate::directories::dir::{CheckpointEntry, LogDir};
 use crate::directories::dirs::{LogDirs, locked};
+use crate::removal::disk;
 use corelog_base::{Offset, TopicPartition};
-use corelog_ring::{fs, parallel};
+use corelog_ring::parallel;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -88,7 +89,7 @@ impl PendingSyncs {
         parallel::for_each(threads, self.files.iter().collect(), Loose::sync)
             .into_iter()
             .collect::<io::Result<()>>()?;
-        self.journal_markers.iter().try_for_each(|marker| fs::remove_file(marker))
+        self.journal_markers.iter().try_for_each(|marker| disk::delete_auxiliary(marker))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Names of the files in a partition's directory, and the small ones among them.
 
 use corelog_base::{Offset, Uuid};
+use corelog_ring::file::File;
 use corelog_ring::fs;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// What a file named after an offset is.
@@ -104,6 +106,33 @@ pub fn read_partition_metadata(dir: &Path) -> io::Result<Option<Uuid>> {
         (Some("0"), Some(id)) if !id.is_zero() => Ok(Some(id)),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is malformed", path.display()))),
     }
+}
+
+/// The base offsets of the segments in a partition's directory, ascending. Blocking.
+pub fn segment_bases(dir: &Path) -> io::Result<Vec<Offset>> {
+    offsets_of(dir, FileKind::Log)
+}
+
+/// The same for any kind of file.
+pub(crate) fn offsets_of(dir: &Path, wanted: FileKind) -> io::Result<Vec<Offset>> {
+    let files = fs::list_dir(dir, |_| false)?.into_iter().filter_map(|entry| FileKind::parse(&entry.name));
+    let mut offsets = Vec::from_iter(files.filter(|(kind, _)| *kind == wanted).map(|(_, offset)| offset));
+    offsets.sort();
+    Ok(offsets)
+}
+
+/// Copies a range of one file to the start of another, and syncs that. Blocking.
+pub(crate) fn copy_bytes(from: &File, range: Range<u64>, to: &File) -> io::Result<()> {
+    const CHUNK_BYTES: u64 = 1 << 20;
+    let mut buffer = Vec::new();
+    for position in range.clone().step_by(CHUNK_BYTES as usize) {
+        buffer.resize(CHUNK_BYTES.min(range.end - position) as usize, 0);
+        if from.read_at(&mut buffer, position)? < buffer.len() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        to.write_at(&buffer, position - range.start)?;
+    }
+    to.sync_data()
 }
 
 #[cfg(test)]

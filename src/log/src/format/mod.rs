@@ -4,6 +4,7 @@ pub mod checkpoint;
 pub mod epochs;
 pub mod files;
 pub mod index;
+pub mod intact;
 pub mod names;
 pub(crate) mod scan;
 pub mod snapshot;

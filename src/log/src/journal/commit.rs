@@ -136,18 +136,19 @@ impl Header {
 
     /// The entries of the `len` bytes that begin with this header. `None` if they are torn or damaged.
     pub fn entries<'a>(&self, commit: &'a [u8]) -> Option<Vec<Entry<'a>>> {
-        let mut rest = commit.get(HEADER_BYTES..)?;
-        if crc32c::crc32c(&commit[CHECKSUMMED_FROM..]) != self.crc {
-            return None;
-        }
-        let mut entries = Vec::new();
-        while !rest.is_empty() {
-            let mut header = rest.split_off(..ENTRY_HEADER_BYTES)?;
-            let marker = Marker { id: header.get_u64(), segment: Offset(header.get_i64()) };
-            let (position, len, partition) = (header.get_u32(), header.get_u32() as usize, header.get_i32());
-            let topic = std::str::from_utf8(rest.split_off(..usize::from(header.get_u8()))?).ok()?;
-            entries.push(Entry { topic, partition, marker, position, bytes: rest.split_off(..len)? });
-        }
-        Some(entries)
+        let is_intact = commit.len() >= HEADER_BYTES && crc32c::crc32c(&commit[CHECKSUMMED_FROM..]) == self.crc;
+        is_intact.then(|| unchecked_entries(commit).collect())
     }
+}
+
+/// The entries of a commit, as far as their lengths add up.
+pub(super) fn unchecked_entries(commit: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    let mut rest = commit.get(HEADER_BYTES..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let mut header = rest.split_off(..ENTRY_HEADER_BYTES)?;
+        let marker = Marker { id: header.get_u64(), segment: Offset(header.get_i64()) };
+        let (position, len, partition) = (header.get_u32(), header.get_u32() as usize, header.get_i32());
+        let topic = std::str::from_utf8(rest.split_off(..usize::from(header.get_u8()))?).unwrap_or_default();
+        Some(Entry { topic, partition, marker, position, bytes: rest.split_off(..len)? })
+    })
 }

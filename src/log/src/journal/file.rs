@@ -4,6 +4,7 @@ use super::Marker;
 use super::commit::{Commit, CoveredSegment};
 use crate::appending::flush::{SYNCS_ONE_BY_ONE_MAX, sync_if_there};
 use crate::directories::dirs::LogDirs;
+use crate::removal::{Reason, disk};
 use corelog_base::local::join_all;
 use corelog_ring::file::{DurableFile, DurableWriteError, WeakFile};
 use corelog_ring::{errno, fs, runtime};
@@ -13,6 +14,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const PREFIX: &str = ".corelog-journal-";
+/// An empty directory of this name stands beside each file. Apache Kafka refuses to start on a directory that is no partition, and
+/// prints its name.
+pub(super) const GUARD_PREFIX: &str = "run_corelog_replay_journal_before_kafka.";
+/// All journal files of a log directory together take at most this part of its free space.
+const FREE_SPACE_PART: u64 = 8;
+/// Whatever is free, a file may have this size.
+pub const FILE_BYTES_MIN: u64 = 64 << 10;
 /// A file grows by this many zeros. A sync of overwritten blocks needs no update of the file system's own journal.
 const GROWTH_BYTES: u64 = 1 << 20;
 /// Concurrent syncs share the file system's commits. More of them would delay the journal's own.
@@ -62,8 +70,13 @@ impl From<DurableWriteError> for JournalError {
 #[derive(Debug)]
 pub struct JournalFile {
     path: PathBuf,
+    guard: PathBuf,
     file: Option<DurableFile>,
+    /// The configured size, and what the free space left of it at the last checkpoint.
+    configured_bytes: u64,
     bytes_max: u64,
+    /// How many files share the free space.
+    files: u64,
     /// Where the next commit goes.
     position: u64,
     /// The length of the file.
@@ -77,7 +90,32 @@ impl JournalFile {
     pub fn new(log_dir: &Path, core: usize, number: usize, bytes_max: u64) -> Self {
         // With a hyphen before the number, a partition's directory could have this name.
         let path = log_dir.join(format!("{PREFIX}{core}.{number}"));
-        Self { path, file: None, bytes_max, position: 0, len: 0, sequence: 0, segments: BTreeMap::new() }
+        let guard = log_dir.join(format!("{GUARD_PREFIX}{core}.{number}"));
+        Self {
+            path,
+            guard,
+            file: None,
+            configured_bytes: bytes_max,
+            bytes_max,
+            files: 1,
+            position: 0,
+            len: 0,
+            sequence: 0,
+            segments: BTreeMap::new(),
+        }
+    }
+
+    /// The log directory may have so many journal files.
+    pub fn one_of(self, files: u64) -> Self {
+        Self { files, ..self }
+    }
+
+    async fn fit_to_free_space(&mut self) {
+        let path = self.guard.clone();
+        if let Ok((free, _)) = runtime::blocking(move || fs::free_and_total_bytes(&path)).await {
+            let share = (free / (FREE_SPACE_PART * self.files)).max(1).next_multiple_of(FILE_BYTES_MIN);
+            self.bytes_max = self.configured_bytes.min(share);
+        }
     }
 
     /// True if it has no commit since its last checkpoint.
@@ -94,6 +132,9 @@ impl JournalFile {
     pub async fn append(&mut self, mut commit: Commit) -> Result<(), JournalError> {
         assert!(self.has_room_for(&commit));
         let file = self.open().await?;
+        if !self.has_room_for(&commit) {
+            return Err(errno::disk_full().into());
+        }
         let end = self.position + commit.padded_len();
         let len = if end > self.len { end.next_multiple_of(GROWTH_BYTES).min(self.bytes_max) } else { self.len };
         let mut blocks = commit.encode(self.sequence);
@@ -110,12 +151,15 @@ impl JournalFile {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
-        let path = self.path.clone();
+        let (path, guard) = (self.path.clone(), self.guard.clone());
         let file = runtime::blocking(move || {
+            fs::create_dir(&guard)?;
             let file = DurableFile::create(&path)?;
             path.parent().map_or(Ok(()), fs::sync_dir).map(|()| file)
         });
-        Ok(self.file.insert(file.await?).clone())
+        let file = self.file.insert(file.await?).clone();
+        self.fit_to_free_space().await;
+        Ok(file)
     }
 
     /// Syncs the segments that have entries in the file, and empties it. It lies in directory `dir` of `dirs`.
@@ -129,16 +173,11 @@ impl JournalFile {
             return Err(io::Error::other("the log directory is offline"));
         }
         let Some(file) = self.file.clone() else { return Ok(()) };
+        self.fit_to_free_space().await;
         // Copies of deleted records must not stay behind the part of the file that is in use.
-        let len = self.position;
-        let is_too_long = len < self.len;
-        let emptied = runtime::blocking(move || {
-            if is_too_long {
-                file.set_len(len)?;
-            }
-            // This only shortens a replay, so it needs no sync.
-            file.clear_first_block()
-        });
+        let len = self.position.min(self.bytes_max);
+        let shorter = Some(len).filter(|len| *len < self.len);
+        let emptied = runtime::blocking(move || disk::recycle_journal(&file, shorter));
         match emptied.await {
             Err(error) if !errno::is_disk_full(&error) => return Err(error),
             _ => {}
@@ -167,11 +206,16 @@ impl JournalFile {
 
     /// Removes an empty file from the disk.
     pub async fn remove(&mut self) -> io::Result<()> {
-        let Some(file) = self.file.take() else { return Ok(()) };
+        let (file, path, guard) = (self.file.take(), self.path.clone(), self.guard.clone());
         self.len = 0;
-        let path = self.path.clone();
-        // The last close frees the blocks, which may take long.
-        runtime::blocking(move || fs::remove_file(&path).inspect(|()| drop(file))).await
+        runtime::blocking(move || {
+            // The last close frees the blocks, which may take long.
+            disk::delete_file(&path, Reason::Copied).inspect(|()| drop(file))?;
+            // If it stays, the next shutdown or start removes it.
+            drop(disk::delete_auxiliary_dir(&guard));
+            Ok(())
+        })
+        .await
     }
 }
 

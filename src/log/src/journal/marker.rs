@@ -2,6 +2,7 @@
 
 use crate::appending::flush::sync_if_there;
 use crate::format::files::{DELETED_SUFFIX, FileKind};
+use crate::removal::disk;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{fs, process};
@@ -59,7 +60,7 @@ impl Marker {
     /// hold the only durable copy of its end.
     pub fn revoke(self, dir: &Path) -> io::Result<()> {
         sync_if_there(&self.segment_path(dir))?;
-        fs::remove_file(&self.path(dir))?;
+        disk::delete_auxiliary(&self.path(dir))?;
         fs::sync_dir(dir)
     }
 

@@ -3,6 +3,8 @@
 use crate::format::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
 use crate::format::scan::Scanner;
 use crate::recovery::loss::DAMAGE_MARKER;
+use crate::removal::Reason;
+use crate::removal::disk;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -78,7 +80,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
             (Some(_), _) => {}
             (None, _) => {
                 tracing::warn!(file = %kind.path(dir, base).display(), "deleting an index file that has no segment");
-                fs::remove_file(&kind.path(dir, base))?;
+                disk::delete_auxiliary(&kind.path(dir, base))?;
                 let is_index = matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex);
                 if is_index && !orphans.insert(base) && !found.deleted_segments.contains(&base) {
                     found.orphaned_indexes.insert(base);
@@ -112,7 +114,7 @@ fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeSet<Of
         }
         let unfinished = is(name, SWAP_SUFFIX) && min_cleaned.is_some_and(|min| base(name).is_none_or(|b| b >= min));
         if is(name, DELETED_SUFFIX) && !is(name, CHECKPOINT_DELETED) || is(name, CLEANED_SUFFIX) || unfinished {
-            fs::remove_file(&dir.join(name))?;
+            disk::delete_auxiliary(&dir.join(name))?;
         } else if is(name, SWAP_SUFFIX) {
             swaps = true;
         }
@@ -128,19 +130,20 @@ fn finish_swaps(dir: &Path) -> io::Result<()> {
     for name in &swaps {
         if let Some((FileKind::Log, base)) = FileKind::parse(name) {
             from = from.min(base);
-            to = to.max(next_offset_of(&dir.join(format!("{name}{SWAP_SUFFIX}")), base)?);
+            // An empty segment replaces that of its name too.
+            to = to.max(base.plus(1)).max(next_offset_of(&dir.join(format!("{name}{SWAP_SUFFIX}")), base)?);
         }
     }
     for entry in entries.iter().filter(|e| !e.is_dir) {
         if FileKind::parse(&entry.name).is_some_and(|(_, offset)| offset >= from && offset < to) {
             tracing::info!(dir = %dir.display(), "deleting {}: a compacted segment replaces it", entry.name);
-            fs::remove_file(&dir.join(&entry.name))?;
+            disk::delete_file(&dir.join(&entry.name), Reason::Compacted)?;
         }
     }
     for name in swaps {
-        fs::rename(&dir.join(format!("{name}{SWAP_SUFFIX}")), &dir.join(name))?;
+        disk::rename(&dir.join(format!("{name}{SWAP_SUFFIX}")), &dir.join(name))?;
     }
-    Ok(())
+    fs::sync_dir(dir)
 }
 
 fn next_offset_of(path: &Path, base: Offset) -> io::Result<Offset> {

@@ -2,12 +2,13 @@
 
 use crate::config::LogConfig;
 use crate::core::Log;
-use crate::directories::dir::{CheckpointEntry, LogDir, random_id};
+use crate::directories::dir::{CheckpointEntry, LogDir};
 use crate::directories::dirs::{LogDirs, locked};
 use crate::format::epochs::Epochs;
-use crate::format::files::{LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
-use crate::format::names;
-use crate::recovery::found::Found;
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
+use crate::recovery::found::{Found, FoundSegment};
+use crate::removal::disk;
+use crate::removal::stray::{Cause, set_aside_log};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 /// An empty file in a member's log that lacks a segment. Recovery removes the evidence, and a restart may come before the
-/// log is rebuilt.
+/// log is repaired.
 pub(crate) const DAMAGE_MARKER: &str = "corelog-damaged";
 
 /// What a log lacks when it is opened.
@@ -28,6 +29,8 @@ pub enum Loss {
     End(Offset),
     /// The segment that held this offset.
     Segment(Offset),
+    /// Flushed records before others that are intact.
+    Hole,
     /// A segment, as an earlier start has found.
     Marked,
 }
@@ -38,7 +41,8 @@ impl std::fmt::Display for Loss {
             Self::All => f.write_str("the log starts empty"),
             Self::End(offset) => write!(f, "the log ends before offset {offset}, which it had reached"),
             Self::Segment(offset) => write!(f, "the segment with offset {offset} is missing"),
-            Self::Marked => f.write_str("an earlier start found a segment missing"),
+            Self::Hole => f.write_str("recovery found flushed records damaged"),
+            Self::Marked => f.write_str("an earlier start found records missing"),
         }
     }
 }
@@ -66,16 +70,49 @@ impl Expected {
             knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
         Self {
             end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
-            missing_segment: orphan.or(lacks_start.then_some(known.log_start)),
+            missing_segment: lacks_start.then_some(known.log_start).or(orphan),
             is_marked: found.has_damage_marker,
         }
     }
+
+    /// Puts an empty segment in the place of each missing one, for a repair to fill. Without a first segment the log start offset
+    /// would rise, and the other replicas would delete their records too. Blocking.
+    pub(crate) fn hold_missing_segments(&self, path: &Path, found: &mut Found, log_start: Offset) -> io::Result<()> {
+        for base in self.missing_segment.into_iter().chain(found.orphaned_indexes.range(log_start..).copied()) {
+            let Some((_, next)) = found.segments.range(base..).next().filter(|(next, _)| **next > base) else {
+                continue;
+            };
+            let (segment, mtime_ms) = (FileKind::Log.path(path, base), next.mtime_ms);
+            mark_damaged(path)?;
+            File::open(&segment, OpenMode::Create)?;
+            // Retention goes by this time.
+            fs::set_mtime_ms(&segment, mtime_ms)?;
+            found.segments.insert(base, FoundSegment { mtime_ms, ..FoundSegment::default() });
+        }
+        Ok(())
+    }
+}
+
+/// Has the next start go on with a repair. Blocking.
+pub fn mark_damaged(dir: &Path) -> io::Result<()> {
+    File::open(&dir.join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(dir))
 }
 
 fn has_epoch_at_zero(path: &Path) -> bool {
     let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
     Epochs::decode(&String::from_utf8_lossy(&text))
         .is_some_and(|it| it.entries().first().is_some_and(|it| it.start == Offset::ZERO))
+}
+
+impl Log {
+    /// Whether it waits for a repair.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    pub fn set_damaged(&mut self, is_damaged: bool) {
+        self.is_damaged = is_damaged;
+    }
 }
 
 impl LogDirs {
@@ -89,16 +126,17 @@ impl LogDirs {
         locked(&self.losses).remove(id)
     }
 
-    pub(crate) fn compare_with_expected(&self, id: TopicIdPartition, log: &Log, expected: Expected) {
+    pub(crate) fn compare_with_expected(&self, id: TopicIdPartition, log: &mut Log, expected: Expected) {
         let end = (log.end_offset() < expected.end).then_some(Loss::End(expected.end));
         let segment = expected.missing_segment.filter(|base| *base < log.end_offset()).map(Loss::Segment);
-        if segment.is_some() && self.marks_damage.load(Ordering::Relaxed) {
-            let created =
-                File::open(&log.dir().join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(log.dir()));
-            if let Err(error) = created {
-                tracing::warn!(dir = %log.dir().display(), %error, "cannot mark the log as damaged; a restart may forget it");
-            }
+        let segment = segment.or(log.is_damaged.then_some(Loss::Hole));
+        if segment.is_some()
+            && self.marks_damage.load(Ordering::Relaxed)
+            && let Err(error) = mark_damaged(log.dir())
+        {
+            tracing::warn!(dir = %log.dir().display(), %error, "cannot mark the log as damaged; a restart may forget it");
         }
+        log.is_damaged = segment.is_some() || expected.is_marked;
         if let Some(loss) = end.or(segment).or(expected.is_marked.then_some(Loss::Marked)) {
             self.note_loss(id, loss);
         }
@@ -109,23 +147,20 @@ impl LogDirs {
         self.marks_damage.store(true, Ordering::Relaxed);
     }
 
-    /// No other replica exists, so the next start has nothing to repair. Blocking.
+    /// The next start has nothing to repair. Blocking.
     pub fn unmark_damaged(&self, name: &TopicPartition) -> io::Result<()> {
-        self.of_partition(name).map_or(Ok(()), |dir| fs::remove_file(&log_path(dir, name).join(DAMAGE_MARKER)))
+        self.of_partition(name).map_or(Ok(()), |dir| disk::delete_auxiliary(&log_path(dir, name).join(DAMAGE_MARKER)))
     }
 
     /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.
     pub fn discard(&self, id: TopicIdPartition, name: &TopicPartition) -> io::Result<Option<PathBuf>> {
         let Some(dir) = self.of_partition(name) else { return Ok(None) };
-        let (path, stray) = (log_path(dir, name), dir.path().join(names::suffixed(name, random_id(), names::STRAY)));
-        let exists = fs::exists(&path);
-        if exists {
-            fs::rename(&path, &stray)?;
-        }
+        let path = log_path(dir, name);
+        let stray = fs::exists(&path).then(|| set_aside_log(&path, name, Cause::Rebuild)).transpose()?;
         locked(&self.losses).insert(id, Loss::All);
         dir.forget(name);
         dir.write_checkpoints()?;
-        Ok(exists.then_some(stray))
+        Ok(stray)
     }
 
     /// Rewrites `partition.metadata` if it is malformed. True if it was. Blocking.

@@ -7,6 +7,7 @@ use crate::core::Log;
 use crate::format::files::FileKind;
 use crate::format::index::{Index, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
+use crate::removal::disk;
 use crate::segment::Segment;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -144,7 +145,7 @@ impl Mending {
         if fs::exists(&FileKind::Log.path(&self.dir, self.base)) {
             return Ok(());
         }
-        fs::remove_file(&FileKind::OffsetIndex.path(&self.dir, self.base))?;
-        fs::remove_file(&FileKind::TimeIndex.path(&self.dir, self.base))
+        disk::delete_auxiliary(&FileKind::OffsetIndex.path(&self.dir, self.base))?;
+        disk::delete_auxiliary(&FileKind::TimeIndex.path(&self.dir, self.base))
     }
 }

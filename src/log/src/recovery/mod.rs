@@ -7,4 +7,6 @@ pub mod progress;
 pub(crate) mod rebuild;
 pub(crate) mod recent_batches;
 pub mod recover;
+pub mod repair;
+mod segments;
 pub(crate) mod txn_rebuild;

@@ -1,8 +1,6 @@
 //! Rebuilding what a segment's data determines: its end, its indexes, the epochs, the producers. Blocking.
 
 use crate::appending::append::replay_producer;
-use crate::appending::write::write_index_tails;
-use crate::backup::unshare;
 use crate::config::LogConfig;
 use crate::format::epochs::Epochs;
 use crate::format::files::FileKind;
@@ -11,6 +9,7 @@ use crate::format::scan::{Scanned, Scanner, Unsound};
 use crate::format::snapshot;
 use crate::producers::Producers;
 use crate::recovery::found::FoundSegment;
+use crate::removal::disk;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::BatchHeader;
@@ -20,7 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-/// What was cut off a segment's end.
+/// What has to be cut off a segment's end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
     /// How many bytes.
@@ -98,40 +97,50 @@ fn last_entry<E: Entry>(path: &Path, entries: u32, base: Offset) -> io::Result<O
 struct Order<'a> {
     next: Offset,
     base: Offset,
-    /// Offsets leave no gaps: nothing was compacted here.
-    exact: bool,
+    /// The previous batch, if it left a gap: its position, and the offset after it had it left none.
+    jumped: Option<(u64, Offset)>,
+    /// Gaps before batches, and batches that lack records.
+    compaction_traces: usize,
     latest: Option<LeaderEpoch>,
     /// Where the latest epoch was first met in this scan, if the epoch file did not know it.
     raised_at: Option<(u64, Offset)>,
     epochs: &'a mut Epochs,
 }
 
-/// Goes through a whole segment: checksums, order, epochs. Cuts the file at the first batch that is not sound,
-/// writes both indexes anew and gives the segment.
+/// A segment as far as it is intact. Its indexes wait in memory.
+pub(crate) struct Checked {
+    pub segment: Segment,
+    pub cut: Option<Cut>,
+    pub looks_compacted: bool,
+    pub has_transactions: bool,
+}
+
+/// Goes through a whole segment, given by base offset and size, and checks checksums, order and epochs. Its file stays as it is.
+/// `is_end_known` says whether anything confirms that the segment reaches an offset.
 pub(crate) fn check_segment(
     dir: &Path,
-    base: Offset,
-    found: &FoundSegment,
+    (base, size): (Offset, u64),
     config: &LogConfig,
     epochs: &mut Epochs,
-    exact: bool,
+    is_end_known: &dyn Fn(Offset) -> bool,
     now: TimestampMs,
     checked: &dyn Fn(u64) -> io::Result<()>,
-) -> io::Result<(Segment, Option<Cut>)> {
+) -> io::Result<Checked> {
     let file = File::open(&FileKind::Log.path(dir, base), OpenMode::ReadWrite)?;
-    let mut order = Order { next: base, base, exact, latest: None, raised_at: None, epochs };
-    let mut scanner = Scanner::new(file.clone(), 0, found.size, true);
+    let mut order =
+        Order { next: base, base, jumped: None, compaction_traces: 0, latest: None, raised_at: None, epochs };
+    let mut scanner = Scanner::new(file.clone(), 0, size, true);
     let mut segment = Segment::new(base, now);
-    let (mut end, mut why, mut markers) = (0, None, false);
+    let (mut why, mut markers, mut has_transactions) = (None, false, false);
     while let Some(scanned) = scanner.next()? {
         let judged = scanned.and_then(|batch| {
             order.judge(batch.meta.base, batch.meta.last, batch.header.as_ref(), batch.position).map(|()| batch)
         });
         match judged {
             Ok(batch) => {
-                end = batch.position + u64::from(batch.size);
                 segment.batch_written(&batch.meta, config.index_interval_bytes);
                 markers |= batch.header.is_some_and(|header| header.is_control());
+                has_transactions |= batch.header.is_some_and(|header| header.is_transactional());
                 checked(u64::from(batch.size))?;
             }
             Err(unsound) => {
@@ -140,29 +149,30 @@ pub(crate) fn check_segment(
             }
         }
     }
-    if let (Some(EPOCH_FELL), Some((position, offset))) = (&why, order.raised_at) {
-        // The batch that raised the epoch is the bent one: it goes too.
-        order.epochs.truncate_from_end(offset);
-        end = position;
+    if order.has_lone_jump() && !is_end_known(order.next) {
+        why = Some(OFFSET_RAISED);
+    }
+    // The checksum covers neither offset nor epoch, so an earlier batch may be the wrong one.
+    let culprit = match why {
+        Some(EPOCH_FELL) => order.raised_at.inspect(|(_, offset)| _ = order.epochs.truncate_from_end(*offset)),
+        Some(OFFSET_RAISED) => order.jumped.inspect(|_| order.compaction_traces -= 1),
+        _ => None,
+    };
+    if let Some((position, _)) = culprit {
         segment = walk(&file, Segment::new(base, now), position, config.index_interval_bytes)?;
     }
     segment.finish_time_index();
     if markers {
         segment.txn_index = TxnIndexState::Stale;
     } else {
-        fs::remove_file(&FileKind::TxnIndex.path(dir, base))?;
+        disk::delete_auxiliary(&FileKind::TxnIndex.path(dir, base))?;
     }
-    if why.is_some() && begins_and_ends_with_zeros(&file, end, found.size)? {
+    let end = u64::from(segment.written.size);
+    if why.is_some() && begins_and_ends_with_zeros(&file, end, size)? {
         why = Some(Unsound::Zeros);
     }
-    let cut = why.map(|why| Cut { bytes: found.size - end, why });
-    if cut.is_some() {
-        let path = FileKind::Log.path(dir, base);
-        unshare(&path)?;
-        File::open(&path, OpenMode::ReadWrite)?.set_len(end)?;
-    }
-    write_index_tails(&mut segment, dir)?;
-    Ok((segment, cut))
+    let cut = why.map(|why| Cut { bytes: size - end, why });
+    Ok(Checked { segment, cut, looks_compacted: order.compaction_traces > 0, has_transactions })
 }
 
 /// Whether what is cut off looks like preallocated space. Both ends are looked at: there may be a GiB between them.
@@ -190,8 +200,15 @@ fn walk(file: &File, mut segment: Segment, upto: u64, interval: u32) -> io::Resu
 const ZEROS_SEEN: u64 = 4096;
 
 const EPOCH_FELL: Unsound = Unsound::OutOfOrder("the leader epoch is lower than that of the previous batch");
+const OFFSET_RAISED: Unsound = Unsound::OutOfOrder("the batch's base offset is too high");
 
 impl Order<'_> {
+    /// True where the last batch leaves the only gap in the segment, by what one flipped bit would add.
+    fn has_lone_jump(&self) -> bool {
+        let is_one_bit = |(_, next): (u64, Offset)| self.next.since(next).unsigned_abs().is_power_of_two();
+        self.compaction_traces == 1 && self.jumped.is_some_and(is_one_bit)
+    }
+
     /// Whether a sound batch also stands where it may.
     fn judge(
         &mut self,
@@ -200,12 +217,11 @@ impl Order<'_> {
         header: Option<&BatchHeader>,
         position: u64,
     ) -> Result<(), Unsound> {
+        if self.jumped.is_some_and(|(_, next)| next == base) {
+            return Err(OFFSET_RAISED);
+        }
         if last < base || base < self.next {
             return Err(Unsound::OutOfOrder("the batch's offsets do not follow the previous batch"));
-        }
-        // An entry of an old format names its last offset alone.
-        if self.exact && header.is_some() && base != self.next {
-            return Err(Unsound::OutOfOrder("offsets are missing before the batch"));
         }
         if last.since(self.base) > i64::from(i32::MAX) {
             return Err(Unsound::OutOfOrder("the batch's offset does not fit the segment"));
@@ -217,6 +233,10 @@ impl Order<'_> {
                 self.judge_epoch(base, epoch, position)?;
             }
         }
+        // An entry of an old format names its last offset alone.
+        self.jumped = (header.is_some() && base > self.next).then(|| (position, self.next.plus(last.since(base) + 1)));
+        let lacks_records = header.is_some_and(|header| header.count() <= header.last_offset_delta());
+        self.compaction_traces += usize::from(self.jumped.is_some()) + usize::from(lacks_records);
         self.next = last.plus(1);
         Ok(())
     }

@@ -7,14 +7,16 @@ use crate::core::{Log, Unsynced};
 use crate::directories::health::DirHealth;
 use crate::format::epochs::Epochs;
 use crate::format::files::{self, FileKind, LEADER_EPOCH_CHECKPOINT};
-use crate::format::scan::Unsound;
 use crate::reading::hints::Hints;
-use crate::recovery::found::{Found, FoundSegment, find};
+use crate::recovery::found::{Found, find};
 use crate::recovery::mend::Suspects;
-use crate::recovery::rebuild::{Cut, check_segment, load_active, read_epochs, replay_producers};
+use crate::recovery::rebuild::{read_epochs, replay_producers};
+use crate::recovery::segments::load_segments;
 use crate::recovery::txn_rebuild;
-use crate::segment::{Segment, TxnIndexState};
-use corelog_base::{Now, Offset, TimestampMs, TopicPartition, Uuid};
+use crate::removal::Reason;
+use crate::removal::disk;
+use crate::segment::Segment;
+use corelog_base::{Now, Offset, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::collections::VecDeque;
@@ -25,11 +27,13 @@ use std::sync::Arc;
 /// A partition's directory with its leftovers put right, not yet checked.
 #[derive(Debug)]
 pub struct UnrecoveredLog {
-    partition: TopicPartition,
-    dir: PathBuf,
-    config: Arc<LogConfig>,
+    pub(super) partition: TopicPartition,
+    pub(super) dir: PathBuf,
+    pub(super) config: Arc<LogConfig>,
     topic_id: Option<Uuid>,
-    found: Found,
+    pub(crate) found: Found,
+    /// The cleaner's checkpoint: gaps before it are no damage, whatever the topic's policy is now.
+    pub(crate) cleaned: Option<Offset>,
     created: bool,
 }
 
@@ -50,7 +54,7 @@ impl UnrecoveredLog {
         let created = fs::create_dir(&dir)?;
         let found = if created { Found::default() } else { find(&dir)? };
         let topic_id = if created { None } else { files::read_partition_metadata(&dir)? };
-        Ok(Self { partition, dir, config: config.into(), topic_id, found, created })
+        Ok(Self { partition, dir, config: config.into(), topic_id, found, cleaned: None, created })
     }
 
     /// The topic id in `partition.metadata`; `None`: the directory is a stray, or of a time before ids.
@@ -66,10 +70,6 @@ impl UnrecoveredLog {
     /// True when the directory did not exist.
     pub(crate) fn is_new(&self) -> bool {
         self.created
-    }
-
-    pub(crate) fn found(&self) -> &Found {
-        &self.found
     }
 
     /// The partition.
@@ -97,9 +97,9 @@ impl UnrecoveredLog {
         now: Now,
         checked: &dyn Fn(u64) -> io::Result<()>,
     ) -> io::Result<Log> {
-        let on_disk = load_epochs(&self.dir);
+        let on_disk = load_epochs(&self.dir)?;
         let mut epochs = on_disk.clone().unwrap_or_default();
-        let mut segments = self.load_segments(recovery, &mut epochs, now, checked)?;
+        let (mut segments, is_damaged) = load_segments(&self, recovery, &mut epochs, now.wall, checked)?;
         if on_disk.is_none() {
             epochs = read_epochs(&self.dir, segments.make_contiguous())?;
         }
@@ -112,7 +112,7 @@ impl UnrecoveredLog {
                 "the log ends before its log start offset {start}; starting an empty log at that offset"
             );
             for segment in segments.drain(..) {
-                delete_segment(&self.dir, segment.base)?;
+                disk::delete_segment(&self.dir, segment.base, Reason::BelowLogStart(start))?;
             }
             epochs.clear();
         }
@@ -166,6 +166,7 @@ impl UnrecoveredLog {
             hints: Hints::default(),
             suspects: Suspects::default(),
             used: false,
+            is_damaged,
             offline: false,
             health: DirHealth::default(),
         };
@@ -173,69 +174,6 @@ impl UnrecoveredLog {
         log.check_order();
         log.flush_recovered()?;
         Ok(log)
-    }
-
-    /// Every segment, those that may be damaged checked. What follows a cut is deleted.
-    fn load_segments(
-        &self,
-        recovery: Recovery,
-        epochs: &mut Epochs,
-        now: Now,
-        checked: &dyn Fn(u64) -> io::Result<()>,
-    ) -> io::Result<VecDeque<Segment>> {
-        // Most logs have one segment, and the first push would reserve four.
-        let mut segments: VecDeque<Segment> = VecDeque::with_capacity(self.found.segments.len().max(1));
-        let bases: Vec<Offset> = self.found.segments.keys().copied().collect();
-        let mut cut = false;
-        for (i, (base, found)) in self.found.segments.iter().enumerate() {
-            if cut {
-                delete_segment(&self.dir, *base)?;
-                continue;
-            }
-            let next_base = bases.get(i + 1).copied();
-            let unflushed = recovery.is_unflushed(next_base);
-            let sound = if unflushed || !index_files_sound(found) {
-                None
-            } else if let Some(next) = next_base {
-                Some(closed_segment(*base, found, next))
-            } else {
-                load_active(&self.dir, *base, found, now.wall)?
-            };
-            let segment = match sound {
-                Some(segment) => segment,
-                None => {
-                    let exact = next_base.is_none() && !self.config.compact;
-                    let (segment, cut_at) =
-                        check_segment(&self.dir, *base, found, &self.config, epochs, exact, now.wall, checked)?;
-                    if let Some(Cut { why: Unsound::Zeros, bytes }) = cut_at {
-                        tracing::info!(
-                            topic = %self.partition.topic, partition = %self.partition,
-                            "segment {base} ends at offset {}; truncated {bytes} bytes of preallocated space",
-                            segment.written.next
-                        );
-                        cut = unflushed;
-                    } else if let Some(Cut { bytes, why }) = cut_at {
-                        tracing::warn!(
-                            topic = %self.partition.topic, partition = %self.partition,
-                            "recovery truncated {bytes} bytes from segment {base}, which now ends at offset {}: {why}",
-                            segment.written.next
-                        );
-                        cut = unflushed;
-                    } else if unflushed && !self.config.compact && next_base.is_some_and(|n| n > segment.written.next) {
-                        // What reached the device of a file may end where a batch ends, and later files be whole.
-                        tracing::warn!(
-                            topic = %self.partition.topic, partition = %self.partition,
-                            "segment {base} lost its records from offset {}; deleting all later segments",
-                            segment.written.next
-                        );
-                        cut = true;
-                    }
-                    segment
-                }
-            };
-            segments.push_back(segment);
-        }
-        Ok(segments)
     }
 
     /// Deletes the producer snapshots that no start would use; gives the others, ascending.
@@ -247,7 +185,7 @@ impl UnrecoveredLog {
             if *offset <= end && (at_base || Some(*offset) == newest) {
                 kept.push(*offset);
             } else {
-                fs::remove_file(&FileKind::Snapshot.path(&self.dir, *offset))?;
+                disk::delete_auxiliary(&FileKind::Snapshot.path(&self.dir, *offset))?;
             }
         }
         Ok(kept)
@@ -256,7 +194,7 @@ impl UnrecoveredLog {
 
 impl Recovery {
     /// Whether a segment may not be on the device: one that ends, where the `next` begins, after the recovery point.
-    fn is_unflushed(&self, next: Option<Offset>) -> bool {
+    pub(super) fn is_unflushed(&self, next: Option<Offset>) -> bool {
         !self.clean && next.is_none_or(|next| next > self.recovery_point)
     }
 }
@@ -268,51 +206,26 @@ fn says_otherwise(mut on_disk: Epochs, epochs: &Epochs, end: Offset) -> bool {
     on_disk != *epochs
 }
 
-/// Both index files are there, and hold whole entries.
-fn index_files_sound(found: &FoundSegment) -> bool {
-    let whole = |len: Option<u64>, entry: u64| len.is_some_and(|l| l % entry == 0);
-    // A segment that was never written to needs none.
-    (whole(found.offset_index, 8) && whole(found.time_index, 12)) || (found.size == 0 && found.offset_index.is_none())
-}
-
-/// A segment that nothing is appended to any more, taken as it is.
-fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
-    let mut segment = Segment::new(base, TimestampMs(found.mtime_ms));
-    let entries = ((found.offset_index.unwrap_or(0) / 8) as u32, (found.time_index.unwrap_or(0) / 12) as u32);
-    segment.txn_index = match found.txn_index {
-        None | Some(0) => TxnIndexState::Entries(0),
-        Some(_) => TxnIndexState::AsFound,
-    };
-    segment.written = segment.written.found(found.size as u32, next, entries, None);
-    segment.offset_index = crate::format::index::Index::on_disk(entries.0);
-    segment.time_index = crate::format::index::Index::on_disk(entries.1);
-    segment.synced = true;
-    segment
-}
-
 /// The epoch file; empty when there is none. `None` when it is malformed, as after a power cut: it is replaced without a sync.
-fn load_epochs(dir: &Path) -> Option<Epochs> {
+fn load_epochs(dir: &Path) -> io::Result<Option<Epochs>> {
     let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-    let Ok(bytes) = fs::read(&path) else { return Some(Epochs::default()) };
+    let bytes = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(Epochs::default())),
+        read => read?,
+    };
     let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
     // Kafka creates it empty.
     if epochs.is_none() && !bytes.is_empty() {
         tracing::warn!(file = %path.display(), "malformed leader epoch checkpoint; rebuilding it from the segments");
     }
-    epochs
-}
-
-/// Deletes all files of a segment; its producer snapshot stays, others may need it.
-pub(crate) fn delete_segment(dir: &Path, base: Offset) -> io::Result<()> {
-    for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex] {
-        fs::remove_file(&kind.path(dir, base))?;
-    }
-    Ok(())
+    Ok(epochs)
 }
 
 /// Creates the file of an empty segment, so that the next start finds where the log begins.
 pub(crate) fn create_segment_file(dir: &Path, base: Offset) -> io::Result<File> {
-    let file = File::open(&FileKind::Log.path(dir, base), OpenMode::Create)?;
-    file.set_len(0)?;
+    let path = FileKind::Log.path(dir, base);
+    let file = File::open(&path, OpenMode::Create)?;
+    // Only a roll that failed leaves a file of this name.
+    disk::cut(&file, &path, 0, Reason::TornEnd)?;
     Ok(file)
 }

@@ -5,6 +5,7 @@ use crate::format::files::FileKind;
 use crate::format::scan::Scanner;
 use crate::format::txn_index::{self, AbortedTxn};
 use crate::recovery::rebuild::replay_producers;
+use crate::removal::disk;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
@@ -52,27 +53,38 @@ fn rebuild(dir: &Path, segments: &[Segment], at: usize, snapshots: &[Offset]) ->
     let (before, from) = segments.split_at(at);
     let Some(segment) = from.first() else { return Ok(0) };
     let path = FileKind::TxnIndex.path(dir, segment.base);
-    let mut aborted: Vec<AbortedTxn> = Vec::new();
-    if segment.written.size > 0 {
-        let usable: Vec<Offset> = snapshots.iter().copied().filter(|s| *s <= segment.base).collect();
-        let mut producers = replay_producers(dir, before, &usable, segment.base)?;
-        let mut scanner = scan(dir, segment)?;
-        while let Some(Ok(batch)) = scanner.next()? {
-            match (batch.whole, batch.header) {
-                (Some(whole), _) => aborted.extend(replay_producer(&mut producers, &whole)),
-                (None, Some(header)) if header.has_producer() && !header.is_control() => {
-                    producers.append(&header, header.base_offset(), header.max_timestamp());
-                }
-                _ => {}
-            }
-        }
-    }
+    let aborted = if segment.written.size > 0 {
+        aborted_in(scan(dir, segment)?, dir, before, snapshots, segment.base)?
+    } else {
+        Vec::new()
+    };
     if aborted.is_empty() {
-        fs::remove_file(&path)?;
+        disk::delete_auxiliary(&path)?;
     } else {
         fs::write_replacing(&path, &txn_index::encode(&aborted))?;
     }
     Ok(u32::try_from(aborted.len()).unwrap_or(u32::MAX))
+}
+
+/// The transactions that are aborted in the segment `base`, which `scanner` reads. It follows the segments `before`.
+pub(super) fn aborted_in(
+    mut scanner: Scanner,
+    dir: &Path,
+    before: &[Segment],
+    snapshots: &[Offset],
+    base: Offset,
+) -> io::Result<Vec<AbortedTxn>> {
+    let (mut producers, mut aborted) = (replay_producers(dir, before, snapshots, base)?, Vec::new());
+    while let Some(Ok(batch)) = scanner.next()? {
+        match (batch.whole, batch.header) {
+            (Some(whole), _) => aborted.extend(replay_producer(&mut producers, &whole)),
+            (None, Some(header)) if header.has_producer() && !header.is_control() => {
+                producers.append(&header, header.base_offset(), header.max_timestamp());
+            }
+            _ => {}
+        }
+    }
+    Ok(aborted)
 }
 
 fn scan(dir: &Path, segment: &Segment) -> io::Result<Scanner> {
@@ -89,7 +101,7 @@ pub(crate) fn cut(dir: &Path, segment: &Segment) -> io::Result<u32> {
     };
     let kept: Vec<AbortedTxn> = entries.iter().copied().filter(|txn| txn.last < segment.written.next).collect();
     if kept.is_empty() {
-        fs::remove_file(&path)?;
+        disk::delete_auxiliary(&path)?;
     } else if kept.len() < entries.len() {
         fs::write_replacing(&path, &txn_index::encode(&kept))?;
     }

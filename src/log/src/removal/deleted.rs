@@ -2,60 +2,35 @@
 //! so reads in progress can finish. Files left at shutdown are removed by the next start.
 
 use crate::format::files::{DELETED_SUFFIX, FileKind};
+use crate::removal::Reason;
+use crate::removal::disk;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::{errno, fs, runtime};
+use corelog_ring::runtime;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What becomes of the producer snapshots at the segments' base offsets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Snapshots {
-    /// They go too: the log begins later now.
-    Go,
-    /// They stay: other segments take the place of these (compaction).
-    Stay,
-}
-
 /// Renames the files of the segments with these base offsets to `.deleted`, and has them removed after `delay` by a
-/// background task of the calling core. For retention, and for the cleaner once the segments it replaced have left the
-/// log's list. A file that is not there is no error.
+/// background task of the calling core. A file that is not there is no error.
 ///
 /// # Errors
 /// Of a rename; segments before that one are on their way. A disk too full for a rename loses the file at once.
-pub async fn delete_segments(
-    dir: Arc<Path>,
-    bases: Vec<Offset>,
-    snapshots: Snapshots,
-    delay: Duration,
-) -> io::Result<()> {
-    let renamed = runtime::blocking(move || rename_segments(&dir, &bases, snapshots)).await?;
+pub async fn delete_segments(dir: Arc<Path>, bases: Vec<Offset>, reason: Reason, delay: Duration) -> io::Result<()> {
+    let renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
     remove_after(renamed, delay);
     Ok(())
 }
 
 /// The blocking first half of [`delete_segments`], for who is on the blocking pool already; gives the new paths, for
 /// [`remove_after`].
-pub fn rename_segments(dir: &Path, bases: &[Offset], snapshots: Snapshots) -> io::Result<Vec<PathBuf>> {
+pub fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Result<Vec<PathBuf>> {
     // The log file first: indexes without a segment are removed at the next start, should we not come further.
-    let mut kinds = vec![FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex];
-    if snapshots == Snapshots::Go {
-        kinds.push(FileKind::Snapshot);
-    }
+    let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::Snapshot];
     let mut renamed = Vec::new();
-    for base in bases {
-        for kind in &kinds {
-            let path = kind.path(dir, *base);
-            let to = deleted(&path);
-            match fs::rename_unsynced(&path, &to) {
-                Ok(()) => renamed.push(to),
-                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                Err(e) if errno::is_disk_full(&e) => fs::remove_file(&path)?,
-                Err(e) => return Err(e),
-            }
-        }
+    for path in bases.iter().flat_map(|base| kinds.map(|kind| kind.path(dir, *base))) {
+        renamed.extend(disk::mark_deleted(&path, reason)?);
     }
     Ok(renamed)
 }
@@ -67,9 +42,20 @@ pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
     }
     runtime::spawn_background(async move {
         runtime::sleep(delay).await;
-        let remove = move || paths.iter().try_for_each(|path| fs::remove_file(path));
+        let remove = move || paths.iter().try_for_each(|path| disk::delete_auxiliary(path));
         if let Err(e) = runtime::blocking_for_deletions(remove).await {
             tracing::warn!(error = %e, "cannot remove deleted segment files; the next start removes them");
+        }
+    })
+    .detach();
+}
+
+/// The same for the `-delete` directory of a partition.
+pub fn remove_dir_after(path: PathBuf, delay: Duration) {
+    runtime::spawn_background(async move {
+        runtime::sleep(delay).await;
+        if let (Err(error), path) = runtime::blocking_for_deletions(move || (disk::delete_auxiliary_dir(&path), path)).await {
+            tracing::warn!(dir = %path.display(), %error, "cannot remove the files of a deleted log; the next start removes them");
         }
     })
     .detach();
@@ -93,6 +79,7 @@ fn deleted(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corelog_ring::fs;
     use corelog_ring::runtime::block_on_test;
 
     fn names(dir: &Path) -> Vec<String> {
@@ -114,7 +101,7 @@ mod tests {
         let dir = two_segments();
         block_on_test(async {
             let delay = Duration::from_millis(30);
-            delete_segments(dir.path().into(), vec![Offset(0)], Snapshots::Go, delay).await.unwrap();
+            delete_segments(dir.path().into(), vec![Offset(0)], Reason::Retention(Offset(7)), delay).await.unwrap();
             let after = names(dir.path());
             assert_eq!(after.iter().filter(|n| n.ends_with(DELETED_SUFFIX)).count(), 4, "{after:?}");
             assert_eq!(after.iter().filter(|n| n.starts_with("00000000000000000007.")).count(), 4, "{after:?}");
@@ -126,12 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_segment_leaves_its_snapshot() {
+    fn a_file_that_is_gone_is_no_error() {
         let dir = two_segments();
-        let renamed = rename_segments(dir.path(), &[Offset(0), Offset(7)], Snapshots::Stay).unwrap();
-        assert_eq!(renamed.len(), 6);
-        assert!(FileKind::Snapshot.path(dir.path(), Offset(0)).exists());
-        assert_eq!(rename_segments(dir.path(), &[Offset(0)], Snapshots::Stay).unwrap(), Vec::<PathBuf>::new());
+        assert_eq!(rename_segments(dir.path(), &[Offset(0)], Reason::Retention(Offset(7))).unwrap().len(), 4);
+        assert_eq!(
+            rename_segments(dir.path(), &[Offset(0)], Reason::Retention(Offset(7))).unwrap(),
+            Vec::<PathBuf>::new()
+        );
     }
 
     #[test]
@@ -139,7 +127,7 @@ mod tests {
         let dir = two_segments();
         let path = FileKind::Log.path(dir.path(), Offset(0));
         let held = File::open(&path, OpenMode::Read).unwrap();
-        for renamed in rename_segments(dir.path(), &[Offset(0)], Snapshots::Go).unwrap() {
+        for renamed in rename_segments(dir.path(), &[Offset(0)], Reason::Retention(Offset(7))).unwrap() {
             if renamed == deleted(&path) {
                 assert_eq!(open_even_if_deleted(&path, OpenMode::Read).unwrap().len().unwrap(), 4);
             }

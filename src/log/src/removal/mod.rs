@@ -1,6 +1,13 @@
-//! Everything that takes records out of a log.
+//! Everything that takes records out of a log. They are deleted in [`disk`] for a [`Reason`], or kept as a [`stray`] log.
 
+pub mod comparison;
 pub mod deleted;
+pub mod disk;
+mod reason;
 pub mod replace;
 pub mod retention;
+pub mod stray;
 pub(crate) mod truncate;
+
+pub use reason::{Reason, removed_bytes};
+pub use stray::{Cause, Disposal};

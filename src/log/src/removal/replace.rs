@@ -9,6 +9,8 @@ use crate::backup::BackupHold;
 use crate::core::Log;
 use crate::format::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
 use crate::journal::Marker;
+use crate::removal::Reason;
+use crate::removal::disk;
 use crate::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::fs;
@@ -41,6 +43,8 @@ pub struct Replacement {
     /// The new one.
     pub(crate) new: Segment,
     dir: Arc<Path>,
+    /// Why the old segments may go.
+    pub(crate) reason: Reason,
     /// How many steps of the swap are done.
     steps_done: usize,
 }
@@ -48,7 +52,7 @@ pub struct Replacement {
 impl Replacement {
     /// `new` takes the place of `old` in the log in `dir`.
     pub(crate) fn new(dir: Arc<Path>, old: Vec<ClosedSegment>, new: Segment) -> Self {
-        Self { old, new, dir, steps_done: 0 }
+        Self { old, new, dir, reason: Reason::Compacted, steps_done: 0 }
     }
 
     /// Gives the new files their names, and the old ones theirs. Blocking. Gives the files that may be removed now.
@@ -87,7 +91,7 @@ impl Replacement {
             // A producer snapshot inside a segment is of no use to a start.
             kinds.extend((old.base != self.new.base).then_some(FileKind::Snapshot));
             for path in kinds.into_iter().map(|kind| kind.path(&self.dir, old.base)) {
-                steps.push(Step::RenameIfThere(path.clone(), with_suffix(path, DELETED_SUFFIX)));
+                steps.push(Step::MarkDeleted(path, self.reason));
             }
         }
         steps.extend(SEGMENT_FILES.iter().map(|k| rename(*k, new(SWAP_SUFFIX, *k), new("", *k))));
@@ -103,6 +107,8 @@ pub(crate) enum Step {
     Rename(PathBuf, PathBuf),
     /// The same; that there is none is no error.
     RenameIfThere(PathBuf, PathBuf),
+    /// An old file gets its `.deleted` name, if it exists.
+    MarkDeleted(PathBuf, Reason),
     /// What was renamed is durable.
     SyncDir(PathBuf),
 }
@@ -110,18 +116,19 @@ pub(crate) enum Step {
 impl Step {
     pub(crate) fn perform(&self) -> io::Result<()> {
         match self {
-            Self::Rename(from, to) => fs::rename_unsynced(from, to),
-            Self::RenameIfThere(from, to) => match fs::rename_unsynced(from, to) {
+            Self::Rename(from, to) => disk::rename(from, to),
+            Self::RenameIfThere(from, to) => match disk::rename(from, to) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
                 other => other,
             },
+            Self::MarkDeleted(path, reason) => disk::mark_deleted(path, *reason).map(drop),
             Self::SyncDir(dir) => fs::sync_dir(dir),
         }
     }
 
     fn deletes(self) -> Option<PathBuf> {
         match self {
-            Self::RenameIfThere(_, to) if to.to_string_lossy().ends_with(DELETED_SUFFIX) => Some(to),
+            Self::MarkDeleted(path, _) => Some(with_suffix(path, DELETED_SUFFIX)),
             _ => None,
         }
     }
@@ -136,7 +143,7 @@ pub(crate) fn with_suffix(path: PathBuf, suffix: &str) -> PathBuf {
 
 /// Removes the `.cleaned` files of a segment. Blocking.
 pub(crate) fn remove_cleaned(dir: &Path, base: Offset) -> io::Result<()> {
-    SEGMENT_FILES.iter().try_for_each(|kind| fs::remove_file(&with_suffix(kind.path(dir, base), CLEANED_SUFFIX)))
+    SEGMENT_FILES.iter().try_for_each(|kind| disk::delete_auxiliary(&with_suffix(kind.path(dir, base), CLEANED_SUFFIX)))
 }
 
 impl Log {
@@ -201,7 +208,7 @@ impl Log {
 }
 
 impl ClosedSegment {
-    fn of(segment: &Segment) -> Self {
+    pub(crate) fn of(segment: &Segment) -> Self {
         use crate::format::index::{Entry, OffsetEntry, TimeEntry};
         Self {
             base: segment.base,

@@ -5,6 +5,7 @@ use crate::backup::BackupHold;
 use crate::core::Log;
 use crate::format::files::FileKind;
 use crate::format::index::{Entry, TimeEntry};
+use crate::removal::Reason;
 use crate::segment::Segment;
 use corelog_base::{Now, Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -177,7 +178,8 @@ impl Log {
             let size = u64::from(segment.written.size);
             let goes = match why {
                 Breach::StartOffset => next.is_some_and(|next| next <= self.start),
-                Breach::Size => excess >= size,
+                // An empty segment may stand for lost records that a repair is fetching.
+                Breach::Size => excess >= size.max(1),
                 Breach::Time => self.retention_ms().is_some_and(|limit| {
                     self.age_of(segment, now).is_some_and(|age| now.wall.0.saturating_sub(age.0) > limit)
                 }),
@@ -201,6 +203,15 @@ impl Log {
     pub fn roll(&mut self, now: Now) {
         if self.queue.is_empty() && !self.writing && self.active().written.size > 0 {
             self.accept_roll(self.end_offset(), now.wall);
+        }
+    }
+
+    /// The evidence for the segments that [`Self::remove_oldest`] has just taken because of `breach`.
+    pub fn removal_reason(&self, breach: Breach) -> Reason {
+        match breach {
+            Breach::StartOffset => Reason::BelowLogStart(self.start),
+            Breach::Size | Breach::Time if self.is_copied() => Reason::Uploaded(self.uploaded_end()),
+            Breach::Size | Breach::Time => Reason::Retention(self.start),
         }
     }
 

@@ -3,16 +3,20 @@
 use crate::appending::write::{write_index_tails, write_snapshot};
 use crate::backup::unshare;
 use crate::core::Log;
-use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, offsets_of};
+use crate::format::intact::IntactBatches;
 use crate::format::scan::Scanner;
 use crate::format::snapshot;
 use crate::reading::hints::Hints;
 use crate::recovery::rebuild::{ProducerReplay, replay_producers};
 use crate::recovery::recent_batches;
-use crate::recovery::recover::{create_segment_file, delete_segment};
+use crate::recovery::recover::create_segment_file;
 use crate::recovery::txn_rebuild;
+use crate::removal::disk;
 use crate::removal::replace::SEGMENT_FILES;
-use crate::segment::{Segment, TxnIndexState};
+use crate::removal::stray::Remover;
+use crate::removal::{Disposal, Reason};
+use crate::segment::{BatchMeta, Segment, TxnIndexState};
 use crate::tiered::RemotePrefix;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -35,14 +39,15 @@ pub enum Truncation {
 pub struct TruncationJob {
     log: Log,
     truncation: Truncation,
+    disposal: Disposal,
 }
 
 impl TruncationJob {
     /// Truncates, durably: a deleted segment that came back after a power cut would overlap new records. Blocking.
     pub fn run(&mut self) -> io::Result<()> {
         match &self.truncation {
-            Truncation::To(offset) => drop(self.log.truncate_to(*offset)?),
-            Truncation::StartAt(offset) => self.log.truncate_fully_and_start_at(*offset)?,
+            Truncation::To(offset) => drop(self.log.remove_from(*offset, self.disposal)?),
+            Truncation::StartAt(offset) => self.log.remove_all(*offset, self.disposal)?,
             Truncation::StartAfter(prefix) => self.log.restart_after(prefix)?,
         }
         fs::sync_dir(&self.log.dir)
@@ -51,7 +56,7 @@ impl TruncationJob {
 
 impl Log {
     /// `None` until the log is idle. Then no write, flush, compaction or retention starts until the job is back.
-    pub fn begin_truncation(&mut self, truncation: Truncation) -> Option<TruncationJob> {
+    pub fn begin_truncation(&mut self, truncation: Truncation, disposal: Disposal) -> Option<TruncationJob> {
         if !self.is_idle() {
             return None;
         }
@@ -73,7 +78,7 @@ impl Log {
             ..*self
         };
         (self.writing, self.flushing, self.replacing) = (true, true, true);
-        Some(TruncationJob { log, truncation })
+        Some(TruncationJob { log, truncation, disposal })
     }
 
     /// Takes the job's result. After a failure the log is offline.
@@ -90,8 +95,12 @@ impl Log {
     }
 
     /// Cuts the log so that it ends at `target` or, where a batch spans it, before that batch. What was accepted and
-    /// not written is dropped. True when the log became shorter.
+    /// not written is dropped. True when the log became shorter. For records that diverge from the leader's, and are not committed.
     pub fn truncate_to(&mut self, target: Offset) -> io::Result<bool> {
+        self.remove_from(target, Disposal::Delete(Reason::Diverged(target)))
+    }
+
+    fn remove_from(&mut self, target: Offset, disposal: Disposal) -> io::Result<bool> {
         self.assert_no_job("truncated")?;
         self.queue.clear();
         self.reset_accepted();
@@ -102,15 +111,16 @@ impl Log {
         self.revoke_journal_marker()?;
         if self.segments.front().is_some_and(|s| s.base > target) {
             // A tiered log keeps its start offset, or it would give up the remote records when it leads.
-            self.truncate_fully_and_start_at(target.min(self.start))?;
+            self.remove_all(target.min(self.start), disposal)?;
             return Ok(true);
         }
+        let (dir, partition, interval) = (self.dir.clone(), self.partition.clone(), self.config.index_interval_bytes);
+        let mut remover = Remover::new(&dir, &partition, disposal);
         while self.active().base > target {
             let Some(segment) = self.segments.pop_back() else { break };
-            delete_segment(&self.dir, segment.base)?;
+            remover.remove_segment(segment.base)?;
         }
-        let (dir, interval) = (self.dir.clone(), self.config.index_interval_bytes);
-        let snapshots = self.snapshots()?;
+        let snapshots = offsets_of(&self.dir, FileKind::Snapshot)?;
         let segments = self.segments.make_contiguous();
         let mut replay = ProducerReplay::from_snapshot(&dir, segments, &snapshots, target)?;
         replay.read(&dir, segments.split_last().map_or(&[], |(_, closed)| closed))?;
@@ -118,7 +128,7 @@ impl Log {
         SEGMENT_FILES.iter().try_for_each(|kind| unshare(&kind.path(&dir, active.base)))?;
         let file = File::open(&active.path(&dir), OpenMode::ReadWrite)?;
         let cut = cut_segment(active, &file, target, interval, &mut replay)?;
-        file.set_len(u64::from(cut.written.size))?;
+        remover.cut_segment(cut.base, cut.written.size.into(), cut.written.next)?;
         file.sync_data()?;
         *active = cut;
         active.txn_index = TxnIndexState::Entries(txn_rebuild::cut(&dir, active)?);
@@ -143,7 +153,11 @@ impl Log {
 
     /// Deletes everything and begins anew, empty, at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> io::Result<()> {
-        self.delete_all_segments(offset)?;
+        self.remove_all(offset, Disposal::Delete(Reason::BelowLogStart(offset)))
+    }
+
+    fn remove_all(&mut self, offset: Offset, disposal: Disposal) -> io::Result<()> {
+        self.remove_all_segments(offset, disposal)?;
         self.active_mut().file = Some(create_segment_file(&self.dir.clone(), offset)?);
         self.epochs.clear();
         fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode().as_bytes())?;
@@ -160,7 +174,7 @@ impl Log {
     pub fn restart_after(&mut self, prefix: &RemotePrefix) -> io::Result<()> {
         let producers = snapshot::decode(&prefix.producer_snapshot)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the producer snapshot is malformed"))?;
-        self.delete_all_segments(prefix.end)?;
+        self.remove_all_segments(prefix.end, Disposal::Delete(Reason::Uploaded(prefix.end)))?;
         self.delete_snapshots_after(Offset(-1))?;
         fs::sync_dir(&self.dir)?;
         (self.start, self.flushed) = (prefix.log_start.min(prefix.end), prefix.end);
@@ -177,13 +191,14 @@ impl Log {
     }
 
     /// Leaves an empty segment at `offset`, which has no file yet.
-    fn delete_all_segments(&mut self, offset: Offset) -> io::Result<()> {
+    fn remove_all_segments(&mut self, offset: Offset, disposal: Disposal) -> io::Result<()> {
         self.assert_no_job("truncated")?;
         self.queue.clear();
         self.revoke_journal_marker()?;
+        let mut remover = Remover::new(&self.dir, &self.partition, disposal);
         // From the newest: a crash in between leaves a log without a hole.
         for segment in std::mem::take(&mut self.segments).iter().rev() {
-            delete_segment(&self.dir, segment.base)?;
+            remover.remove_segment(segment.base)?;
         }
         self.segments.push_back(Segment::new(offset, self.accepted.created));
         Ok(())
@@ -200,17 +215,9 @@ impl Log {
         self.check_order();
     }
 
-    /// The offsets of the producer snapshots, ascending.
-    fn snapshots(&self) -> io::Result<Vec<Offset>> {
-        let files = fs::read_dir(&self.dir)?.into_iter().filter_map(|entry| FileKind::parse(&entry.name));
-        let mut offsets: Vec<_> = files.filter(|(kind, _)| *kind == FileKind::Snapshot).map(|(_, at)| at).collect();
-        offsets.sort();
-        Ok(offsets)
-    }
-
     fn delete_snapshots_after(&self, end: Offset) -> io::Result<()> {
-        let mut later = self.snapshots()?.into_iter().filter(|offset| *offset > end);
-        later.try_for_each(|offset| fs::remove_file(&FileKind::Snapshot.path(&self.dir, offset)))
+        let mut later = offsets_of(&self.dir, FileKind::Snapshot)?.into_iter().filter(|offset| *offset > end);
+        later.try_for_each(|offset| disk::delete_auxiliary(&FileKind::Snapshot.path(&self.dir, offset)))
     }
 
     fn assert_no_job(&self, what: &str) -> io::Result<()> {
@@ -225,7 +232,7 @@ impl Log {
 }
 
 /// The segment as it is when it ends before the batch that holds `target`; its indexes wait in memory. The batches
-/// that stay are added to `replay`.
+/// that stay are added to `replay`. Damaged bytes between them stay too, for a repair.
 fn cut_segment(
     segment: &Segment,
     file: &File,
@@ -234,11 +241,21 @@ fn cut_segment(
     replay: &mut ProducerReplay,
 ) -> io::Result<Segment> {
     let mut cut = Segment::new(segment.base, segment.written.created);
-    let mut scanner = Scanner::new(file.clone(), 0, u64::from(segment.written.size), false);
-    while let Some(Ok(batch)) = scanner.next()? {
-        if batch.meta.last >= target {
-            break;
+    let mut batches =
+        IntactBatches::new(file.clone(), 0..file.len()?.min(segment.written.size.into()), segment.base, None);
+    // Follows `batches`. It also reads the header of a damaged batch, which may still tell what its producer did.
+    let headers_from = |position| Scanner::new(file.clone(), position, segment.written.size.into(), false);
+    let mut headers = headers_from(0);
+    while let Some(batch) = batches.next_batch()?.filter(|batch| batch.offsets.start <= target) {
+        if let size @ 1.. = batch.bytes.start as u32 - cut.written.size {
+            let (base, last) = (cut.written.next, batch.offsets.start.plus(-1));
+            let damaged =
+                headers.next()?.and_then(Result::ok).filter(|it| (it.meta.base, it.meta.last) == (base, last));
+            damaged.iter().for_each(|damaged| replay.add(damaged));
+            cut.batch_written(&BatchMeta { base, last, size, max_timestamp: TimestampMs::NONE }, interval);
+            headers = headers_from(batch.bytes.start);
         }
+        let Some(Ok(batch)) = headers.next()?.filter(|_| batch.offsets.end <= target) else { break };
         cut.batch_written(&batch.meta, interval);
         replay.add(&batch);
     }

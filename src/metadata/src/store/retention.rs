@@ -4,7 +4,8 @@
 use super::snapshots::{DELETED_SUFFIX, SnapshotFile};
 use super::{MetadataLog, SnapshotId};
 use corelog_base::{Now, Offset, TimestampMs};
-use corelog_log::removal::deleted::{Snapshots, rename_segments};
+use corelog_log::removal::Reason;
+use corelog_log::removal::deleted::rename_segments;
 use corelog_ring::fs;
 use std::io;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use std::path::PathBuf;
 #[derive(Debug)]
 pub struct Shortening {
     dir: PathBuf,
+    start: Offset,
     segments: Vec<Offset>,
     snapshots: Vec<SnapshotId>,
 }
@@ -20,7 +22,7 @@ pub struct Shortening {
 impl Shortening {
     /// Renames the files; gives their new names, to be removed after a delay. Blocking.
     pub fn run(self) -> io::Result<Vec<PathBuf>> {
-        let mut renamed = rename_segments(&self.dir, &self.segments, Snapshots::Go)?;
+        let mut renamed = rename_segments(&self.dir, &self.segments, Reason::BelowLogStart(self.start))?;
         for id in self.snapshots {
             let (from, to) = (self.dir.join(id.file_name()), self.dir.join(id.file_name() + DELETED_SUFFIX));
             match fs::rename_unsynced(&from, &to) {
@@ -51,7 +53,7 @@ impl MetadataLog {
             segments.len(),
             snapshots.len()
         );
-        Some(Shortening { dir: self.dir.clone(), segments, snapshots })
+        Some(Shortening { dir: self.dir.clone(), start, segments, snapshots })
     }
 }
 

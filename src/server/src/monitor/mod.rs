@@ -9,6 +9,7 @@ mod member;
 mod survey;
 
 pub use crate::partition::{PartitionFacts, ReplicationFacts};
+pub use crate::shard::maintenance::stray_logs::StraySummary;
 pub use crate::shard::remote::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub use crate::shard::repair::{FaultRecord, ReplicaFaults};
 pub use crate::shard::replication::{FetcherFacts, ReplicationStats};

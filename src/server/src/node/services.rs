@@ -87,6 +87,7 @@ impl Server {
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
         let services = SharedServices {
             replica_faults: Default::default(),
+            stray_logs: Default::default(),
             refuses_connections: false.into(),
             request_budget: RequestBudget::new(request_memory),
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),

@@ -4,6 +4,7 @@ use super::controller::QuorumEvent;
 use super::{Failure, Hooks, heap};
 use crate::local::LocalNode;
 use crate::network::{self, BoundListener};
+use crate::shard::maintenance::stray_logs;
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
 use crate::shard::{Shard, ShardIndex, remote, wanted_logs};
@@ -150,6 +151,7 @@ impl Startup {
             shard.post(core, |shard| shard.log_dir_mover.resume(shard));
         }
         shard.maintenance.cleaner.start(shard);
+        runtime::spawn_background(stray_logs::watch(shard.clone())).detach();
         remote::start_manager(shard);
         runtime::spawn_background(heap::release_after_growth(shard.clone())).detach();
         Ok(())

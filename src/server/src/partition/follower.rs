@@ -5,6 +5,7 @@ use super::{Partition, compacted};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, PartitionEpoch};
 use corelog_cluster::replication::FetchPosition;
+use corelog_log::removal::{Cause, Disposal, Reason};
 use corelog_log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use corelog_metadata::PartitionRegistration;
 use corelog_ring::runtime;
@@ -117,6 +118,18 @@ impl Partition {
         Truncation::To(own_end.min(leader.end_offset))
     }
 
+    /// A leader's word does not justify deleting records that this replica knows to be committed.
+    pub fn disposal_for(&self, truncation: &Truncation) -> Disposal {
+        match *truncation {
+            Truncation::To(offset) if offset.max(self.start_offset()) >= self.high_watermark() => {
+                Disposal::Delete(Reason::Diverged(offset))
+            }
+            Truncation::StartAt(start) if start >= self.end_offset() => Disposal::Delete(Reason::BelowLogStart(start)),
+            Truncation::StartAfter(ref prefix) => Disposal::Delete(Reason::Uploaded(prefix.end)),
+            Truncation::To(_) | Truncation::StartAt(_) => Disposal::Keep(Cause::Truncation),
+        }
+    }
+
     /// How often the log was truncated since it was opened. Work that began under another count is void.
     pub fn truncations(&self) -> u64 {
         self.state.borrow().truncations
@@ -133,9 +146,9 @@ impl Partition {
     ///
     /// # Errors
     /// The disk's: the log dir must go offline.
-    pub async fn truncate(&self, truncation: Truncation) -> io::Result<()> {
+    pub async fn truncate(&self, truncation: Truncation, disposal: Disposal) -> io::Result<()> {
         let mut job = loop {
-            match self.with_log(|log| log.begin_truncation(truncation.clone())) {
+            match self.with_log(|log| log.begin_truncation(truncation.clone(), disposal)) {
                 Some(job) => break job,
                 None => runtime::sleep(IDLE_POLL).await,
             }

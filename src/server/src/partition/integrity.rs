@@ -1,13 +1,15 @@
 //! Finding damage in an open log. Reads only raise a suspicion, which a task of the core then verifies.
 
 use super::tracked::Scan;
-use super::{Fetched, Partition};
+use super::{Partition, Reader};
+use bytes::Bytes;
 use corelog_base::local::Event;
-use corelog_base::{ErrorCode, Offset, TopicIdPartition};
+use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{Read, ReadError, ReadPlan};
 use corelog_record::legacy::is_legacy;
 use corelog_record::{BatchError, BatchView};
 use corelog_ring::errno;
+use corelog_ring::runtime;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -71,6 +73,17 @@ pub enum Verdict {
     Unknown,
 }
 
+/// Whether reads skip offsets that are missing at the end of a segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Gaps {
+    /// As in Kafka.
+    #[default]
+    Accepted,
+    /// Only a replica that is away may have them. A follower that copied the gap would keep it for good.
+    RefusedToFollowers,
+    Refused,
+}
+
 #[derive(Default)]
 pub(super) struct Integrity {
     /// Unset on a standalone node, which has no other copy.
@@ -87,9 +100,8 @@ impl Integrity {
 /// The part that goes along to another core.
 #[derive(Default)]
 pub(super) struct IntegrityState {
-    refuses_gaps: Cell<bool>,
-    /// The log may start later than it should.
-    hides_log_start: Cell<bool>,
+    gaps: Cell<Gaps>,
+    is_under_repair: Cell<bool>,
     /// Since the last period began.
     lowest_read: Cell<Option<Offset>>,
     /// That of the period before, and in how many periods in a row it was the same.
@@ -100,7 +112,7 @@ impl Partition {
     /// From now on reads report what looks like damage, and do not skip a missing segment.
     pub fn report_damage_to(&self, suspects: &Rc<SuspectLogs>) {
         self.set_suspect_logs(suspects);
-        self.integrity.state.refuses_gaps.set(true);
+        self.set_gaps(Gaps::Refused);
     }
 
     /// Sets where reads report what looks like damage.
@@ -110,30 +122,16 @@ impl Partition {
 
     /// True where missing offsets in this log may be records that another replica still has.
     pub fn refuses_gaps(&self) -> bool {
-        self.integrity.state.refuses_gaps.get()
+        self.integrity.state.gaps.get() != Gaps::Accepted
     }
 
-    /// Lets reads skip missing offsets, as in Kafka.
-    pub fn accept_gaps(&self) {
-        self.integrity.state.refuses_gaps.set(false);
+    pub fn set_gaps(&self, gaps: Gaps) {
+        self.integrity.state.gaps.set(gaps);
     }
 
-    /// Keeps followers from deleting the records that this log has lost at its start.
-    pub fn hide_log_start_from_followers(&self) {
-        self.integrity.state.hides_log_start.set(true);
-    }
-
-    /// For a follower's fetch from `offset`. One that is behind the lost records waits until another replica leads, or
-    /// until gaps are accepted.
-    pub(super) fn hide_lost_start(&self, offset: Offset, fetched: &mut Fetched) {
-        if !self.integrity.state.hides_log_start.get() {
-            return;
-        }
-        fetched.log_start_offset = fetched.log_start_offset.min(0);
-        let is_behind = fetched.error == ErrorCode::OffsetOutOfRange && offset < self.start_offset();
-        if is_behind && self.integrity.state.refuses_gaps.get() {
-            fetched.error = ErrorCode::KafkaStorageError;
-        }
+    /// Returns whether a repair was running before.
+    pub fn set_under_repair(&self, is_under_repair: bool) -> bool {
+        self.integrity.state.is_under_repair.replace(is_under_repair)
     }
 
     /// Asks for a verification of these offsets.
@@ -164,9 +162,31 @@ impl Partition {
         }
     }
 
-    /// True where a read from `offset` would skip the end of a segment in a log that is not compacted.
-    pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
-        plan.segment > offset && self.integrity.state.refuses_gaps.get() && !self.with_log(|log| log.config().compact)
+    /// True where a read from `offset` would skip the end of a segment, which compaction does not explain.
+    pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan, reader: Reader) -> bool {
+        let is_refused = || match self.integrity.state.gaps.get() {
+            Gaps::Accepted => false,
+            Gaps::RefusedToFollowers => matches!(reader, Reader::Replica { .. }),
+            Gaps::Refused => true,
+        };
+        plan.segment > offset && is_refused() && self.with_log(|log| !log.config().compact || log.is_damaged())
+    }
+
+    /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from
+    /// `offset` on. They are empty if there is none.
+    pub async fn read_intact(&self, mut offset: Offset) -> Result<Bytes, ReadError> {
+        let generation = self.settled_generation().await;
+        let mut records = self.read_bytes(offset).await.map(|(_, bytes)| bytes).unwrap_or_default();
+        if !BatchView::parse_checked(&records).is_ok_and(|batch| batch.header().base_offset() == offset) {
+            // A gap or damage: the index and the batches' lengths are no guide.
+            records.clear();
+        }
+        while records.is_empty() && offset < self.written_offset() {
+            let segment = self.with_log(|log| log.repair_segment(offset));
+            let from = std::mem::replace(&mut offset, segment.end());
+            records = runtime::blocking(move || segment.read_intact(from, VERIFY_BYTES as usize)).await?.into();
+        }
+        if self.with_log(|log| log.generation() == generation) { Ok(records) } else { Err(ReadError::Offline) }
     }
 
     /// Reads the batches from `offset` on and checks them.
@@ -181,14 +201,19 @@ impl Partition {
         if has_changed { Verdict::Unknown } else { verdict }
     }
 
-    async fn read_and_check(&self, offset: Offset) -> Result<Verdict, ReadError> {
-        let end = self.written_offset();
-        let plan = match self.with_log(|log| log.read(offset, VERIFY_BYTES, end, true))? {
+    async fn read_bytes(&self, offset: Offset) -> Result<(ReadPlan, Bytes), ReadError> {
+        let plan = match self.with_log(|log| log.read(offset, VERIFY_BYTES, log.written_offset(), true))? {
             Read::Ready(plan) => plan,
             Read::Lookup(lookup) => lookup.run().await?,
         };
-        let Some(range) = &plan.range else { return Ok(Verdict::Unknown) };
+        let Some(range) = &plan.range else { return Ok((plan, Bytes::new())) };
         let bytes = range.file.read(range.position, range.len as usize).await?;
+        Ok((plan, bytes))
+    }
+
+    async fn read_and_check(&self, offset: Offset) -> Result<Verdict, ReadError> {
+        let (end, (plan, bytes)) = (self.written_offset(), self.read_bytes(offset).await?);
+        let Some(range) = &plan.range else { return Ok(Verdict::Unknown) };
         if bytes.len() < range.len as usize {
             return Ok(Verdict::Damaged("the segment file is shorter than what was written to it".into()));
         }
@@ -197,8 +222,8 @@ impl Partition {
         }
         Ok(match check_batches(&bytes, plan.segment) {
             Err(error) => Verdict::Damaged(error.to_string()),
-            Ok((_, true)) if self.is_refused_gap(offset, &plan) => Verdict::Gap(plan.segment),
-            Ok((_, false)) if self.is_refused_gap(offset, &plan) => Verdict::Compacted,
+            Ok((_, true)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Gap(plan.segment),
+            Ok((_, false)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Compacted,
             Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
             Ok(_) if is_legacy(&bytes) => Verdict::Unknown,
             Ok(_) => Verdict::Damaged("the segment ends inside a batch".into()),

@@ -61,12 +61,11 @@ impl Partition {
 
     /// Reads for a follower. A large batch that the limit cuts off is left out: it would be sent twice.
     pub async fn read_for_follower(&self, ask: ReadAsk, at_least_one: bool) -> Fetched {
-        let (max_bytes, offset) = (ask.max_bytes, ask.offset);
+        let max_bytes = ask.max_bytes;
         let mut fetched = match self.try_read(&ask, false) {
             Some(fetched) => fetched,
             None => Box::pin(self.read(ask, at_least_one)).await,
         };
-        self.hide_lost_start(offset, &mut fetched);
         if let Some(range) = fetched.records.as_mut().filter(|range| range.len == max_bytes) {
             range.len = Box::pin(range.len_without_large_partial_batch()).await.unwrap_or(range.len);
         }

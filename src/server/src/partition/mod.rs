@@ -46,7 +46,7 @@ pub use counts::Counts;
 pub use error::append_code;
 pub use facts::{PartitionFacts, ReplicationFacts};
 pub use follower::{FollowerError, LeaderOffsets};
-pub use integrity::{SuspectLogs, Verdict};
+pub use integrity::{Gaps, SuspectLogs, Verdict};
 pub use known_schemas::Approval;
 pub use lookup::{
     DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, EpochAnswer, LATEST, MAX_TIMESTAMP,

@@ -117,6 +117,7 @@ impl MetadataWriter {
     /// open, those it lost are closed.
     pub async fn publish(&self, shard: &Rc<Shard>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
         let _publishing = self.publishing.lock().await;
+        shard.shared.stray_logs.note_deleted_topics(&delta);
         shard.remote.deletion_orders.record(shard, &image, &delta).await;
         let cores = (0..shard.shard_count()).map(ShardIndex);
         // A new topic takes the directory names of a deleted one, but its partitions are on other cores.

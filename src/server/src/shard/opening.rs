@@ -1,5 +1,6 @@
 //! Opening the logs of the partitions this core gained.
 
+use super::log_dir_moves::mover::follow_preferred_dir;
 use super::{Shard, repair};
 use crate::partition::Partition;
 use corelog_base::{TopicIdPartition, TopicPartition};
@@ -107,7 +108,7 @@ fn wanted_log(shard: &Shard, (id, name, registration): &Gained, settings: &Topic
     Wanted { id: *id, name: name.clone(), directory, config: shard.log_config(settings) }
 }
 
-fn insert(shard: &Shard, (id, name, registration): Gained, settings: &TopicConfig, log: Log) {
+fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicConfig, log: Log) {
     let partition = Rc::new(Partition::new(id, name, log, settings.min_insync_replicas));
     let dir = shard.shared.log_dirs.of_partition(&partition.name);
     if let Some(dir) = dir {
@@ -123,6 +124,7 @@ fn insert(shard: &Shard, (id, name, registration): Gained, settings: &TopicConfi
     shard.partitions.borrow_mut().insert(id, partition.clone());
     shard.maintenance.full_disks.forget(&id);
     repair::note_opened(shard, &partition);
+    follow_preferred_dir(shard, &partition);
 }
 
 fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, error: &std::io::Error) {
@@ -132,6 +134,9 @@ fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, e
         repair::note_unopened(shard, id, name, error);
     } else if full_dir.is_some() {
         tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log until the disk has free space");
+    } else if errno::is_out_of_descriptors(error) {
+        tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log; retrying");
+        shard.maintenance.full_disks.wait_for_descriptors(shard, id);
     } else {
         tracing::error!(
             topic = %name.topic, partition = %name, %error,

@@ -5,12 +5,14 @@
 
 use super::Shard;
 use super::maintenance::housekeeping::write_checkpoints;
+use super::maintenance::stray_logs;
 use super::stop::RELEASE_TRIES;
 use crate::partition::Partition;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
-use corelog_log::close::delete_dir;
+use corelog_log::removal::deleted::remove_dir_after;
 use corelog_metadata::{MetadataDelta, MetadataImage};
-use corelog_ring::runtime;
+use corelog_ring::retry::SHORTAGE_PAUSE;
+use corelog_ring::{errno, runtime};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -85,20 +87,17 @@ pub(super) async fn until_unused(partition: Rc<Partition>) {
 /// Renames the directory at once, and removes its files after `file.delete.delay.ms`.
 async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, was_open: bool) {
     let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
-    let (dirs, deleted) = (shard.shared.log_dirs.clone(), name.clone());
-    let rename = move || if was_open { dirs.delete(&deleted) } else { dirs.delete_unopened(&id, &deleted) };
-    match runtime::blocking(rename).await {
-        Ok(None) => {}
-        Ok(Some(path)) => runtime::spawn_background(async move {
-            runtime::sleep(Duration::from_millis(u64::try_from(delay).unwrap_or(0))).await;
-            if let Err(e) = runtime::blocking_for_deletions(move || delete_dir(&path)).await {
-                tracing::warn!(
-                    topic = %name.topic, partition = %name, error = %e,
-                    "cannot remove the files of a deleted partition"
-                );
-            }
-        })
-        .detach(),
+    let renamed = loop {
+        let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
+        let rename = move || if was_open { dirs.delete(id.topic_id, &name) } else { dirs.delete_unopened(&id, &name) };
+        match runtime::blocking(rename).await {
+            Err(e) if errno::is_out_of_descriptors(&e) && !shard.is_stopping() => runtime::sleep(SHORTAGE_PAUSE).await,
+            renamed => break renamed,
+        }
+    };
+    match renamed {
+        Ok(None) => stray_logs::list_again(shard),
+        Ok(Some(path)) => remove_dir_after(path, Duration::from_millis(u64::try_from(delay).unwrap_or(0))),
         Err(e) => tracing::error!(
             topic = %name.topic, partition = %name, topic_id = %id.topic_id, error = %e,
             "cannot delete the partition"

@@ -1,6 +1,7 @@
 //! What the cores share (read-only) and what single cores hold.
 
 use super::Job;
+use super::maintenance::stray_logs::StrayLogs;
 use super::remote::RemoteLogs;
 use super::repair::ReplicaFaults;
 use super::security::connection_limits::ConnectionLimits;
@@ -61,6 +62,8 @@ pub struct SharedServices {
     pub log_dirs: Arc<corelog_log::directories::dirs::LogDirs>,
     /// The replicas that cannot do their job; empty on a standalone node.
     pub replica_faults: ReplicaFaults,
+    /// What was set aside in the log directories.
+    pub stray_logs: StrayLogs,
     /// True on a member while a disk blocks it.
     pub refuses_connections: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.

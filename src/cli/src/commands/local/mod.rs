@@ -10,6 +10,7 @@ pub mod restart;
 pub mod shell_files;
 pub mod size;
 pub mod storage;
+pub mod stray_logs;
 pub mod takeover;
 pub mod verify;
 

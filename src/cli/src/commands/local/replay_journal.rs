@@ -44,6 +44,11 @@ fn replay(dir: &Path) -> Result<String, LogDirError> {
     let (bytes, segments) = (replayed.missing_bytes, replayed.incomplete_segments.len());
     Ok(match replayed.files {
         0 => format!("{} has no journal.", dir.display()),
+        _ if !replayed.damaged_files.is_empty() => format!(
+            "Restored {bytes} bytes to {segments} segments in {}. The journal is damaged, and is kept as a stray log. Start and \
+             stop corelog before Apache Kafka, which would delete the records after the damage.",
+            dir.display()
+        ),
         _ => format!("Restored {bytes} bytes to {segments} segments in {}, and removed the journal.", dir.display()),
     })
 }

@@ -55,18 +55,17 @@ pub fn verify_log_dir(dir: &Path, report: &mut Report<'_>) -> Result<(), FileErr
         let Some((kind, partition)) = names::parse(&entry.name) else { continue };
         match kind {
             DirKind::Delete => report.note(format_args!("{} is marked for deletion", path.display())),
-            DirKind::Stray => {
-                report.note(format_args!("{} is a stray partition: it is not in the metadata", path.display()))
-            }
+            DirKind::Stray => report.note(format_args!(
+                "{} is a stray partition: it is not served, and `corelog stray-logs` lists it",
+                path.display()
+            )),
             DirKind::Future => report.note(format_args!("{} was being moved here", path.display())),
             DirKind::Live => {}
         }
-        if kind != DirKind::Delete {
+        if kind == DirKind::Live {
             let gaps = partition::may_have_gaps(dir, &partition);
             let end = partition::verify(&path, &partition, gaps, report)?;
-            if kind == DirKind::Live {
-                ends.insert(partition, end);
-            }
+            ends.insert(partition, end);
         }
     }
     checkpoints(dir, &ends, report)

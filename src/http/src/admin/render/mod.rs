@@ -17,6 +17,7 @@ mod quotas;
 mod recent;
 mod registry;
 mod remote;
+mod removals;
 mod replica_faults;
 mod replication;
 mod requests;
@@ -42,6 +43,7 @@ use corelog_metadata::MetadataImage;
 use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
+use corelog_server::monitor::StraySummary;
 use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -82,6 +84,7 @@ pub(super) struct Snapshot {
     image: Arc<MetadataImage>,
     dirs: Vec<DirFacts>,
     replica_faults: replica_faults::FaultCounts,
+    strays: StraySummary,
     remote: Option<RemoteFacts>,
     /// Logs and bytes.
     left_to_recover: (usize, u64),
@@ -110,6 +113,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
+    let strays = shared.stray_logs.summary(0);
     let remote = monitor.remote_storage();
     let cluster_health = admin.cluster.latest();
     let history = admin.history.clone();
@@ -132,6 +136,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             image,
             dirs: dirs(&shared.log_dirs),
             replica_faults,
+            strays,
             remote,
             left_to_recover: shared.log_dirs.left_to_recover(),
             certificates: certificates::CertificateFacts::of(&shared.tls),
@@ -210,6 +215,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
         quotas::write_recent(&snapshot.quotas, recent, &mut out);
     }
     snapshot.replica_faults.write(&mut out);
+    removals::write(&snapshot.strays, &mut out);
     membership::write(snapshot, &mut out);
     quorum::write(snapshot.controller.as_ref(), clock::now().wall, recent, &mut out);
     warnings::write(&snapshot.cluster_health, &mut out);

@@ -10,13 +10,14 @@ pub struct FaultCounts {
     /// In the order of [`ReplicaFault::ALL`].
     replicas: [usize; ReplicaFault::ALL.len()],
     rebuilds: u64,
+    repaired_bytes: u64,
 }
 
 impl FaultCounts {
     pub fn of(faults: &ReplicaFaults) -> Self {
         let all = faults.all();
         let replicas = ReplicaFault::ALL.map(|fault| all.iter().filter(|(_, it)| *it == fault).count());
-        Self { replicas, rebuilds: faults.rebuilds() }
+        Self { replicas, rebuilds: faults.rebuilds(), repaired_bytes: faults.repaired_bytes() }
     }
 
     pub fn write(&self, out: &mut Text) {
@@ -27,5 +28,7 @@ impl FaultCounts {
         }
         let help = "Logs that were set aside to be copied from their leaders.";
         out.counter("corelog_replica_rebuilds_total", help, self.rebuilds);
+        let help = "Bytes that were fetched from other replicas to repair damaged segments.";
+        out.counter("corelog_replica_repaired_bytes_total", help, self.repaired_bytes);
     }
 }

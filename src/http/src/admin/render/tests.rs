@@ -123,6 +123,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         node: BrokerId(1),
         remote: None,
         replica_faults: Default::default(),
+        strays: Default::default(),
         cluster_id: "c".into(),
         started: TimestampMs(1_700_000_000_000),
         uptime_ms: 10_000,

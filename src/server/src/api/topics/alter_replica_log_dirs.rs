@@ -7,7 +7,7 @@ use crate::api::reply::Close;
 use crate::router::{self, Item};
 use crate::shard::Shard;
 use crate::shard::log_dir_moves::is_cordoned;
-use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use corelog_log::format::names;
 use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use corelog_protocol::messages::alter_replica_log_dirs_response::{
@@ -32,6 +32,13 @@ pub async fn handle(
             for &partition in &topic.partitions {
                 let slot = codes.len();
                 let id = known.map(|t| TopicIdPartition { topic_id: t.id, partition });
+                let name = TopicPartition::new(&*topic.name, partition);
+                if let Ok(at) = target
+                    && !is_too_long(&topic.name, partition)
+                    && ctx.shard.shared.log_dirs.of_partition(&name).is_none()
+                {
+                    ctx.shard.shared.log_dirs.prefer(name, at);
+                }
                 codes.push(match (&target, id.filter(|id| image.partition(id).is_some())) {
                     _ if is_too_long(&topic.name, partition) => Some(ErrorCode::InvalidTopicException),
                     (Err(error), _) => Some(*error),

@@ -89,16 +89,14 @@ fn next_repair(
     id: TopicIdPartition,
     fault: ReplicaFault,
 ) -> Option<(Repair, PartitionEpoch)> {
-    let (node, faults) = (shard.shared.identity.node_id, &shard.shared.replica_faults);
+    let node = shard.shared.identity.node_id;
     let (topic, partition) = image.topic_by_id(&id.topic_id).zip(image.partition(&id))?;
-    let health = dir_of(shard, image, id).map(LogDir::health);
-    if health.is_some_and(|it| it.is_full()) {
-        faults.delete_old_log(&id);
-    }
     let is_tiered = shard.shared.lacks_remote_tier(image, &topic.name);
     let repair = ReplicaStanding::of(image, partition, node).next_repair(fault, is_tiered)?;
-    let is_blocked =
-        health.is_some_and(|it| it.has_failed() || it.is_stalled() || (it.is_full() && repair == Repair::Rebuild));
+    let is_blocked = dir_of(shard, image, id).is_some_and(|dir| {
+        let has_room = !dir.health().is_full() && shard.shared.stray_logs.has_room(dir);
+        dir.health().has_failed() || dir.health().is_stalled() || (!has_room && repair == Repair::Rebuild)
+    });
     (!is_blocked).then_some((repair, partition.partition_epoch))
 }
 

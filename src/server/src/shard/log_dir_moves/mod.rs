@@ -1,5 +1,6 @@
 //! The log directories of a running broker: what they hold, which take no new replicas, and moves between them.
 
+mod copy;
 pub(super) mod cordon;
 pub(super) mod move_limits;
 pub(super) mod mover;

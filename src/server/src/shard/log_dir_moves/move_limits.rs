@@ -4,19 +4,19 @@
 
 use corelog_base::Instant;
 use corelog_base::rate_limiter::{Rate, RateLimiter};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A move waits no longer at a time: the rate may change meanwhile.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// One chunk is charged for no longer, even if it is a large batch at a tiny rate.
-const CHUNK_SECONDS_MAX: u64 = 3600;
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// See the module.
 #[derive(Debug, Default)]
 pub struct MoveLimits {
     running: AtomicUsize,
     limiter: RateLimiter,
+    /// The rate at which the debt was charged.
+    bytes_per_second: AtomicU64,
 }
 
 impl MoveLimits {
@@ -38,9 +38,10 @@ impl MoveLimits {
     /// A move copied `bytes`.
     pub fn copied(&self, bytes: u64, bytes_per_second: u64, now: Instant) {
         let bytes_per_second = bytes_per_second.max(1);
+        self.follow_rate(bytes_per_second, now);
         let rate =
             Rate { units_per_second: bytes_per_second as f64, credit_max: Duration::ZERO, debt_max: Duration::MAX };
-        self.limiter.charge(bytes.min(bytes_per_second.saturating_mul(CHUNK_SECONDS_MAX)), rate, now);
+        self.limiter.charge(bytes, rate, now);
     }
 
     /// How long a move has to wait before it asks again; zero: it may copy.
@@ -48,7 +49,16 @@ impl MoveLimits {
         if bytes_per_second == 0 {
             return PAUSE_MAX;
         }
+        self.follow_rate(bytes_per_second, now);
         self.limiter.debt(now).min(PAUSE_MAX)
+    }
+
+    /// A higher rate pays the debt sooner. A lower one applies from the next chunk on.
+    fn follow_rate(&self, bytes_per_second: u64, now: Instant) {
+        let before = self.bytes_per_second.swap(bytes_per_second, Relaxed);
+        if before < bytes_per_second {
+            self.limiter.scale_debt(before as f64 / bytes_per_second as f64, now);
+        }
     }
 }
 
@@ -97,5 +107,6 @@ mod tests {
         assert_eq!(MoveLimits::chunk(1000, 1 << 20), 1000);
         limits.copied(100 * MB, 1, Instant(0));
         assert_eq!(limits.pause(1, Instant(0)), PAUSE_MAX, "the rate may change");
+        assert!(limits.pause(1000 * MB, Instant(0)) <= Duration::from_millis(101), "a raised rate applies at once");
     }
 }

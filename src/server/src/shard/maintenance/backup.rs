@@ -11,6 +11,7 @@ use corelog_base::local::join_all;
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::backup::{BackupHold, LogState, Staging, staging_dir};
+use corelog_log::removal::disk;
 use corelog_log_dirs::{KNOWN_DIRS, all_dirs};
 use corelog_metadata::store::disk_marker::DISK_MARKER;
 use corelog_metadata::store::{METADATA_PARTITION_DIR, QUORUM_STATE, SnapshotId};
@@ -143,7 +144,7 @@ async fn ask_each_core<R: Send + 'static>(
 
 fn is_unchanged(shard: &Shard, (id, generation, _): &Captured) -> bool {
     shard.partition(id).is_some_and(|partition| {
-        // A log without the hold is another one, after a move between log directories.
+        // A log without the hold is another one, after a rebuild.
         partition.with_log(|log| {
             log.hold_for_backup(BackupHold::Segments) == BackupHold::Segments && log.generation() == *generation
         })
@@ -164,7 +165,7 @@ async fn remove_staging_after_command(shard: Rc<Shard>, id: Uuid) {
         let config = shard.shared.config.clone();
         let remove = move || {
             drop(DirLock::try_acquire(&config.metadata_log_dir)?);
-            all_dirs(&config).iter().try_for_each(|dir| fs::remove_dir_all(&staging_dir(dir, id)))
+            all_dirs(&config).iter().try_for_each(|dir| disk::delete_auxiliary_dir(&staging_dir(dir, id)))
         };
         match runtime::blocking(remove).await {
             Ok(()) => return,

@@ -11,7 +11,7 @@ use corelog_base::local::join_all;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::reserve;
 use corelog_ring::{errno, runtime};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::io;
 use std::path::Path;
@@ -26,6 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(in crate::shard) struct FullDisks {
     /// The offline partitions whose logs could not be opened for lack of space.
     waiting: RefCell<HashSet<TopicIdPartition>>,
+    is_retry_planned: Cell<bool>,
 }
 
 impl FullDisks {
@@ -42,6 +43,23 @@ impl FullDisks {
     /// The partition was opened or removed.
     pub(in crate::shard) fn forget(&self, id: &TopicIdPartition) {
         self.waiting.borrow_mut().remove(id);
+    }
+
+    /// The same as [`Self::wait_for_space`], for a log that found no descriptor. The directory goes on taking writes.
+    pub(in crate::shard) fn wait_for_descriptors(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
+        self.waiting.borrow_mut().insert(id);
+        if self.is_retry_planned.replace(true) {
+            return;
+        }
+        let shard = shard.clone();
+        runtime::spawn_background(async move {
+            runtime::sleep(LOOK_EVERY).await;
+            shard.maintenance.full_disks.is_retry_planned.set(false);
+            if !shard.is_stopping() {
+                _ = shard.call(CONTROLLER, reopen_everywhere).await;
+            }
+        })
+        .detach();
     }
 
     /// A log could not be made or opened for want of space: it is as soon as there is some.
@@ -97,8 +115,10 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
         let mut released = runtime::blocking(move || reserve::release(&path)).await;
         while released.is_ok() && !shard.is_stopping() {
             for core in (0..shard.shard_count()).map(ShardIndex) {
-                let delete = |shard: &Rc<Shard>| runtime::spawn_background(delete_all_old(shard.clone())).detach();
-                shard.post(core, delete);
+                shard.post(core, |shard| {
+                    shard.maintenance.journals.wake();
+                    runtime::spawn_background(delete_all_old(shard.clone())).detach();
+                });
             }
             runtime::sleep(LOOK_EVERY).await;
             let path = dir.clone();

@@ -11,7 +11,7 @@ use corelog_base::local::Event;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_log::Log;
 use corelog_log::directories::dir::LogDir;
-use corelog_log::journal::{Commit, JournalError, JournalFile, JournalFlush};
+use corelog_log::journal::{Commit, FILE_BYTES_MIN, JournalError, JournalFile, JournalFlush};
 use corelog_ring::runtime;
 use futures_lite::future;
 use std::cell::RefCell;
@@ -21,7 +21,6 @@ use std::time::Duration;
 
 /// A larger file makes checkpoints rarer, and a replay longer.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-const FILE_BYTES_MIN: u64 = 64 << 10;
 /// The kernel has written most pages back by then. A journal that is idle for so long is removed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// When both files are full for so long, partitions sync their own segments until the checkpoint ends.
@@ -67,7 +66,8 @@ impl Journals {
     pub(super) fn submit(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) -> bool {
         let dirs = shard.shared.log_dirs.dirs();
         let dir = partition.with_log(|log| {
-            uses_journal(shard, log).then(|| dirs.iter().position(|dir| dir.health().is_same(log.health())))?
+            (uses_journal(shard, log) && !log.health().is_full())
+                .then(|| dirs.iter().position(|dir| dir.health().is_same(log.health())))?
         });
         let Some(journal) = dir.map(|dir| self.of_dir(shard, dir)) else { return false };
         let Some(flush) = partition.begin_journal_flush(&mut journal.next_commit.borrow_mut()) else { return false };
@@ -79,15 +79,22 @@ impl Journals {
         true
     }
 
+    /// A log directory is full, so its journal gives its space back.
+    pub(super) fn wake(&self) {
+        self.0.borrow().iter().for_each(|journal| journal.submitted.notify());
+    }
+
     fn of_dir(&self, shard: &Rc<Shard>, dir: usize) -> Rc<Journal> {
         let mut journals = self.0.borrow_mut();
         if let Some(journal) = journals.iter().find(|journal| journal.dir == dir) {
             return journal.clone();
         }
-        let share = shard.shared.config.flush_journal_bytes / (2 * shard.shard_count() as u64);
+        let files = 2 * shard.shard_count() as u64;
+        let share = shard.shared.config.flush_journal_bytes / files;
         let file_bytes = share.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX);
         let path = shard.shared.log_dirs.dirs()[dir].path();
-        let [file, spare] = [0, 1].map(|number| JournalFile::new(path, shard.index.0, number, file_bytes));
+        let [file, spare] =
+            [0, 1].map(|number| JournalFile::new(path, shard.index.0, number, file_bytes).one_of(files));
         let journal = Rc::new(Journal {
             dir,
             next_commit: RefCell::new(Commit::new(file_bytes)),
@@ -130,12 +137,20 @@ impl Writer {
                 // The partitions that are written in this turn join the commit.
                 runtime::let_others_run().await;
                 self.commit().await;
+            } else if self.must_give_way() {
+                self.checkpoint_or_remove().await;
             } else if let Some(at) = self.checkpoint_at {
                 future::or(submitted, runtime::sleep_until(at)).await;
             } else {
                 submitted.await;
             }
         }
+    }
+
+    fn must_give_way(&self) -> bool {
+        self.checkpoint_at.is_some()
+            && self.journal.log_dir(&self.shard).health().is_full()
+            && self.journal.spare.borrow().is_some()
     }
 
     async fn commit(&mut self) {
@@ -199,6 +214,7 @@ impl Writer {
                 Err(error) => journal.fail(&shard, &error),
             }
             journal.checkpointed.notify();
+            journal.submitted.notify();
         })
         .detach();
     }

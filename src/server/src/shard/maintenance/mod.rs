@@ -10,6 +10,7 @@ pub(super) mod journal;
 pub(super) mod metadata_snapshots;
 pub(super) mod open_files;
 pub(super) mod retention;
+pub mod stray_logs;
 mod token_expiry;
 
 pub use backup::{BackupError, stage_backup};
@@ -36,6 +37,7 @@ pub struct Maintenance {
     pub cleaner: cleaner::Cleaner,
     pub(super) full_disks: disk_full::FullDisks,
     pub(super) metadata_snapshots: metadata_snapshots::MetadataSnapshots,
+    stray_logs: stray_logs::Wakeup,
     backup: backup::Backup,
     /// Wakes throttled work on logs, whose end a removal waits for.
     pub(super) replicas_removed: Event,

@@ -10,7 +10,7 @@ use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
-use corelog_log::removal::deleted::{Snapshots, delete_segments};
+use corelog_log::removal::deleted::delete_segments;
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::io;
@@ -136,7 +136,7 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
         bases.len(),
         expired.why
     );
-    delete_segments(dir, bases, Snapshots::Go, delay).await?;
+    delete_segments(dir, bases, partition.with_log(|log| log.removal_reason(expired.why)), delay).await?;
     shard.maintenance.checkpoints.schedule(shard, partition);
     Ok(())
 }

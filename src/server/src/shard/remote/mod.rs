@@ -123,7 +123,7 @@ impl ReadFailure {
 
 /// True where this replica may lack records that another one has. What it uploads or gives up would be lost on all.
 fn may_lack_records(shard: &Shard, id: TopicIdPartition) -> bool {
-    shard.shared.replica_faults.get(&id) == Some(ReplicaFault::Damaged)
+    matches!(shard.shared.replica_faults.get(&id), Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica))
         && shard.with_image(|image| image.partition(&id).is_some_and(|partition| partition.replicas.len() > 1))
 }
 

@@ -2,7 +2,7 @@
 
 use super::faults::{announce, clear_fault, set_fault};
 use super::steps::take_offline;
-use crate::partition::{Partition, Verdict};
+use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
 use crate::shard::{Shard, removal};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition};
@@ -30,20 +30,15 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
     partition.report_damage_to(&shard.replication.suspect_logs);
     match loss {
         Some(Loss::All) if faults.get(&id).is_some() => {
-            if faults.has_old_log(&id) {
-                // The leader may have the same gap, and rebuilding would never end.
-                partition.accept_gaps();
-            }
             faults.advance(&id, ReplicaFault::Incomplete);
             announce(shard, id);
         }
-        Some(Loss::End(end)) if partition.end_offset() >= end => clear_fault(shard, id, name),
+        Some(Loss::End(end)) if partition.end_offset() >= end => clear_fault(shard, partition),
         Some(loss @ (Loss::All | Loss::End(_))) => set_fault(shard, id, name, ReplicaFault::Incomplete, loss),
-        Some(loss @ (Loss::Segment(_) | Loss::Marked)) => {
-            partition.hide_log_start_from_followers();
+        Some(loss @ (Loss::Segment(_) | Loss::Hole | Loss::Marked)) => {
             set_fault(shard, id, name, ReplicaFault::Damaged, loss);
         }
-        None => clear_fault(shard, id, name),
+        None => clear_fault(shard, partition),
     }
 }
 
@@ -108,10 +103,12 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Gap(next) if !was_compacted() => format!("the records from offset {offset} to {next} are missing"),
-        Verdict::Gap(_) | Verdict::Compacted => return partition.accept_gaps(),
+        Verdict::Gap(_) | Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
     };
     if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {
+        partition.with_log(|log| log.set_damaged(true));
+        partition.set_gaps(Gaps::Refused);
         set_fault(shard, id, name, ReplicaFault::Damaged, cause);
     }
 }

@@ -1,13 +1,13 @@
 //! The faults of a broker's replicas. A replica's core sets them, and the first core reports them to the controller.
 
+use crate::partition::Partition;
+use crate::shard::maintenance::stray_logs;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
-use corelog_log::close::delete_dir;
-use corelog_ring::runtime;
+use corelog_log::recovery::loss::Loss;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -20,8 +20,8 @@ pub struct FaultRecord {
     pub fault: ReplicaFault,
     /// For the operator.
     pub cause: String,
-    /// The damaged log, which is kept until the new one is in sync.
-    pub(super) old_log: Option<PathBuf>,
+    /// Its old log was set aside.
+    is_rebuilt: bool,
 }
 
 /// See the module. Healthy replicas have no entry.
@@ -29,6 +29,7 @@ pub struct FaultRecord {
 pub struct ReplicaFaults {
     records: Mutex<BTreeMap<TopicIdPartition, FaultRecord>>,
     rebuilds: AtomicU64,
+    pub(super) repaired_bytes: AtomicU64,
 }
 
 impl ReplicaFaults {
@@ -57,29 +58,23 @@ impl ReplicaFaults {
         self.rebuilds.load(Ordering::Relaxed)
     }
 
-    /// Forgets a replica's fault, and deletes its old log. False if it had none.
+    /// The bytes that repairs have fetched for holes.
+    pub fn repaired_bytes(&self) -> u64 {
+        self.repaired_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Forgets a replica's fault. False if it had none.
     pub fn remove(&self, id: &TopicIdPartition) -> bool {
-        self.delete_old_log(id);
         self.records().remove(id).is_some()
     }
 
-    /// Frees the space of a replica's old log.
-    pub fn delete_old_log(&self, id: &TopicIdPartition) {
-        let old_log = self.records().get_mut(id).and_then(|record| record.old_log.take());
-        old_log.into_iter().for_each(delete_in_background);
+    pub(super) fn is_rebuilt(&self, id: &TopicIdPartition) -> bool {
+        self.records().get(id).is_some_and(|record| record.is_rebuilt)
     }
 
-    pub(super) fn has_old_log(&self, id: &TopicIdPartition) -> bool {
-        self.records().get(id).is_some_and(|record| record.old_log.is_some())
-    }
-
-    /// Only the first is kept: a later one is an unfinished copy.
-    pub(super) fn keep_old_log(&self, id: &TopicIdPartition, path: PathBuf) {
+    pub(super) fn note_rebuild(&self, id: &TopicIdPartition) {
         self.rebuilds.fetch_add(1, Ordering::Relaxed);
-        match self.records().get_mut(id) {
-            Some(FaultRecord { old_log: empty @ None, .. }) => *empty = Some(path),
-            _ => delete_in_background(path),
-        }
+        self.records().entry(*id).and_modify(|record| record.is_rebuilt = true);
     }
 
     /// Changes the kind of an existing fault.
@@ -88,27 +83,21 @@ impl ReplicaFaults {
     }
 }
 
-fn delete_in_background(path: PathBuf) {
-    drop(runtime::blocking_for_deletions(move || {
-        if let Err(error) = delete_dir(&path) {
-            tracing::warn!(dir = %path.display(), %error, "cannot delete the old log of a rebuilt replica");
-        }
-    }));
-}
-
 /// Records a fault and has it reported. A repeated one is not logged again.
 pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fault: ReplicaFault, cause: impl Display) {
     let (mut records, cause) = (shard.shared.replica_faults.records(), cause.to_string());
     if records.get(&id).is_some_and(|known| known.fault == fault) {
         return;
     }
-    let old_log = records.remove(&id).and_then(|known| known.old_log);
-    records.insert(id, FaultRecord { name: name.clone(), fault, cause: cause.clone(), old_log });
+    let is_rebuilt = records.remove(&id).is_some_and(|known| known.is_rebuilt);
+    records.insert(id, FaultRecord { name: name.clone(), fault, cause: cause.clone(), is_rebuilt });
     drop(records);
     let consequence = match fault {
         ReplicaFault::NoResources | ReplicaFault::Unopened => "the log cannot be opened; the replica is offline",
         ReplicaFault::Closed => "a file of the log is missing, malformed or cannot be written; the replica is offline",
-        ReplicaFault::Damaged => "the log is damaged; the replica will be rebuilt when another one can lead",
+        ReplicaFault::Damaged | ReplicaFault::AwaitingReplica => {
+            "the log is damaged; what it lacks will be fetched from the other replicas"
+        }
         ReplicaFault::Incomplete | ReplicaFault::Rebuilding => {
             "the log has lost records; the replica will not lead before it has copied them from a leader"
         }
@@ -120,9 +109,12 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
     announce(shard, id);
 }
 
-/// Ends a replica's fault, if it has one.
-pub(super) fn clear_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) {
-    if shard.shared.replica_faults.remove(&id) {
+/// Ends a replica's fault, if it has one. A log may have holes beside another fault, and those come next.
+pub(super) fn clear_fault(shard: &Shard, partition: &Partition) {
+    let (id, name) = (partition.id, &partition.name);
+    if partition.with_log(|log| log.is_damaged()) {
+        set_fault(shard, id, name, ReplicaFault::Damaged, Loss::Marked);
+    } else if shard.shared.replica_faults.remove(&id) {
         tracing::info!(topic = %name.topic, partition = %name, "the replica is healthy again");
         announce(shard, id);
     }
@@ -133,5 +125,6 @@ pub(super) fn announce(shard: &Shard, id: TopicIdPartition) {
     shard.post(CONTROLLER, move |first| {
         first.membership.check_directories([id]);
         first.membership.faults_changed.notify();
+        stray_logs::list_again(first);
     });
 }

@@ -3,9 +3,12 @@
 
 mod detection;
 mod faults;
+mod holes;
+mod sources;
 mod steps;
 
 pub use detection::verify_suspects;
 pub(super) use detection::{close_broken, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
+pub use sources::{REPAIR_RACK, read_for_repair};
 pub use steps::{offer_for_comparison, repair};

@@ -1,6 +1,7 @@
 //! Performs repairs on the core that owns the replicas.
 
 use super::faults::{announce, clear_fault};
+use super::holes;
 use crate::partition::Partition;
 use crate::shard::opening::open_logs;
 use crate::shard::stop::{RELEASE_TRIES, into_log};
@@ -41,29 +42,23 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
             return discard(shard, id, name).await;
         }
         (Repair::Close, Some(partition)) => close(shard, partition).await,
-        (Repair::ServeDamaged, Some(partition)) => {
-            partition.accept_gaps();
-            if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
-                let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-                // If this fails, the next start reports the fault again.
-                drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
-            }
-        }
-        (Repair::Release, Some(_)) => release(shard, id, name),
+        (Repair::FillHoles, Some(partition)) => holes::start(shard, &partition),
+        (Repair::Release, Some(partition)) => release(shard, &partition),
         (Repair::Finish, Some(partition)) if partition.leads().is_none() && partition.follower_lag() != Some(0) => {}
-        (Repair::Finish | Repair::Reopen, Some(_)) => clear_fault(shard, id, name),
+        (Repair::Finish | Repair::Reopen, Some(partition)) => clear_fault(shard, &partition),
         (Repair::RestoreTopicId, Some(_))
-        | (Repair::Close | Repair::ServeDamaged | Repair::Release | Repair::Finish, None) => {}
+        | (Repair::Close | Repair::FillHoles | Repair::Release | Repair::Finish, None) => {}
     }
     false
 }
 
-fn release(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) {
-    if shard.shared.replica_faults.has_old_log(&id) {
+fn release(shard: &Shard, partition: &Partition) {
+    let id = partition.id;
+    if shard.shared.replica_faults.is_rebuilt(&id) {
         shard.shared.replica_faults.advance(&id, ReplicaFault::Rebuilding);
         announce(shard, id);
     } else {
-        clear_fault(shard, id, name);
+        clear_fault(shard, partition);
     }
 }
 
@@ -74,7 +69,7 @@ pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
     let is_offline =
         shard.borrow_image().partition(&partition.id).is_some_and(|it| it.directory_of(node) == Uuid::LOST);
     if is_offline && shard.shared.replica_faults.get(&partition.id) == Some(ReplicaFault::Incomplete) {
-        release(shard, partition.id, &partition.name);
+        release(shard, partition);
     }
 }
 
@@ -123,10 +118,10 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
         Ok(Some(path)) => {
             tracing::warn!(
                 topic = %name.topic, partition = %name,
-                "rebuilding the replica from its leader; the old log is kept as {} until the new one is in sync",
+                "rebuilding the replica from its leader; the old log is kept as {} until the new one has all its records",
                 path.display()
             );
-            faults.keep_old_log(&id, path);
+            faults.note_rebuild(&id);
             true
         }
         Err(error) => {

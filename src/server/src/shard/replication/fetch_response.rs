@@ -14,6 +14,7 @@ use corelog_base::local::Event;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TopicIdPartition};
 use corelog_cluster::peer::{Connection, PeerError};
 use corelog_cluster::replication::FetchPosition;
+use corelog_log::removal::{Cause, Disposal, Reason};
 use corelog_log::{Access, EpochEnd, Truncation};
 use corelog_protocol::Records;
 use corelog_protocol::messages::fetch_response::{FetchResponse, PartitionData};
@@ -131,7 +132,13 @@ impl Fetcher {
             }
             Err(FollowerError::StartsInsideBatch(first)) => {
                 self.retry_partition(shard, id, "the leader's log starts inside a batch");
-                start_truncation(shard, partition.clone(), Truncation::StartAt(first), Some((records, leader)));
+                let disposal = Disposal::Delete(Reason::BelowLogStart(leader.log_start.max(partition.start_offset())));
+                start_truncation(
+                    shard,
+                    partition.clone(),
+                    (Truncation::StartAt(first), disposal),
+                    Some((records, leader)),
+                );
             }
             Err(FollowerError::Append(error)) => self.retry_partition(shard, id, error),
         }
@@ -175,18 +182,26 @@ fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: T
              compaction may have removed the earlier values of their keys here"
         );
     }
-    start_truncation(shard, partition, widened, None);
+    let disposal = partition.disposal_for(&widened);
+    start_truncation(shard, partition, (widened, disposal), None);
 }
 
 fn copy_log_again(shard: &Rc<Shard>, partition: &Rc<Partition>, start: Offset) {
-    if partition.start_copy_again(shard.shared.identity.node_id, shard.now().mono) {
+    let has_room =
+        shard.shared.log_dirs.of_partition(&partition.name).is_none_or(|dir| shard.shared.stray_logs.has_room(dir));
+    if has_room && partition.start_copy_again(shard.shared.identity.node_id, shard.now().mono) {
         let (name, end) = (&partition.name, partition.end_offset());
         tracing::warn!(
             topic = %name.topic, partition = %name,
             "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
              offset {end}, where this replica ends"
         );
-        start_truncation(shard, partition.clone(), Truncation::StartAt(start), None);
+        start_truncation(
+            shard,
+            partition.clone(),
+            (Truncation::StartAt(start), Disposal::Keep(Cause::MissedTombstones)),
+            None,
+        );
     }
 }
 

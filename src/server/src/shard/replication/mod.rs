@@ -20,6 +20,7 @@ use super::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use super::{CONTROLLER, Shard};
 use crate::partition::{Partition, ScanTrigger, SuspectLogs};
 use alter_partition::send_isr_changes;
+use corelog_base::local::Lock;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::replication::{RefusedBatches, UnderReplicated};
 use corelog_config::ReplicaSelector;
@@ -40,6 +41,8 @@ pub struct Replication {
     pub stats: ReplicationStats,
     /// The logs that reads found suspect.
     pub(super) suspect_logs: Rc<SuspectLogs>,
+    /// One damaged log at a time is read and repaired.
+    pub(super) repair_turn: Lock,
     started: Cell<bool>,
     pub(super) fetchers: fetcher::Fetchers,
     sessions: follower_reads::Sessions,

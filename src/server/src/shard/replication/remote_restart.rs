@@ -27,7 +27,11 @@ pub(super) fn start_restart(shard: &Rc<Shard>, request: PrefixRequest) {
             return;
         };
         match found {
-            Ok(prefix) => start_truncation(&shard, partition, Truncation::StartAfter(Box::new(prefix)), None),
+            Ok(prefix) => {
+                let truncation = Truncation::StartAfter(Box::new(prefix));
+                let disposal = partition.disposal_for(&truncation);
+                start_truncation(&shard, partition, (truncation, disposal), None);
+            }
             Err(error) => tracing::warn!(
                 topic = %name.topic, partition = %name, %error,
                 "cannot start the replica after the records in the remote tier; retrying"

@@ -4,8 +4,10 @@ use crate::partition::{LeaderOffsets, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
+use crate::shard::maintenance::stray_logs;
 use bytes::Bytes;
 use corelog_log::Truncation;
+use corelog_log::removal::Disposal;
 use corelog_ring::runtime;
 use std::io;
 use std::rc::Rc;
@@ -14,7 +16,7 @@ use std::rc::Rc;
 pub(super) fn start_truncation(
     shard: &Rc<Shard>,
     partition: Rc<Partition>,
-    truncation: Truncation,
+    (truncation, disposal): (Truncation, Disposal),
     fetched: Option<(Bytes, LeaderOffsets)>,
 ) {
     log_truncation(&partition, &truncation);
@@ -24,7 +26,7 @@ pub(super) fn start_truncation(
     let moving_to = shard.log_dir_mover.cancel(&partition.id);
     let shard = shard.clone();
     runtime::spawn(async move {
-        if let Err(error) = truncate(&shard, &partition, truncation).await {
+        if let Err(error) = truncate(&shard, &partition, truncation, disposal).await {
             return disk_failed(&shard, &partition, &error);
         }
         // Where this fails, the next fetch is out of range and starts over.
@@ -48,8 +50,17 @@ pub(super) fn start_truncation(
     .detach();
 }
 
-async fn truncate(shard: &Shard, partition: &Rc<Partition>, truncation: Truncation) -> io::Result<()> {
-    partition.truncate(truncation).await?;
+async fn truncate(
+    shard: &Shard,
+    partition: &Rc<Partition>,
+    truncation: Truncation,
+    disposal: Disposal,
+) -> io::Result<()> {
+    let truncated = partition.truncate(truncation, disposal).await;
+    if matches!(disposal, Disposal::Keep(_)) {
+        stray_logs::list_again(shard);
+    }
+    truncated?;
     shard.maintenance.open_files.track(&shard.shared, partition);
     // Before the next append: the old checkpoints would call new records flushed, committed and compacted.
     set_checkpoint(&shard.shared, partition);

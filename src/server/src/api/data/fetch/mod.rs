@@ -5,6 +5,7 @@ mod follower;
 mod idle;
 mod implicit;
 mod plan;
+mod repair;
 mod respond;
 mod wait;
 
@@ -14,6 +15,7 @@ use crate::api::reply::{Close, Reply};
 use crate::api::throttle::FetchAllowance;
 use crate::partition::Reader;
 use crate::shard::fetch_session::{NO_SESSION, SessionError};
+use crate::shard::repair::REPAIR_RACK;
 use bytes::Bytes;
 use corelog_base::ErrorCode;
 use corelog_protocol::decode_request;
@@ -38,6 +40,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         && access::may_replicate(&ctx)
     {
         return Box::pin(follower::handle(&ctx, request, id, epoch)).await;
+    }
+    if &*request.rack_id == REPAIR_RACK && ctx.shard.is_member() && access::may_replicate(&ctx) {
+        return Box::pin(repair::handle(&ctx, request)).await;
     }
     // An incremental fetch also reads partitions that it does not name.
     if request.session_epoch > 0

@@ -1,0 +1,114 @@
+//! Produces the records of a stray log again. Their offsets may have been used since, so they cannot go back into the files.
+
+use super::{about, failed};
+use crate::client::producer::{NewRecord, Producer, ProducerConfig};
+use crate::client::{Cluster, Options};
+use crate::commands::records::console_producer::producer;
+use crate::commands::{Streams, ToolError, connect};
+use clap::Args;
+use corelog_base::{Offset, ProducerId, TimestampMs};
+use corelog_log::removal::comparison::{LogBatches, LogCursor};
+use corelog_log::removal::stray::StrayLog;
+use corelog_record::control::EndTxnMarker;
+use corelog_record::{BatchView, Records};
+use corelog_ring::fs;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+const BUFFERED_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug, Args)]
+pub struct Target {
+    /// The topic to restore to; keys choose the partitions
+    #[arg(long, requires = "restore")]
+    topic: Option<String>,
+    /// The brokers to restore to
+    #[arg(long, value_name = "host:port,...", requires = "restore")]
+    bootstrap_server: Option<String>,
+    /// A file with producer properties, such as security.protocol
+    #[arg(long, value_name = "FILE", requires = "restore")]
+    command_config: Option<PathBuf>,
+}
+
+pub fn run(
+    stray: &StrayLog,
+    log_dirs: &[PathBuf],
+    target: &Target,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    let properties = target.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
+    let options = Options::of(target.bootstrap_server.as_deref().unwrap_or_default(), "stray-logs", &properties)?;
+    let (mut producer, topic) = (
+        producer(Cluster::new(options), ProducerConfig::of(&properties)?),
+        target.topic.as_deref().unwrap_or_default(),
+    );
+    let dirs = stray.path.parent().into_iter().chain(log_dirs.iter().map(PathBuf::as_path));
+    let live = dirs.map(|dir| dir.join(stray.partition.to_string())).find(|path| fs::exists(path));
+    let mut log = live.map(|path| LogCursor::open(&path).map_err(about(&path))).transpose()?;
+    let unreadable = &about(&stray.path);
+    let (outcomes, mut batches) =
+        (outcomes(&stray.path).map_err(unreadable)?, LogBatches::open(&stray.path).map_err(unreadable)?);
+    let (mut restored, mut present, mut uncommitted) = (0, 0, 0);
+    while let Some(batch) = batches.next_from(Offset::ZERO).map_err(unreadable)? {
+        let header = batch
+            .header
+            .ok_or_else(|| failed("Message formats 0 and 1 cannot be restored; `corelog dump-log` prints them"))?;
+        let (id, count) = (header.producer_id(), i64::from(header.count()));
+        let outcome = outcomes.range((id, batch.offsets.start)..(id, Offset(i64::MAX))).next();
+        if header.is_control() {
+            continue;
+        } else if log.as_mut().map_or(Ok(false), |log| log.contains(&batch)).map_err(failed)? {
+            present += count;
+        } else if header.is_transactional() && outcome.is_none_or(|(_, is_committed)| !is_committed) {
+            uncommitted += count;
+        } else {
+            send(&mut producer, topic, &batches.read(&batch).map_err(unreadable)?)?;
+            restored += count;
+        }
+    }
+    flush(&mut producer)?;
+    Ok(writeln!(
+        streams.document(),
+        "Restored {restored} records to {topic}. Left out: {present} that {} has, and {uncommitted} without a commit marker. The \
+         stray log stays until you drop it.",
+        stray.partition
+    )?)
+}
+
+/// Whether each transaction was committed, by producer and the offset of its marker.
+fn outcomes(dir: &Path) -> io::Result<BTreeMap<(ProducerId, Offset), bool>> {
+    let (mut batches, mut outcomes) = (LogBatches::open(dir)?, BTreeMap::new());
+    while let Some(batch) = batches.next_from(Offset::ZERO)? {
+        let Some(header) = batch.header.filter(|header| header.is_control()) else { continue };
+        let bytes = batches.read(&batch)?;
+        let marker = BatchView::parse(&bytes).ok().and_then(|view| EndTxnMarker::of(&view.records().next()?.ok()?));
+        outcomes.insert((header.producer_id(), batch.offsets.start), marker.is_some_and(|marker| marker.commit));
+    }
+    Ok(outcomes)
+}
+
+fn send(producer: &mut Producer, topic: &str, batch: &[u8]) -> Result<(), ToolError> {
+    let batch = BatchView::parse(batch).map_err(failed)?;
+    let (header, body) = (batch.header(), batch.unpacked(DECOMPRESSED_BYTES_MAX).map_err(failed)?);
+    for record in Records::new(&body, header.count()) {
+        let record = record.map_err(failed)?;
+        let headers =
+            record.headers.iter().map(|(name, value)| (String::from_utf8_lossy(name).into(), value.map(Vec::from)));
+        let copy = NewRecord {
+            key: record.key.map(Vec::from),
+            value: record.value.map(Vec::from),
+            headers: headers.collect(),
+        };
+        let created = TimestampMs(header.base_timestamp().0.saturating_add(record.timestamp_delta));
+        producer.send(topic, &copy, if header.is_log_append_time() { header.max_timestamp() } else { created })?;
+    }
+    if producer.buffered() > BUFFERED_BYTES_MAX { flush(producer) } else { Ok(()) }
+}
+
+fn flush(producer: &mut Producer) -> Result<(), ToolError> {
+    producer.flush()?;
+    drop(producer.written());
+    producer.failures().pop().map_or(Ok(()), |failure| Err(failure.error.into()))
+}

@@ -1,0 +1,307 @@
+//! Repairs one segment of an open log: finds its holes, and writes it again with the batches that other replicas have for them.
+//! The new segment has every intact batch of the old one, and takes its place as a compacted one does. Blocking, in steps.
+//!
+//! A *hole* is the offsets of damaged bytes, or those missing at the segment's end. A gap between two adjacent intact batches is
+//! none: compaction left it, or an earlier repair that found those records on no replica.
+
+use super::txn_rebuild;
+use crate::cleaner::output::Output;
+use crate::core::Log;
+use crate::format::epochs::Epochs;
+use crate::format::files::{FileKind, offsets_of};
+use crate::format::intact::IntactBatches;
+use crate::format::txn_index;
+use crate::reading::walk::place_of;
+use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned};
+use crate::removal::stray::Remover;
+use crate::removal::{Cause, Disposal, Reason};
+use crate::segment::{Segment, TxnIndexState};
+use corelog_base::{Now, Offset, TopicPartition};
+use corelog_record::BatchView;
+use corelog_record::legacy::{LegacyEntry, is_legacy};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+/// What one step reads.
+const STEP_BYTES: u64 = 4 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hole {
+    pub offsets: Range<Offset>,
+    /// The positions of the damaged bytes, if there are any.
+    bytes: Range<u64>,
+}
+
+/// One segment under repair. It borrows nothing of the log.
+pub struct SegmentRepair {
+    dir: Arc<Path>,
+    partition: TopicPartition,
+    segment: Segment,
+    /// The offsets that it should hold, from the log start offset on.
+    offsets: Range<Offset>,
+    epochs: Epochs,
+    index_interval_bytes: u32,
+    batches: Option<IntactBatches>,
+    /// The end of the last intact batch that the survey has seen, as position and offset.
+    surveyed: (u64, Offset),
+    pub holes: Vec<Hole>,
+    /// A file is short, missing or malformed, or has damaged bytes. Otherwise a hole may be the work of compaction.
+    pub has_bad_file: bool,
+    pub looks_compacted: bool,
+    /// The new segment, with its base offset.
+    output: Option<(Output, Offset)>,
+    /// The position in the old segment up to which it is copied.
+    copied: u64,
+    /// The damaged bytes of these are kept.
+    unfilled: Vec<Hole>,
+}
+
+/// The batches at the start of another replica's response that belong into a hole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Filling {
+    pub len: usize,
+    pub offsets: Range<Offset>,
+    /// Compaction has removed records from one of them.
+    pub lacks_records: bool,
+}
+
+impl Log {
+    /// Begins with the segment that holds `offset`, or would.
+    pub fn repair_segment(&self, offset: Offset) -> SegmentRepair {
+        let at = self.segment_index(offset);
+        let segment = self.segments[at].clone();
+        let end = self.segments.get(at + 1).map_or(segment.written.next, |next| next.base);
+        SegmentRepair {
+            dir: self.dir.clone(),
+            partition: self.partition.clone(),
+            offsets: segment.base.max(self.start)..end,
+            epochs: self.epochs.clone(),
+            index_interval_bytes: self.config.index_interval_bytes,
+            batches: None,
+            surveyed: (0, segment.base),
+            holes: Vec::new(),
+            has_bad_file: false,
+            looks_compacted: false,
+            output: None,
+            copied: 0,
+            unfilled: Vec::new(),
+            segment,
+        }
+    }
+
+    /// Queues a roll, unless the segment `base` is closed or about to be. Only a closed segment can be replaced.
+    pub fn roll_if_active(&mut self, base: Offset, now: Now) {
+        if self.accepted_base <= base && self.accepted.size > 0 {
+            self.roll_after_accepted(now);
+        }
+    }
+
+    /// The segments before that of `repair`, for [`SegmentRepair::finish`].
+    pub fn segments_before(&self, repair: &SegmentRepair) -> EarlierSegments {
+        EarlierSegments(self.segments.range(..self.segment_index(repair.segment.base)).cloned().collect())
+    }
+
+    /// How many segments have to go for the remote tier to serve that with `base`, if it has them all.
+    pub fn uploaded_through(&self, base: Offset) -> Option<usize> {
+        Some(self.segment_index(base) + 1).filter(|count| self.is_copied() && *count <= self.segments_safe_to_delete())
+    }
+}
+
+pub struct EarlierSegments(Vec<Segment>);
+
+impl SegmentRepair {
+    /// The offset after the segment.
+    pub fn end(&self) -> Offset {
+        self.offsets.end
+    }
+
+    /// The log's own descriptor still reads a file that someone has deleted.
+    fn file(&self) -> io::Result<Option<File>> {
+        match self.segment.file.clone().map_or_else(|| File::open(&self.segment.path(&self.dir), OpenMode::Read), Ok) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file()?.map_or(Ok(0), |file| file.len())?.min(self.segment.written.size.into()))
+    }
+
+    fn open_batches(&mut self) -> io::Result<()> {
+        if self.batches.is_none() {
+            let bytes = 0..self.len()?;
+            self.batches =
+                self.file()?.map(|file| IntactBatches::new(file, bytes, self.segment.base, Some(self.end())));
+        }
+        Ok(())
+    }
+
+    /// For another replica's repair: the first intact batches that end after `offset`, about `max_bytes` of them.
+    pub fn read_intact(mut self, offset: Offset, max_bytes: usize) -> io::Result<Vec<u8>> {
+        self.open_batches()?;
+        let (Some(mut batches), mut bytes) = (self.batches, Vec::new()) else { return Ok(Vec::new()) };
+        while bytes.len() < max_bytes
+            && let Some(batch) = batches.next_batch()?
+        {
+            if batch.offsets.end > offset {
+                bytes.extend(batches.read(&batch)?);
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// One step of the search for holes. True at its end.
+    pub fn survey(&mut self) -> io::Result<bool> {
+        self.open_batches()?;
+        let limit = self.surveyed.0 + STEP_BYTES;
+        while let Some(batch) = self.batches.as_mut().map(IntactBatches::next_batch).transpose()?.flatten() {
+            if batch.bytes.start > self.surveyed.0 {
+                self.add_hole(batch.bytes.start, batch.offsets.start);
+            } else {
+                self.looks_compacted |= batch.offsets.start > self.surveyed.1;
+            }
+            self.looks_compacted |= batch.header.is_some_and(|header| header.count() <= header.last_offset_delta());
+            self.surveyed = (batch.bytes.end, batch.offsets.end);
+            if batch.bytes.end >= limit {
+                return Ok(false);
+            }
+        }
+        self.batches = None;
+        self.add_hole(self.len()?, self.end());
+        self.has_bad_file |= !self.has_all_files()?;
+        Ok(true)
+    }
+
+    fn add_hole(&mut self, position: u64, offset: Offset) {
+        let hole = Hole { offsets: self.surveyed.1.max(self.offsets.start)..offset, bytes: self.surveyed.0..position };
+        // An empty segment may stand for a missing one.
+        self.has_bad_file |= !hole.bytes.is_empty() || (position == 0 && !hole.offsets.is_empty());
+        if !hole.offsets.is_empty() || !hole.bytes.is_empty() {
+            self.holes.push(hole);
+        }
+    }
+
+    fn has_all_files(&self) -> io::Result<bool> {
+        let (segment, path) = (&self.segment, |kind: FileKind| kind.path(&self.dir, self.segment.base));
+        let sizes = [
+            (FileKind::Log, segment.written.size),
+            (FileKind::OffsetIndex, segment.offset_index.entries_on_disk() * 8),
+            (FileKind::TimeIndex, segment.time_index.entries_on_disk() * 12),
+        ];
+        let aborted = if let TxnIndexState::Entries(entries) = segment.txn_index { entries as usize } else { 1 };
+        Ok(sizes.into_iter().all(|(kind, size)| fs::len(&path(kind)).unwrap_or(0) >= size.into())
+            && self.old_aborted()?.len() >= aborted)
+    }
+
+    fn old_aborted(&self) -> io::Result<Vec<txn_index::AbortedTxn>> {
+        match txn_index::read(&FileKind::TxnIndex.path(&self.dir, self.segment.base), self.segment.base) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Vec::new()),
+            read => read,
+        }
+    }
+
+    /// One step of copying the intact batches up to `hole`, or to the end. True when they are copied.
+    pub fn copy_until(&mut self, hole: Option<&Hole>) -> io::Result<bool> {
+        let end = hole.map_or(self.surveyed.0, |hole| hole.bytes.start);
+        self.open_batches()?;
+        let mut bytes = Vec::new();
+        while self.copied < end && (bytes.len() as u64) < STEP_BYTES {
+            let batches = self.batches.as_mut().ok_or(io::ErrorKind::NotFound)?;
+            let batch = batches.next_batch()?.filter(|batch| batch.bytes.start == self.copied);
+            let batch =
+                batch.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the segment has new damage"))?;
+            bytes.extend(batches.read(&batch)?);
+            self.copied = batch.bytes.end;
+        }
+        self.append(&bytes)?;
+        let is_copied = self.copied >= end;
+        self.copied = hole.filter(|_| is_copied).map_or(self.copied, |hole| hole.bytes.end);
+        Ok(is_copied)
+    }
+
+    /// The intact, consecutive batches at the start of `records` that lie in `wanted`. A batch with this log's leader epoch at its
+    /// offset is the one that this log had. `None` where the first is not such a batch. Pure.
+    pub fn filling(&self, records: &[u8], wanted: &Range<Offset>) -> Option<Filling> {
+        let mut filling: Option<Filling> = None;
+        loop {
+            let (len, next) = filling.as_ref().map_or((0, wanted.start), |it| (it.len, it.offsets.end));
+            let Some(place) = place_of(&records[len..], 0).filter(|_| starts_with_intact_batch(&records[len..])) else {
+                break;
+            };
+            let header =
+                BatchView::parse(&records[len..]).ok().filter(|_| !is_legacy(&records[len..])).map(|it| *it.header());
+            let base = header.map_or(next, |_| place.base);
+            // DeleteRecords may have put the log start offset inside the batch.
+            let follows = if len == 0 { base >= next || next == self.offsets.start } else { base == next };
+            let epochs = header.map(|header| header.leader_epoch()).zip(self.epochs.epoch_at(place.last));
+            if !follows
+                || !(next..wanted.end).contains(&place.last)
+                || epochs.is_some_and(|(theirs, ours)| theirs != ours)
+            {
+                break;
+            }
+            let filling =
+                filling.get_or_insert(Filling { len: 0, offsets: base.max(next)..next, lacks_records: false });
+            (filling.len, filling.offsets.end) = (len + place.size as usize, place.last.plus(1));
+            filling.lacks_records |= header.is_some_and(|header| header.count() <= header.last_offset_delta());
+        }
+        filling
+    }
+
+    /// Adds whole batches to the new segment.
+    pub fn append(&mut self, batches: &[u8]) -> io::Result<()> {
+        let Some(first) = place_of(batches, 0) else { return Ok(()) };
+        let output = self.take_output(first.base)?;
+        Ok(self.output.insert(output).0.append(batches)?)
+    }
+
+    fn take_output(&mut self, first: Offset) -> io::Result<(Output, Offset)> {
+        let (base, created) = (self.segment.base.min(first), self.segment.written.created);
+        let create = || Ok((Output::create(self.dir.clone(), base, self.index_interval_bytes, created, true)?, base));
+        self.output.take().map_or_else(create, Ok)
+    }
+
+    /// No replica has all of `hole`.
+    pub fn leave_unfilled(&mut self, hole: Hole) {
+        self.unfilled.push(hole);
+    }
+
+    /// Makes the new segment durable, with its indexes.
+    pub fn finish(&mut self, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Replacement> {
+        let (mut output, base) = self.take_output(self.segment.base)?;
+        let snapshots = offsets_of(&self.dir, FileKind::Snapshot)?;
+        // The old entries know of batches that may be gone.
+        let mut aborted = self.old_aborted()?;
+        aborted.extend(txn_rebuild::aborted_in(output.scan(), &self.dir, earlier, &snapshots, base)?);
+        aborted.sort_by_key(|txn| (txn.last, txn.first));
+        aborted.dedup_by_key(|txn| txn.last);
+        aborted.into_iter().for_each(|txn| output.aborted(txn));
+        let mut kept = Remover::new(&self.dir, &self.partition, Disposal::Keep(Cause::Damage));
+        if let Some(file) = self.file()? {
+            self.unfilled.iter().try_for_each(|hole| kept.keep_bytes(&file, hole.bytes.clone(), hole.offsets.start))?;
+        }
+        // The new segment takes the time of this file, which may be missing.
+        File::open(&self.segment.path(&self.dir), OpenMode::Create)?;
+        let mut replacement = output.finish(vec![ClosedSegment::of(&self.segment)], self.end())?;
+        replacement.reason = Reason::Copied;
+        Ok(replacement)
+    }
+
+    /// Removes what was written for the new segment.
+    pub fn abandon(&mut self) -> io::Result<()> {
+        remove_cleaned(&self.dir, self.output.take().map_or(self.segment.base, |(_, base)| base))
+    }
+}
+
+/// Whether `records` begin with a whole batch that has the right checksum.
+pub fn starts_with_intact_batch(records: &[u8]) -> bool {
+    if is_legacy(records) {
+        LegacyEntry::parse_checked(records).is_ok()
+    } else {
+        BatchView::parse_checked(records).is_ok()
+    }
+}

@@ -1,0 +1,189 @@
+//! Decides where a recovered log ends. Blocking.
+//!
+//! After the last sync the log ends at its first damage or unexplained gap, so that it is a prefix of what was written. Before
+//! it, damage leaves a hole and the later batches stay. Only a torn end is deleted; all else that goes is kept as a stray log.
+
+use super::found::FoundSegment;
+use super::rebuild::{Checked, Cut, check_segment, load_active};
+use super::recover::{Recovery, UnrecoveredLog};
+use crate::appending::write::write_index_tails;
+use crate::format::epochs::Epochs;
+use crate::format::files::{CLEANED_SUFFIX, FileKind, copy_bytes};
+use crate::format::intact::{IntactBatch, IntactBatches};
+use crate::format::scan::Unsound;
+use crate::removal::replace::with_suffix;
+use crate::removal::stray::Remover;
+use crate::removal::{Cause, Disposal, Reason, disk};
+use crate::segment::{Segment, TxnIndexState};
+use corelog_base::{Offset, TimestampMs};
+use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+
+/// Operators know these lines by this logger.
+const LOGGER: &str = "corelog_log::recover";
+/// Each split copies the rest of its segment.
+const SPLITS_MAX: usize = 16;
+
+struct Loader<'a> {
+    log: &'a UnrecoveredLog,
+    recovery: Recovery,
+    /// The segments that are not loaded yet.
+    rest: BTreeMap<Offset, FoundSegment>,
+    kept: Remover<'a>,
+    splits: usize,
+}
+
+/// Returns the segments, and whether flushed records are missing between them.
+pub(super) fn load_segments(
+    log: &UnrecoveredLog,
+    recovery: Recovery,
+    epochs: &mut Epochs,
+    now: TimestampMs,
+    progress: &dyn Fn(u64) -> io::Result<()>,
+) -> io::Result<(VecDeque<Segment>, bool)> {
+    let kept = Remover::new(&log.dir, &log.partition, Disposal::Keep(Cause::Damage));
+    let mut loader = Loader { log, recovery, rest: log.found.segments.clone(), kept, splits: 0 };
+    // Most logs have one segment, and the first push would reserve four.
+    let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
+    // `gap_after` counts the segments before the first gap that compaction does not explain.
+    let (mut has_hole, mut gap_after) = (false, None);
+    while let Some((base, found)) = loader.rest.pop_first() {
+        if let Some(segment) = loader.trusted(base, &found, now)? {
+            segments.push_back(segment);
+            continue;
+        }
+        let is_compacted = log.config.compact || log.cleaned > Some(base);
+        let is_end_known = |end| is_compacted || end <= loader.next_base().unwrap_or(recovery.recovery_point);
+        let mut checked =
+            check_segment(&log.dir, (base, found.size), &log.config, epochs, &is_end_known, now, progress)?;
+        if let Some(cut) = &checked.cut {
+            loader.cut(&checked, cut)?;
+        }
+        write_index_tails(&mut checked.segment, &log.dir)?;
+        let has_gap = loader.next_base().is_some_and(|next| next > checked.segment.written.next);
+        segments.push_back(checked.segment);
+        // Compaction works from the start of a log, so its traces explain all earlier gaps.
+        gap_after = gap_after.filter(|_| !checked.looks_compacted);
+        if has_gap && !recovery.is_unflushed(loader.next_base()) {
+            has_hole |= checked.cut.is_some();
+        } else if has_gap && checked.cut.is_some() {
+            break;
+        } else if has_gap && !is_compacted && !checked.looks_compacted {
+            gap_after.get_or_insert(segments.len());
+        }
+    }
+    let later = segments.drain(gap_after.unwrap_or(segments.len())..).map(|segment| segment.base);
+    let later = Vec::from_iter(later.chain(loader.rest.keys().copied()));
+    if let Some(last) = segments.back().filter(|_| !later.is_empty()) {
+        tracing::warn!(
+            target: LOGGER, topic = %log.partition.topic, partition = %log.partition,
+            "segment {} lost its records from offset {}; setting all later segments aside", last.base, last.written.next
+        );
+    }
+    later.into_iter().rev().try_for_each(|base| loader.kept.remove_segment(base))?;
+    Ok((segments, has_hole))
+}
+
+impl Loader<'_> {
+    fn next_base(&self) -> Option<Offset> {
+        self.rest.keys().next().copied()
+    }
+
+    /// `None` where the segment has to be read.
+    fn trusted(&self, base: Offset, found: &FoundSegment, now: TimestampMs) -> io::Result<Option<Segment>> {
+        match self.next_base() {
+            next if self.recovery.is_unflushed(next) || !index_files_sound(found) => Ok(None),
+            Some(next) => Ok(Some(closed_segment(base, found, next))),
+            None => load_active(&self.log.dir, base, found, now),
+        }
+    }
+
+    /// Ends a segment before its first damaged batch.
+    fn cut(&mut self, Checked { segment, has_transactions, .. }: &Checked, Cut { bytes, why }: &Cut) -> io::Result<()> {
+        let (UnrecoveredLog { dir, partition, .. }, base) = (self.log, segment.base);
+        let (position, offset) = (u64::from(segment.written.size), segment.written.next);
+        let file = File::open(&segment.path(dir), OpenMode::Read)?;
+        let mut later = IntactBatches::new(file.clone(), position + 1..position + bytes, offset, self.next_base());
+        let (first, recovery) = (later.next_batch()?, self.recovery);
+        let is_flushed = |end| !recovery.is_unflushed(Some(end));
+        let is_torn = match why {
+            Unsound::Zeros => first.is_none(),
+            Unsound::Torn | Unsound::Corrupt(_) => first.is_none() && !is_flushed(offset.plus(1)),
+            Unsound::OutOfOrder(_) => false,
+        };
+        // A hole could hide the end of a transaction, and aborted records would pass for committed.
+        let may_split = !has_transactions && self.splits < SPLITS_MAX;
+        if let Some(first) = first.filter(|it| may_split && it.offsets.start > offset && is_flushed(it.offsets.start))
+            && !has_transactional_batch(first.clone(), later)?
+        {
+            tracing::error!(
+                target: LOGGER, topic = %partition.topic, %partition,
+                "the flushed records from offset {offset} to {} in segment {base} are damaged: {why}", first.offsets.start
+            );
+            self.kept.keep_bytes(&file, position..first.bytes.start, offset)?;
+            self.split(&file, base, &first)?;
+            return Remover::new(dir, partition, Disposal::Delete(Reason::Copied)).cut_segment(base, position, offset);
+        }
+        if is_torn && *why == Unsound::Zeros {
+            tracing::info!(
+                target: LOGGER, topic = %partition.topic, %partition,
+                "segment {base} ends at offset {offset}; truncated {bytes} bytes of preallocated space"
+            );
+        } else {
+            tracing::warn!(
+                target: LOGGER, topic = %partition.topic, %partition,
+                "recovery truncated {bytes} bytes from segment {base}, which now ends at offset {offset}: {why}"
+            );
+        }
+        let torn = &mut Remover::new(dir, partition, Disposal::Delete(Reason::TornEnd));
+        if is_torn { torn } else { &mut self.kept }.cut_segment(base, position, offset)
+    }
+
+    /// Copies segment `base` from `first` on to a new segment, which is loaded next.
+    fn split(&mut self, file: &File, base: Offset, first: &IntactBatch) -> io::Result<()> {
+        let (dir, end) = (&self.log.dir, file.len()?);
+        let path = FileKind::Log.path(dir, first.offsets.start);
+        let temporary = with_suffix(path.clone(), CLEANED_SUFFIX);
+        let copied = copy_bytes(file, first.bytes.start..end, &File::open(&temporary, OpenMode::CreateNew)?);
+        copied.inspect_err(|_| _ = disk::delete_auxiliary(&temporary))?;
+        // A start after a crash before the cut then checks the old segment again.
+        disk::delete_indexes(dir, base)?;
+        disk::rename(&temporary, &path)?;
+        self.rest
+            .insert(first.offsets.start, FoundSegment { size: end - first.bytes.start, ..FoundSegment::default() });
+        self.splits += 1;
+        fs::sync_dir(dir)
+    }
+}
+
+fn has_transactional_batch(mut batch: IntactBatch, mut rest: IntactBatches) -> io::Result<bool> {
+    while batch.header.is_none_or(|header| !header.is_transactional()) {
+        let Some(next) = rest.next_batch()? else { return Ok(false) };
+        batch = next;
+    }
+    Ok(true)
+}
+
+/// Both index files are there, and hold whole entries.
+fn index_files_sound(found: &FoundSegment) -> bool {
+    let whole = |len: Option<u64>, entry: u64| len.is_some_and(|l| l % entry == 0);
+    // A segment that was never written to needs none.
+    (whole(found.offset_index, 8) && whole(found.time_index, 12)) || (found.size == 0 && found.offset_index.is_none())
+}
+
+/// A segment that nothing is appended to any more, taken as it is.
+fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
+    let mut segment = Segment::new(base, TimestampMs(found.mtime_ms));
+    let entries = ((found.offset_index.unwrap_or(0) / 8) as u32, (found.time_index.unwrap_or(0) / 12) as u32);
+    segment.txn_index = match found.txn_index {
+        None | Some(0) => TxnIndexState::Entries(0),
+        Some(_) => TxnIndexState::AsFound,
+    };
+    segment.written = segment.written.found(found.size as u32, next, entries, None);
+    segment.offset_index = crate::format::index::Index::on_disk(entries.0);
+    segment.time_index = crate::format::index::Index::on_disk(entries.1);
+    segment.synced = true;
+    segment
+}

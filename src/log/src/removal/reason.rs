@@ -1,0 +1,97 @@
+//! Why records may go, and how many bytes have gone for each reason.
+
+use corelog_base::{Offset, Uuid};
+use std::fmt;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The evidence for a removal. Where none of these holds, the bytes become a [stray log](super::stray).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// `retention.ms` or `retention.bytes` has passed the records before this offset.
+    Retention(Offset),
+    /// They are before this log start offset, which DeleteRecords, the leader or a metadata snapshot has set.
+    BelowLogStart(Offset),
+    /// Finished remote segments hold the records before this offset.
+    Uploaded(Offset),
+    /// Committed metadata has deleted this topic, or reassigned the replica.
+    ReplicaDeleted(Uuid),
+    /// The compacted segment is durable.
+    Compacted,
+    /// The leader's log differs from this offset on, which is not below this replica's high watermark.
+    Diverged(Offset),
+    /// The bytes were written after the last sync, and are the rest of a failed write or hold no intact batch.
+    TornEnd,
+    /// A durable copy has every intact batch.
+    Copied,
+    /// This is a copy, and its original is in service.
+    UnusedCopy,
+    /// `corelog stray-logs --drop`.
+    Operator,
+}
+
+const LABELS: [&str; 10] = [
+    "retention",
+    "log_start",
+    "uploaded",
+    "replica_deleted",
+    "compacted",
+    "diverged",
+    "torn_end",
+    "copied",
+    "unused_copy",
+    "operator",
+];
+static REMOVED_BYTES: [AtomicU64; LABELS.len()] = [const { AtomicU64::new(0) }; LABELS.len()];
+
+/// What this process has removed, by the label of each reason.
+pub fn removed_bytes() -> impl Iterator<Item = (&'static str, u64)> {
+    LABELS.into_iter().zip(REMOVED_BYTES.iter().map(|bytes| bytes.load(Relaxed)))
+}
+
+impl Reason {
+    fn index(self) -> usize {
+        match self {
+            Self::Retention(_) => 0,
+            Self::BelowLogStart(_) => 1,
+            Self::Uploaded(_) => 2,
+            Self::ReplicaDeleted(_) => 3,
+            Self::Compacted => 4,
+            Self::Diverged(_) => 5,
+            Self::TornEnd => 6,
+            Self::Copied => 7,
+            Self::UnusedCopy => 8,
+            Self::Operator => 9,
+        }
+    }
+
+    /// Counts and logs a removal.
+    pub(super) fn record(self, path: &Path, bytes: u64) {
+        REMOVED_BYTES[self.index()].fetch_add(bytes, Relaxed);
+        match self {
+            _ if bytes == 0 => {}
+            // Routine work logs one line for all its segments.
+            Self::Retention(_) | Self::Uploaded(_) | Self::Compacted => {
+                tracing::debug!(file = %path.display(), "removed {bytes} bytes: {self}");
+            }
+            _ => tracing::info!(file = %path.display(), "removed {bytes} bytes: {self}"),
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Retention(end) => write!(f, "retention has reached offset {end}"),
+            Self::BelowLogStart(start) => write!(f, "the log starts at offset {start}"),
+            Self::Uploaded(end) => write!(f, "the remote tier has the records before offset {end}"),
+            Self::ReplicaDeleted(topic_id) => write!(f, "topic {topic_id} was deleted or reassigned"),
+            Self::Compacted => f.write_str("a compacted segment replaces them"),
+            Self::Diverged(offset) => write!(f, "the leader's log differs from offset {offset} on"),
+            Self::TornEnd => f.write_str("they are the rest of an unfinished write"),
+            Self::Copied => f.write_str("a durable copy has all their intact batches"),
+            Self::UnusedCopy => f.write_str("they are a copy that is no longer needed"),
+            Self::Operator => f.write_str("an operator dropped them"),
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Keeps count of the stray logs, on the first core, and deletes one only on evidence: its partition's log has all its intact
+//! batches durably, starts after them, or was deleted. One of unknown cause is left to the operator.
+
+use super::flush::flush;
+use crate::shard::{CONTROLLER, Shard};
+use corelog_base::local::Event;
+use corelog_base::{Offset, TopicIdPartition};
+use corelog_log::LogDir;
+use corelog_log::removal::comparison::Comparison;
+use corelog_log::removal::stray::StrayLog;
+use corelog_log::removal::{Cause, Reason, disk};
+use corelog_metadata::MetadataDelta;
+use corelog_ring::{fs, runtime};
+use futures_lite::future::or;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// While stray logs take more than this part of a disk, no log on it is set aside to be copied again.
+const DISK_PART_MAX: u64 = 4;
+/// The interval doubles while nothing changes. Without stray logs there is no timer.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(8);
+const STEP_BYTES: u64 = 4 << 20;
+
+#[derive(Clone, Debug)]
+struct Entry {
+    log: StrayLog,
+    /// From a comparison: the partition lacks records of it before this offset.
+    needed_until: Option<Offset>,
+    is_topic_deleted: bool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<PathBuf, Entry>,
+    dirs_over_limit: BTreeSet<PathBuf>,
+}
+
+/// Shared by all cores.
+#[derive(Debug, Default)]
+pub struct StrayLogs(Mutex<State>);
+
+/// For health and metrics.
+#[derive(Clone, Debug, Default)]
+pub struct StraySummary {
+    pub count: usize,
+    pub bytes: u64,
+    /// How many have records of a partition that its log lacks.
+    pub with_missing_records: usize,
+    pub dirs_over_limit: Vec<PathBuf>,
+    /// Some of them, those with such records first.
+    pub sample: Vec<(StrayLog, bool)>,
+}
+
+impl StrayLogs {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn has_room(&self, dir: &LogDir) -> bool {
+        !self.state().dirs_over_limit.contains(dir.path())
+    }
+
+    pub fn summary(&self, sample_max: usize) -> StraySummary {
+        let state = self.state();
+        let is_needed = |entry: &Entry| entry.needed_until.is_some() || entry.log.cause == Cause::Journal;
+        let (needed, others): (Vec<_>, Vec<_>) = state.entries.values().partition(|entry| is_needed(entry));
+        StraySummary {
+            count: state.entries.len(),
+            bytes: state.entries.values().map(|entry| entry.log.bytes).sum(),
+            with_missing_records: needed.len(),
+            dirs_over_limit: state.dirs_over_limit.iter().cloned().collect(),
+            sample: needed
+                .iter()
+                .chain(&others)
+                .take(sample_max)
+                .map(|entry| (entry.log.clone(), is_needed(entry)))
+                .collect(),
+        }
+    }
+
+    pub(in crate::shard) fn note_deleted_topics(&self, delta: &MetadataDelta) {
+        let deleted = BTreeSet::from_iter(delta.deleted_topics().map(|(id, _)| Some(id)));
+        if !deleted.is_empty() {
+            self.state()
+                .entries
+                .values_mut()
+                .for_each(|entry| entry.is_topic_deleted |= deleted.contains(&entry.log.topic_id));
+        }
+    }
+
+    /// Forgets what is gone from `dir`, and `with_new` looks for more. Blocking.
+    fn refresh(&self, dir: &Path, with_new: bool) -> io::Result<()> {
+        let is_here = |path: &Path| path.parent() == Some(dir);
+        let mut logs =
+            Vec::from_iter(self.state().entries.values().filter(|it| is_here(&it.log.path)).map(|it| it.log.clone()));
+        let gone = Vec::from_iter(logs.extract_if(.., |log| !fs::exists(&log.path)));
+        let logs = if with_new { StrayLog::list(dir)? } else { logs };
+        let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
+        let is_over_limit = bytes > fs::free_and_total_bytes(dir)?.1 / DISK_PART_MAX;
+        let mut state = self.state();
+        gone.iter().for_each(|log| _ = state.entries.remove(&log.path));
+        for log in logs {
+            let entry = Entry { log: log.clone(), needed_until: None, is_topic_deleted: false };
+            state.entries.entry(log.path.clone()).or_insert(entry).log = log.clone();
+        }
+        if !is_over_limit {
+            state.dirs_over_limit.remove(dir);
+        } else if state.dirs_over_limit.insert(dir.to_owned()) {
+            tracing::error!(dir = %dir.display(), "stray logs take {bytes} bytes, so no more replicas are rebuilt here; see `corelog stray-logs`");
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Wakeup {
+    is_listed: Cell<bool>,
+    woken: Event,
+}
+
+/// Something may have been set aside.
+pub(in crate::shard) fn list_again(shard: &Shard) {
+    shard.post(CONTROLLER, |first| {
+        first.maintenance.stray_logs.is_listed.set(false);
+        first.maintenance.stray_logs.woken.notify();
+    });
+}
+
+pub(crate) async fn watch(shard: Rc<Shard>) {
+    let (wakeup, strays, mut interval) = (&shard.maintenance.stray_logs, &shard.shared.stray_logs, INTERVAL_MIN);
+    while !shard.is_stopping() {
+        let (shared, with_new) = (shard.shared.clone(), !wakeup.is_listed.replace(true));
+        let refresh = move || {
+            let mut online = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
+            online.try_for_each(|dir| shared.stray_logs.refresh(dir.path(), with_new))
+        };
+        if runtime::blocking(refresh).await.is_err() {
+            wakeup.is_listed.set(false);
+        }
+        let entries =
+            Vec::from_iter(strays.state().entries.values().filter(|it| it.log.cause != Cause::Unknown).cloned());
+        for entry in entries {
+            let Some(reason) = evidence(&shard, &entry).await else { continue };
+            if let Err(error) = runtime::blocking_for_deletions(move || disk::delete_log(&entry.log.path, reason)).await
+            {
+                tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
+            }
+            list_again(&shard);
+        }
+        runtime::sleep(INTERVAL_MIN).await;
+        interval = if with_new { INTERVAL_MIN } else { INTERVAL_MAX.min(interval * 2) };
+        let is_empty = strays.state().entries.is_empty();
+        match wakeup.is_listed.get() {
+            true if is_empty => wakeup.woken.listen().await,
+            true => or(wakeup.woken.listen(), runtime::sleep(interval - INTERVAL_MIN)).await,
+            false => {}
+        }
+    }
+}
+
+/// A replica that is in sync and has no fault.
+struct HealthyLog {
+    dir: Arc<Path>,
+    generation: u64,
+    log_start: Offset,
+    local_start: Offset,
+    /// Records before it are committed and durable.
+    safe_end: Offset,
+    high_watermark: Offset,
+    is_replicated: bool,
+}
+
+async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset) -> Option<HealthyLog> {
+    let look = shard.call(shard.placement.owner_of(&id), move |owner| async move {
+        let partition = owner.partition(&id).filter(|_| !owner.is_stopping())?;
+        if partition.with_log(|log| log.durable_offset()) < flushed_to {
+            flush(owner.clone(), partition.clone()).await;
+        }
+        let registration = owner.image().partition(&id)?.clone();
+        let is_in_sync = registration.isr.contains(&owner.shared.identity.node_id)
+            && (partition.leads().is_some() || partition.follower_lag() == Some(0));
+        let high_watermark = partition.high_watermark();
+        let log = partition.with_log(|log| HealthyLog {
+            dir: log.shared_dir(),
+            generation: log.generation(),
+            log_start: log.start_offset(),
+            local_start: log.local_start_offset(),
+            safe_end: log.durable_offset().min(high_watermark),
+            high_watermark,
+            is_replicated: registration.replicas.len() > 1,
+        });
+        (is_in_sync && owner.shared.replica_faults.get(&id).is_none()).then_some(log)
+    });
+    look.await.ok().flatten()
+}
+
+async fn evidence(shard: &Rc<Shard>, Entry { log: stray, needed_until, is_topic_deleted }: &Entry) -> Option<Reason> {
+    // A log may have been set aside for a malformed `partition.metadata`.
+    let topic_id = stray.topic_id.or_else(|| Some(shard.image().topic_by_name(&stray.partition.topic)?.id))?;
+    if *is_topic_deleted {
+        return Some(Reason::ReplicaDeleted(topic_id));
+    }
+    let id = TopicIdPartition { topic_id, partition: stray.partition.partition };
+    let log = healthy_log(shard, id, Offset::ZERO).await.filter(|_| stray.cause != Cause::Journal)?;
+    if let Some(needed_until) = *needed_until {
+        return (log.log_start >= needed_until).then_some(Reason::BelowLogStart(log.log_start));
+    }
+    if stray.cause == Cause::MissedTombstones {
+        // What the copy lacks is what it was made to get rid of.
+        return (healthy_log(shard, id, log.high_watermark).await?.safe_end >= log.high_watermark)
+            .then_some(Reason::Compacted);
+    }
+    // The remote tier has the records before the local start, but not those that diverged.
+    let start = if stray.cause == Cause::Truncation { log.log_start } else { log.local_start };
+    let compared = compare(shard, stray.path.clone(), &log, start).await;
+    let shared_end = compared.as_ref().map_or(start, |it| it.shared_end);
+    let now = healthy_log(shard, id, shared_end)
+        .await
+        .filter(|now| (now.generation, &now.dir) == (log.generation, &log.dir))?;
+    let needed_until = match compared {
+        Ok(compared) if compared.needed_until <= start => {
+            return (now.safe_end >= shared_end).then_some(Reason::Copied);
+        }
+        Ok(compared) => compared.needed_until,
+        Err(error) if corelog_ring::errno::is_of_disk(&error) => now.high_watermark,
+        Err(_) => return None,
+    };
+    tracing::error!(
+        topic = %stray.partition.topic, partition = %stray.partition, dir = %stray.path.display(),
+        "the stray log has records that the partition lacks; `corelog stray-logs` restores or drops them"
+    );
+    shard.shared.stray_logs.state().entries.get_mut(&stray.path)?.needed_until = Some(needed_until);
+    None
+}
+
+async fn compare(shard: &Shard, stray: PathBuf, log: &HealthyLog, start: Offset) -> io::Result<Comparison> {
+    let (dir, is_replicated) = (log.dir.clone(), log.is_replicated);
+    let mut comparison = runtime::blocking(move || Comparison::open(&stray, &dir, start, is_replicated)).await?;
+    while !shard.is_stopping() {
+        let is_done;
+        (is_done, comparison) =
+            runtime::blocking_in_background(move || (comparison.step(STEP_BYTES), comparison)).await;
+        if is_done? {
+            return Ok(comparison);
+        }
+    }
+    Err(io::ErrorKind::Interrupted.into())
+}
