@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use corelog::base::invariants;
 use corelog::broker;
 use corelog_cli::commands::program::{self, Node};
 use corelog_config::Config;
@@ -13,6 +14,9 @@ use std::process::ExitCode;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
+    if std::env::var_os(invariants::VARIABLE).is_some() {
+        invariants::set_strict(true);
+    }
     corelog_security::kerberos::select_config_file();
     program::run(&Node { serve, try_start: broker::restart::try_start })
 }

@@ -8,6 +8,7 @@ pub mod footprint;
 pub mod histogram;
 pub mod id_map;
 pub mod ids;
+pub mod invariants;
 pub mod java_hash;
 pub mod java_text;
 pub mod local;

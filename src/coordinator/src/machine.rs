@@ -196,6 +196,9 @@ pub trait Machine: Sized + 'static {
     /// The log has been read to its end; the partition is led in `epoch`.
     fn loaded(&mut self, epoch: LeaderEpoch, step: &mut Step<Self>);
 
+    /// Panics unless its invariants hold. Tests call it after every step.
+    fn check_invariants(&self) {}
+
     /// How many things it keeps.
     fn len(&self) -> usize;
 

@@ -12,6 +12,7 @@ use super::machine::{Effects, Entry, Machine, Step, Token, Unreadable};
 use super::outbox::{How, Outcome};
 use super::pipeline::Pipeline;
 use super::stall::Stall;
+use corelog_base::invariants;
 use corelog_base::local::{self, Event, Receiver, Sender};
 use corelog_base::state_budget::{StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Uuid};
@@ -463,6 +464,9 @@ async fn sleep_until(deadline: Option<Instant>) {
 impl<M: Machine> State<M> {
     /// Sends the answers, queues the appends; hands back what is to be done elsewhere.
     fn take(&mut self, fx: Effects<M>) -> Vec<M::Work> {
+        if invariants::is_strict() {
+            self.machine.check_invariants();
+        }
         for (token, answer) in fx.answers {
             if let Some(sender) = self.waiting.remove(&token) {
                 sender.send(answer);

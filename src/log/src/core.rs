@@ -66,6 +66,8 @@ pub struct Log {
     pub(super) is_damaged: bool,
     /// The log's directory failed: nothing is appended any more.
     pub(super) offline: bool,
+    /// An invariant was violated, so the log is offline too.
+    pub(super) is_inconsistent: bool,
     /// The same, known to all logs of the directory at once.
     pub(super) health: DirHealth,
 }
@@ -295,7 +297,7 @@ impl Log {
         self.start = offset;
         self.flushed = self.flushed.max(offset);
         self.epochs_unwritten |= self.epochs.truncate_from_start(offset);
-        self.check_order();
+        self.check_invariants();
         true
     }
 
@@ -319,21 +321,6 @@ impl Log {
     pub(super) fn reset_accepted(&mut self) {
         self.accepted_base = self.active().base;
         self.accepted = self.active().written;
-    }
-
-    /// start <= flushed <= written <= accepted, after every change.
-    pub(super) fn check_order(&self) {
-        assert!(
-            self.start <= self.flushed
-                && self.flushed <= self.written_offset()
-                && self.written_offset() <= self.end_offset(),
-            "{}: start {} flushed {} written {} accepted {}",
-            self.partition,
-            self.start,
-            self.flushed,
-            self.written_offset(),
-            self.end_offset()
-        );
     }
 
     /// The segment file that holds `offset`, or would.

@@ -25,6 +25,7 @@ pub mod core;
 pub mod directories;
 pub mod error;
 pub mod format;
+mod invariants;
 pub mod journal;
 mod prefetch;
 pub mod producers;

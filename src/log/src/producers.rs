@@ -7,6 +7,7 @@ use crate::appending::append::AppendOrigin;
 use crate::appending::verification::{Guard, Seen, Verification, Verifications};
 use crate::error::AppendError;
 use arrayvec::ArrayVec;
+use corelog_base::invariants::{ENTRIES_CHECKED_MAX, Violation, require};
 use corelog_base::state_budget::{Budget, Charge, Claim};
 use corelog_base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, footprint};
 use corelog_record::BatchHeader;
@@ -176,6 +177,30 @@ pub struct Producers {
 }
 
 impl Producers {
+    /// In a log that ends at `end`.
+    pub(crate) fn invariants(&self, end: Offset) -> Result<(), Violation> {
+        for (first, producer) in self.open.iter().take(ENTRIES_CHECKED_MAX) {
+            let known = self.entries.get(*producer).and_then(|entry| entry.txn_first_offset);
+            require(
+                known == Some(Offset(*first)) && *first < end.0,
+                "an open transaction has its producer and a record",
+            )?;
+        }
+        for (id, entry) in self.iter().take(ENTRIES_CHECKED_MAX) {
+            let is_listed = entry.txn_first_offset.is_none_or(|first| self.open.get(&first.0) == Some(&id.0));
+            require(is_listed, "a producer's transaction holds the last stable offset back")?;
+            let offsets = entry.batches.iter().map(|batch| batch.last_offset).chain([end]);
+            require(
+                offsets.is_sorted_by(|earlier, later| earlier < later),
+                "a producer's batches ascend within the log",
+            )?;
+        }
+        require(
+            self.ended.iter().take(ENTRIES_CHECKED_MAX).all(|(first, last)| first < last),
+            "a marker follows its records",
+        )
+    }
+
     /// The entry of one producer.
     #[inline]
     pub fn get(&self, producer: ProducerId) -> Option<&ProducerEntry> {

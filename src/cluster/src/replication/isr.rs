@@ -3,6 +3,7 @@
 //! The controller may elect any member of the ISR, and may have accepted a change whose response is still under way. So the
 //! high watermark waits for the members of both the committed and the proposed ISR.
 
+use corelog_base::invariants::{Violation, require};
 use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch};
 use corelog_metadata::PartitionRegistration;
 use std::time::Duration;
@@ -98,6 +99,23 @@ impl Isr {
         };
         isr.apply(registration, now);
         isr
+    }
+
+    /// What holds after every step, while the leader's log ends at `log_end`.
+    pub fn invariants(&self, log_end: Offset) -> Result<(), Violation> {
+        require(self.committed.contains(&self.leader), "the leader is in the ISR")?;
+        let is_first = |(at, id): (usize, &BrokerId)| !self.committed[..at].contains(id);
+        require(self.committed.iter().enumerate().all(is_first), "the ISR names each member once")?;
+        require(self.follower(self.leader).is_none(), "the leader is no follower")?;
+        require(
+            self.followers.iter().all(|follower| follower.log_end <= log_end),
+            "no follower is ahead of the leader",
+        )?;
+        require(self.epoch_start <= log_end, "the leader epoch starts within the log")?;
+        let Some(proposed) = &self.proposed else { return Ok(()) };
+        require(proposed.members.iter().any(|(id, _)| *id == self.leader), "a proposed ISR has the leader")?;
+        let epochs = (proposed.leader_epoch, proposed.partition_epoch);
+        require(epochs == (self.leader_epoch, self.partition_epoch), "a proposal changes the current ISR")
     }
 
     /// Takes a registration of the same leader epoch. The response to AlterPartition may have been ahead of it.

@@ -4,6 +4,7 @@ use super::effects::{AppendId, Effects, Step, Token};
 use super::request::{Answer, Request};
 use super::{GroupConfig, Groups, RegexScan};
 use crate::machine::{Entry, Machine, Unreadable};
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, TopicPartition, Uuid};
 use corelog_metadata::{MetadataDelta, MetadataImage};
@@ -46,6 +47,13 @@ impl Machine for Groups {
 
     fn loaded(&mut self, _: LeaderEpoch, step: &mut Step) {
         self.loaded(step);
+    }
+
+    fn check_invariants(&self) {
+        let limit = if cfg!(test) { usize::MAX } else { ENTRIES_CHECKED_MAX };
+        self.groups.values().take(limit).for_each(|group| group.check());
+        self.consumers.values().take(limit).for_each(|group| group.check());
+        self.streams.values().take(limit).for_each(|group| group.check());
     }
 
     fn len(&self) -> usize {

@@ -6,6 +6,7 @@ use super::state::{Change, ShareState, Update};
 use super::upkeep::Work;
 use super::{Effects, ShareStateConfig, ShareStates, Step, records};
 use crate::machine::{AppendId, Entry, Machine, Token, Unreadable, append_error};
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{Budget, Claim, StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid, footprint};
 use std::collections::{HashMap, VecDeque};
@@ -61,6 +62,23 @@ impl Machine for ShareStates {
         if !self.entries.is_empty() {
             self.plan_upkeep(step.now.mono);
         }
+    }
+
+    fn check_invariants(&self) {
+        for (key, entry) in self.entries.iter().take(ENTRIES_CHECKED_MAX) {
+            assert!(
+                entry.in_flight > 0 || entry.tail == entry.committed,
+                "{key:?} differs from its log without a write in flight"
+            );
+            assert!(
+                entry.in_flight as usize <= self.in_flight.len(),
+                "{key:?} waits for a write that is not in flight"
+            );
+        }
+        assert!(
+            self.in_flight.iter().take(ENTRIES_CHECKED_MAX).is_sorted_by_key(|write| write.id),
+            "appends complete in order"
+        );
     }
 
     fn len(&self) -> usize {

@@ -1,9 +1,11 @@
 //! Transactions as the shell runs them.
 
+use super::TxnState;
 use super::request::{Answer, Request, Work};
 use super::timers::Timer;
 use super::{Effects, Step, TransactionNumbers, Transactions};
 use crate::machine::{AppendId, Entry, Machine, Token, Unreadable};
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid};
 
@@ -37,6 +39,20 @@ impl Machine for Transactions {
 
     fn loaded(&mut self, epoch: LeaderEpoch, step: &mut Step) {
         self.begin(epoch, step);
+    }
+
+    fn check_invariants(&self) {
+        for (id, transaction) in self.by_id.iter().take(ENTRIES_CHECKED_MAX) {
+            let metadata = &transaction.metadata;
+            let has_ended =
+                matches!(metadata.state, TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort);
+            assert!(!has_ended || metadata.partitions.is_empty(), "{id} has ended, but partitions lack their marker");
+            assert!(transaction.pending.is_none_or(|next| metadata.state.may_become(next)), "{id}: {metadata:?}");
+        }
+        assert!(
+            self.in_flight.iter().take(ENTRIES_CHECKED_MAX).is_sorted_by_key(|(id, _)| id),
+            "appends complete in order"
+        );
     }
 
     fn len(&self) -> usize {

@@ -176,7 +176,7 @@ impl Log {
             }
             self.accept(&batch.header, parts, batch.validated.max_timestamp, batch.marker, now);
         }
-        self.check_order();
+        self.check_invariants();
         Ok(AppendInfo {
             first_offset,
             last_offset: self.end_offset().plus(-1),

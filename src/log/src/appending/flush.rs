@@ -148,7 +148,7 @@ impl Log {
                 segment.file = None;
             }
         }
-        self.check_order();
+        self.check_invariants();
         Ok(self.flushed)
     }
 }

@@ -103,7 +103,7 @@ impl Log {
             self.epochs_unwritten |= self.epochs.note(batch.header().leader_epoch(), meta.base);
             self.accept(batch.header(), (Head::None, bytes), meta.max_timestamp, marker_of(&batch), now);
         }
-        self.check_order();
+        self.check_invariants();
         Ok(AppendInfo {
             first_offset,
             last_offset: self.end_offset().plus(-1),

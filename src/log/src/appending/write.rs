@@ -205,7 +205,7 @@ impl Log {
                 Some(error)
             }
         };
-        self.check_order();
+        self.check_invariants();
         let rolled = rolled && failed.is_none();
         Written { end: self.written_offset(), failed, more: !self.queue.is_empty(), rolled, lost_first_batches }
     }

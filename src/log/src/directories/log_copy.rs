@@ -312,6 +312,6 @@ impl Log {
         self.close_files();
         (self.flushed, self.journal, self.unsynced) = (self.written_offset(), None, Unsynced::default());
         self.segments.iter_mut().rev().skip(1).for_each(|segment| segment.synced = true);
-        self.check_order();
+        self.check_invariants();
     }
 }

@@ -168,10 +168,11 @@ impl UnrecoveredLog {
             used: false,
             is_damaged,
             offline: false,
+            is_inconsistent: false,
             health: DirHealth::default(),
         };
         log.charge_producers();
-        log.check_order();
+        log.check_invariants();
         log.flush_recovered()?;
         Ok(log)
     }

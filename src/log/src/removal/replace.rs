@@ -196,7 +196,7 @@ impl Log {
         self.segments.drain(from..to);
         self.segments.insert(from, replacement.new);
         self.hints.clear();
-        self.check_order();
+        self.check_invariants();
     }
 
     /// The swap failed: the log is offline, and so must its log directory be.

@@ -88,7 +88,7 @@ impl Log {
             self.fail(error);
         } else {
             let config = self.config.clone();
-            *self = Self { offline: self.offline, backup_hold: self.backup_hold, ..job.log };
+            *self = Self { offline: self.offline || job.log.offline, backup_hold: self.backup_hold, ..job.log };
             self.set_config(config);
         }
         self.generation += 1;
@@ -212,7 +212,7 @@ impl Log {
         self.hints.clear();
         self.charge_producers();
         self.reset_accepted();
-        self.check_order();
+        self.check_invariants();
     }
 
     fn delete_snapshots_after(&self, end: Offset) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use super::acks::Acks;
 use super::follower::LeaderOffsets;
+use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_cluster::replication::{Isr, LogCopy};
 use corelog_log::{FirstSequence, Log};
@@ -201,10 +202,16 @@ impl State {
                 self.high_watermark = before.max(leader.high_watermark.min(stored));
                 self.log.increment_start_offset(leader.log_start.min(self.high_watermark));
             }
-            Role::Leader(_) | Role::Follower(None) | Role::None => return false,
+            Role::Leader(_) | Role::Follower(None) | Role::None => {
+                invariants::check(|| self.invariants());
+                return false;
+            }
         }
         self.log.high_watermark_moved(self.high_watermark);
-        self.check();
+        if let Err(violation) = self.invariants() {
+            self.high_watermark = before;
+            self.log.set_inconsistent(violation);
+        }
         self.high_watermark > before
     }
 
@@ -215,9 +222,17 @@ impl State {
             .map_or(self.high_watermark, |first| first.min(self.high_watermark))
     }
 
-    fn check(&self) {
-        debug_assert!(self.log.start_offset() <= self.high_watermark, "log start above the high watermark");
-        debug_assert!(self.high_watermark <= self.log.written_offset(), "high watermark above what is written");
-        debug_assert!(self.log.written_offset() <= self.log.end_offset(), "written above accepted");
+    #[inline]
+    fn invariants(&self) -> Result<(), Violation> {
+        let range = self.log.start_offset()..=self.log.written_offset();
+        require(range.contains(&self.high_watermark), "log start <= high watermark <= written")?;
+        if !invariants::is_strict() {
+            return Ok(());
+        }
+        require(range.contains(&self.last_stable_offset()), "the last stable offset is in the log")?;
+        let Some(isr) = self.isr() else { return Ok(()) };
+        require(!self.truncating, "a leader does not truncate")?;
+        require(self.log.latest_epoch() <= Some(self.leader_epoch()), "a leader's log has no later epoch")?;
+        isr.invariants(self.log.end_offset())
     }
 }

@@ -61,7 +61,15 @@ pub fn disk_failed(shard: &Rc<Shard>, partition: &Rc<Partition>, error: &io::Err
     dir_failed(shard, &dir, &partition.name.to_string(), error);
 }
 
-/// The same, with a word for what could not be written.
+/// Takes a replica offline whose log has violated an invariant. Its disk and the other replicas go on.
+#[inline]
+pub fn close_if_inconsistent(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    if partition.with_log(|log| log.is_inconsistent()) {
+        super::repair::close_inconsistent(shard, partition);
+    }
+}
+
+/// Fails a log dir. `what` names what could not be written.
 pub(super) fn dir_failed(shard: &Shard, dir: &Path, what: &str, error: &io::Error) {
     let mut known = shard.shared.log_dirs.dirs().iter().filter(|one| one.path() == dir);
     if known.any(|one| !one.health().fails_first()) {

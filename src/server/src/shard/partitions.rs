@@ -73,6 +73,10 @@ impl Shard {
             // Counted when it has had its turn, or the transaction's coordinator has been asked.
             return;
         } else {
+            if partition.with_log(|log| log.is_inconsistent()) {
+                // The flusher takes it offline.
+                self.maintenance.flusher.mark_dirty(partition);
+            }
             stats.produces_failed.set(stats.produces_failed.get() + 1);
             stats.produced.count(partition.id.topic_id, Produces { failed: 1, ..Produces::default() });
         }

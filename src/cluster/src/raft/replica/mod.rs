@@ -6,6 +6,7 @@
 mod conflict;
 mod election;
 mod follower;
+mod invariants;
 mod leader;
 mod log_index;
 mod membership;
@@ -197,6 +198,7 @@ impl Replica {
 
     /// Handles one event.
     pub fn step(&mut self, now: Instant, event: Event) -> Vec<Action> {
+        let before = (self.election, self.high_watermark);
         self.timer = Timer { now, next: None };
         if self.is_log_durable() {
             self.flushed_at = now;
@@ -232,6 +234,7 @@ impl Replica {
         self.poll_fetch();
         self.poll_own_membership();
         self.timer.is_due(self.role_deadline);
+        corelog_base::invariants::check(|| self.invariants(before));
         self.outbox.take(self.election)
     }
 

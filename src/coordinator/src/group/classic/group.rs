@@ -7,6 +7,7 @@ use crate::group::classic::state::State;
 use crate::group::effects::Token;
 use bytes::Bytes;
 use corelog_base::footprint::{self, block, slot, text, tree};
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
 use corelog_base::{ErrorCode, Now};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -459,8 +460,10 @@ impl ClassicGroup {
     }
 
     /// What holds after every step.
-    #[cfg(test)]
     pub fn check(&self) {
+        if !cfg!(test) && self.members.len() + self.pending_join.len() > ENTRIES_CHECKED_MAX {
+            return;
+        }
         let awaiting = self.members.values().filter(|m| m.awaiting_join.is_some()).count();
         let pending = self.pending_join.iter().map(|id| Member::id_bytes(&self.id, id));
         assert_eq!(self.member_bytes, self.members.values().map(|m| m.bytes(&self.id)).chain(pending).sum::<usize>());

@@ -41,6 +41,7 @@ pub use regex_scan::{RegexScan, ScanLimits, ScanOutcome};
 pub use subscription::{Count, SubscriptionType};
 
 use crate::group::refresh::Refresh;
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
 use corelog_base::{Now, Uuid, footprint};
 use std::collections::{BTreeMap, HashMap};
@@ -356,8 +357,10 @@ impl ConsumerGroup {
     }
 
     /// What holds after every step.
-    #[cfg(test)]
     pub fn check(&self) {
+        if !cfg!(test) && self.members.len() > ENTRIES_CHECKED_MAX {
+            return;
+        }
         let mut owners = HashMap::new();
         for member in self.members.values() {
             for (topic, partitions) in member.assigned.iter().chain(&*member.revoking) {

@@ -83,7 +83,6 @@ fn step(processes: &mut Vec<Arc<str>>, process: &Arc<str>, up: bool) {
     }
 }
 
-#[cfg(test)]
 impl Holders {
     /// The same processes, in any order.
     pub fn is_same(&self, other: &Self) -> bool {

@@ -37,6 +37,7 @@ use crate::group::consumer::TargetEpoch;
 use crate::group::refresh::Refresh;
 use configure::Configured;
 use corelog_base::Now;
+use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
 use corelog_protocol::Str;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
@@ -251,8 +252,10 @@ impl StreamsGroup {
     }
 
     /// What holds after every step.
-    #[cfg(test)]
     pub fn check(&self) {
+        if !cfg!(test) && self.members.len() > ENTRIES_CHECKED_MAX {
+            return;
+        }
         let mut counted = Holders::default();
         let mut active = HashSet::new();
         for (id, current) in &self.current {

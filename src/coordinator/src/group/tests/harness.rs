@@ -123,9 +123,7 @@ impl World {
         random[8..].copy_from_slice(&self.last_token.to_be_bytes());
         let mut fx = Effects::default();
         f(&mut self.groups, &mut Step { token, now: self.now, random, fx: &mut fx });
-        self.groups.groups.values().for_each(|group| group.check());
-        self.groups.consumers.values().for_each(|group| group.check());
-        self.groups.streams.values().for_each(|group| group.check());
+        self.groups.check_invariants();
         self.groups.check_charges();
         self.take_effects(fx);
         token

@@ -9,7 +9,7 @@ use super::cleaner::wake_cleaner;
 use super::disk_full::handle_disk_full;
 use crate::partition::{PREFETCHED_MAX, Partition, prefetch_all};
 use crate::shard::Shard;
-use crate::shard::failure::disk_failed;
+use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::local::Event;
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::Access;
@@ -77,6 +77,7 @@ impl Flusher {
             return disk_failed(shard, partition, &e);
         }
         self.flush_as_asked(shard, partition);
+        close_if_inconsistent(shard, partition);
         handle_disk_full(shard, partition);
         if partition.has_waiting_acks() {
             self.sweep_acks(shard, partition);

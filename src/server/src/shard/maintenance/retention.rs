@@ -7,7 +7,7 @@ use super::flush::flush;
 use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
-use crate::shard::failure::disk_failed;
+use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
 use corelog_log::removal::deleted::delete_segments;
@@ -71,6 +71,7 @@ async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
 }
 
 async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    close_if_inconsistent(shard, partition);
     if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_to_delete()) {
         flush(shard.clone(), partition.clone()).await;
     }

@@ -83,6 +83,15 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
     true
 }
 
+/// A member rebuilds the replica. A standalone node recovers it at its next start.
+#[cold]
+pub(in crate::shard) fn close_inconsistent(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+    if !close_broken(shard, partition, &io::Error::new(io::ErrorKind::InvalidData, "an invariant is violated")) {
+        shard.shared.log_dirs.of_partition(&partition.name).inspect(|dir| dir.leave_unclean());
+        take_offline(shard, partition.id);
+    }
+}
+
 /// Verifies what reads on this core suspect.
 pub async fn verify_suspects(shard: Rc<Shard>) {
     while !shard.is_stopping() {

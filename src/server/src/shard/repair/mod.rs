@@ -8,7 +8,7 @@ mod sources;
 mod steps;
 
 pub use detection::verify_suspects;
-pub(super) use detection::{close_broken, note_opened, note_unopened};
+pub(super) use detection::{close_broken, close_inconsistent, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
 pub use sources::{REPAIR_RACK, read_for_repair};
 pub use steps::{offer_for_comparison, repair};
