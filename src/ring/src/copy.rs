@@ -25,7 +25,7 @@ pub enum Method {
 
 /// Gives a file a second name.
 pub fn hard_link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to)
+    sim::disk().map_or_else(|| fs::hard_link(from, to), |disk| disk.hard_link(from, to))
 }
 
 /// Creates `to` with the first `len` bytes and the modification time of `from`, by the cheapest method.
@@ -72,7 +72,7 @@ pub fn is_hard_linked(path: &Path) -> bool {
 
 /// Closes a directory to all users but its owner.
 pub fn make_private(dir: &Path) -> io::Result<()> {
-    fs::set_permissions(dir, fs::Permissions::from_mode(0o700))
+    if sim::is_active() { Ok(()) } else { fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) }
 }
 
 /// If this process is root, gives `path` the user and group of `model`.
@@ -96,6 +96,11 @@ impl DirLock {
     /// Takes the lock; `WouldBlock` if it is held.
     pub fn try_acquire(dir: &Path) -> io::Result<Self> {
         Flock::lock(File::open(dir)?, FlockArg::LockExclusiveNonblock).map(Self).map_err(|(_, errno)| errno.into())
+    }
+
+    /// `WouldBlock` while the lock is held. In the simulation no command holds it.
+    pub fn check_free(dir: &Path) -> io::Result<()> {
+        if sim::is_active() { Ok(()) } else { Self::try_acquire(dir).map(drop) }
     }
 
     /// Flushes the directory's file system, and reports write errors since the lock was taken.

@@ -63,7 +63,7 @@ impl Descriptor {
     pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         match self {
             Self::Real(file) => file.read_at(buffer, position),
-            Self::Simulated(file) => Ok(file.read_at(buffer, position)),
+            Self::Simulated(file) => file.read_at(buffer, position),
         }
     }
 

@@ -58,6 +58,7 @@ fn parse_arguments() -> Option<(u64, u64, bool)> {
 }
 
 fn main() -> ExitCode {
+    corelog_base::invariants::set_strict(true);
     let Some((first, count, trace)) = parse_arguments() else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);

@@ -1,16 +1,18 @@
 //! The nodes of a seed and their configuration, and the checks that look at their disks.
 
 use crate::coverage::count;
+use crate::features::Features;
 use crate::history::History;
 use crate::losses;
 use crate::metadata::{Excuse, Metadata};
 use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
+use crate::preservation::Holders;
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch, LOG_DIRS, METADATA_DIR};
 use crate::situation::Situation;
 use crate::tiered;
 use crate::workload::table::{self, Table};
-use crate::workload::{TOPIC, partition_name};
+use crate::workload::{TOPIC, backlog, partition_name};
 use corelog::base::local::Event;
 use corelog::base::{BrokerId, ErrorCode, Uuid};
 use corelog::metadata::PartitionRegistration;
@@ -28,6 +30,9 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("offsets.topic.num.partitions", &["1"]),
     ("transaction.state.log.num.partitions", &["1"]),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", &["1000"]),
+    ("share.coordinator.state.topic.num.partitions", &["1"]),
+    ("log.initial.task.delay.ms", &["100"]),
+    ("log.retention.check.interval.ms", &["200", "700"]),
     ("log.cleaner.backoff.ms", &["200"]),
     ("log.cleaner.dedupe.buffer.size", &["2097152"]),
     ("group.initial.rebalance.delay.ms", &["0", "300"]),
@@ -75,6 +80,8 @@ const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
 pub struct Cluster {
     /// By id, from 1. The brokers come first.
     pub nodes: Vec<Node>,
+    pub features: Features,
+    pub holders: RefCell<Holders>,
     pub history: RefCell<History>,
     /// The faults are over: clients finish.
     pub healed: Cell<bool>,
@@ -84,6 +91,8 @@ pub struct Cluster {
     pub has_emptied_voter: Cell<bool>,
     /// A voter was formatted as a quorum of its own, so an epoch may have two leaders.
     pub has_had_second_quorum: Cell<bool>,
+    /// A voter may have got its own requests.
+    pub has_swapped_addresses: Cell<bool>,
     /// Of the tiered topic, if this seed has one.
     pub store: Option<MemoryStore>,
     /// More metadata was committed.
@@ -98,23 +107,23 @@ fn choose_shards() -> (&'static str, String) {
     ("corelog.shards", shards.to_string())
 }
 
-fn choose_settings(more: &[(&'static str, &[&str])], situation: Situation) -> Vec<(&'static str, String)> {
-    let tiering = if situation == Situation::Tiered { tiered::SETTINGS } else { &[] };
+fn choose_settings(more: &[(&'static str, &[&str])], features: Features) -> Vec<(&'static str, String)> {
+    let tiering = if features.tiering { tiered::SETTINGS } else { &[] };
     let mut settings =
         Vec::from_iter(SETTINGS.iter().chain(more).chain(tiering).map(|(key, values)| (*key, pick(values).to_owned())));
-    settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(one_in(4))].join(",")));
+    settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(features.moves || one_in(8))].join(",")));
     tracing::info!("settings: {settings:?}");
     settings
 }
 
 /// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
-fn choose_nodes(brokers: u8, situation: Situation) -> Vec<Node> {
+fn choose_nodes(brokers: u8, situation: Situation, features: Features) -> Vec<Node> {
     let first = pick(&[1, brokers + 1]);
     // Only a quorum that is kept in the log can be formatted with `--standalone`.
     let (voters, is_static) = if situation == Situation::Reformat { (3, false) } else { (pick(&[1, 3, 3]), one_in(2)) };
     let controllers = first..first + voters;
     tracing::info!(brokers, ?controllers, is_static);
-    let mut settings = choose_settings(CLUSTER_SETTINGS, situation);
+    let mut settings = choose_settings(CLUSTER_SETTINGS, features);
     let prefix = |id| if is_static { format!("{id}@") } else { String::new() };
     let addresses = controllers.clone().map(|id| format!("{}{}:{CONTROLLER_PORT}", prefix(id), address(id)));
     let key = if is_static { "controller.quorum.voters" } else { "controller.quorum.bootstrap.servers" };
@@ -137,27 +146,30 @@ fn choose_nodes(brokers: u8, situation: Situation) -> Vec<Node> {
 
 impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
-    pub fn start(brokers: u8, situation: Situation) -> Rc<Self> {
+    pub fn start(brokers: u8, situation: Situation, features: Features) -> Rc<Self> {
         let nodes = match brokers {
             1 => vec![Node::new(
                 1,
                 true,
                 None,
-                [choose_settings(STANDALONE_SETTINGS, situation), vec![choose_shards()]].concat(),
+                [choose_settings(STANDALONE_SETTINGS, features), vec![choose_shards()]].concat(),
             )],
-            _ => choose_nodes(brokers, situation),
+            _ => choose_nodes(brokers, situation, features),
         };
-        let store = (situation == Situation::Tiered).then(MemoryStore::default).inspect(MemoryStore::mount);
+        let store = features.tiering.then(MemoryStore::default).inspect(MemoryStore::mount);
         nodes.iter().for_each(Node::start);
         let (history, healed, has_lost_files, has_emptied_voter, has_had_second_quorum, changed, metadata) =
             Default::default();
         Rc::new(Self {
             nodes,
+            features,
+            holders: RefCell::default(),
             history,
             healed,
             has_lost_files,
             has_emptied_voter,
             has_had_second_quorum,
+            has_swapped_addresses: Cell::new(false),
             store,
             changed,
             metadata,
@@ -190,7 +202,7 @@ impl Cluster {
     pub fn start_again(&self, node: &Node) {
         // The last chance to look into the old process.
         drop(self.metadata());
-        check_responses(node, self.has_had_second_quorum.get());
+        check_responses(node, self);
         node.start();
     }
 
@@ -216,7 +228,8 @@ impl Cluster {
 
     /// False after an election that an operator forced, or after committed records were lost on all disks.
     pub fn is_durable(&self, topic: &str, partition: usize) -> bool {
-        self.metadata().is_durable(topic, partition)
+        let has_no_copy = self.is_standalone() && self.nodes[0].losses.was_damaged(&format!("{topic}-{partition}"));
+        !has_no_copy && self.metadata().is_durable(topic, partition)
     }
 
     pub fn has_newer_leader(&self, topic: &str, partition: usize, leader_epoch: i32) -> bool {
@@ -249,7 +262,7 @@ impl Cluster {
             }
         };
         let Some(batch) = last.filter(|batch| batch.offset >= history.deleted_before) else { return };
-        for &id in state.isr.iter().chain(&state.elr) {
+        for &id in state.isr.iter().chain(&state.elr).filter(|id| state.directory_of(**id) != Uuid::LOST) {
             let (node, registered) = (self.node(id), metadata.image().broker(id).expect("a registered broker"));
             let excused = node.has_had_loss_since(registered.incarnation_id) || node.losses.was_damaged(&name);
             let is_tiered = |store| {
@@ -300,9 +313,11 @@ impl Cluster {
             let is_ours = name == partition_name(id.partition as usize);
             let start =
                 if is_ours { self.history.borrow().partitions[id.partition as usize].deleted_before } else { 0 };
-            // Each replica of a tiered topic deletes its local segments by itself.
+            // Each replica deletes its expired segments by itself.
             let local_starts = state.replicas.iter().map(|id| replica_log::start(self.node(*id).machine, &name));
-            let start = local_starts.filter(|_| is_ours && self.store.is_some()).fold(start, i64::max);
+            let start = local_starts
+                .filter(|_| (is_ours && self.store.is_some()) || name.starts_with(backlog::TOPIC))
+                .fold(start, i64::max);
             let log_of = |broker: BrokerId| {
                 let mut log = replica_log::read(self.node(broker).machine, &name);
                 log.retain(|(batch, _)| batch.offset >= start);
@@ -333,7 +348,7 @@ impl Cluster {
     /// The last checks and counts of a seed.
     pub fn finish(&self) {
         for node in &self.nodes {
-            check_responses(node, self.has_had_second_quorum.get());
+            check_responses(node, self);
             // The log is too small to roll, so only a fetched snapshot makes it begin later.
             if replica_log::read(node.machine, METADATA_PARTITION_DIR).first().is_some_and(|(it, _)| it.offset > 0) {
                 count("metadata snapshots fetched");
@@ -343,12 +358,13 @@ impl Cluster {
 }
 
 /// Correct nodes give a controller no reason for certain errors.
-fn check_responses(node: &Node, has_had_second_quorum: bool) {
+fn check_responses(node: &Node, cluster: &Cluster) {
     use ErrorCode::*;
     for (api, code, _) in node.controller_shard().map(|shard| shard.stats().apis.errors()).unwrap_or_default() {
         match (api, ErrorCode::from_wire(code)) {
             // A voter that has stored the other quorum's leader refuses its own until the next epoch.
-            (ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch, InvalidRequest) if has_had_second_quorum => {}
+            (ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch, InvalidRequest)
+                if cluster.has_had_second_quorum.get() || cluster.has_swapped_addresses.get() => {}
             (_, error @ (InvalidRequest | InvalidRegistration | UnknownServerError | UnsupportedVersion)) => {
                 panic!("controller {} answered {api:?} with {error}", node.id);
             }

@@ -1,16 +1,17 @@
 //! Disks that fill up, stall, lose files or come back empty.
 
+use crate::bit_rot;
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{self, MOUNTS};
-use crate::workload::TOPIC;
+use crate::workload::{TOPIC, backlog};
 use corelog::log::format::files::PARTITION_METADATA;
 use corelog::ring::file::{File, OpenMode};
 use corelog::ring::fs;
-use corelog::ring::runtime::{Task, spawn};
-use corelog::ring::sim::{self, Machine};
+use corelog::ring::runtime::{Task, sleep, spawn};
+use corelog::ring::sim::{self, Crash, Machine};
 use corelog::storage::Quorum;
 use std::io;
 use std::path::Path;
@@ -27,12 +28,20 @@ pub enum Loss {
     PartitionMetadata,
     /// `partition.metadata` has garbage in it.
     TopicId,
+    /// One bit of any batch.
+    Bit,
+    /// Each replica loses other records.
+    Scattered,
 }
 
 impl Loss {
     pub fn choose() -> Self {
         use Loss::*;
-        if one_in(3) { Disk } else { pick(&[Directory, Segment, Segment, EndOfSegment, PartitionMetadata, TopicId]) }
+        if one_in(4) {
+            Disk
+        } else {
+            pick(&[Directory, Segment, Segment, EndOfSegment, PartitionMetadata, TopicId, Bit, Scattered, Scattered])
+        }
     }
 }
 
@@ -82,6 +91,19 @@ pub fn stall(node: &Node, mount: &str, duration: Duration) {
     node.machine.stall_mount(mount, duration);
 }
 
+pub async fn fail_until_power_cut(node: &Node, duration: Duration) {
+    let mount = choose_mount(node);
+    node.has_had_disk_fault.set(true);
+    node.has_had_disk_error.set(true);
+    node.may_exit(true);
+    node.machine.fail_mount(mount, true);
+    count("disks failed");
+    sleep(duration).await;
+    node.machine.crash(Crash::PowerCut);
+    node.machine.fail_mount(mount, false);
+    node.may_exit(false);
+}
+
 /// Gives a stopped node new disks, and formats them.
 pub fn replace(node: &Node, quorum: &Quorum) {
     replace_mounts(node, &MOUNTS, quorum);
@@ -100,6 +122,9 @@ fn replace_mounts(node: &Node, mounts: &[&str], quorum: &Quorum) {
 
 /// Only one broker of a seed loses files: with two, a partition could be left without a replica that may lead.
 pub fn lose(cluster: &Cluster, node: &Node, loss: Loss) {
+    if loss == Loss::Scattered {
+        return bit_rot::scatter(cluster);
+    }
     if cluster.is_standalone() || !node.is_broker || cluster.has_lost_files.replace(true) {
         return;
     }
@@ -117,7 +142,9 @@ pub fn lose(cluster: &Cluster, node: &Node, loss: Loss) {
 
 fn damage(node: &Node, loss: Loss) {
     let mut names = Vec::from_iter(replica_log::directories(node.machine).into_iter().map(|(name, _)| name));
-    if !one_in(4) {
+    // Only the main topic is read from every replica, which finds the damage.
+    names.retain(|name| !name.starts_with(backlog::TOPIC));
+    if loss == Loss::Bit || !one_in(4) {
         names.retain(|name| name.starts_with(TOPIC));
     }
     if names.is_empty() {
@@ -125,8 +152,9 @@ fn damage(node: &Node, loss: Loss) {
     }
     let name = &names[sim::random(names.len() as u64) as usize];
     node.has_had_disk_fault.set(true);
-    node.losses.record_damage(node.machine, name);
-    node.machine.with_disk(|| damage_log(name, loss)).expect("a healthy disk");
+    node.losses.record_damage(node.machine, name, || {
+        node.machine.with_disk(|| damage_log(name, loss)).expect("a healthy disk")
+    });
     count("logs damaged");
 }
 
@@ -141,6 +169,12 @@ fn damage_log(name: &str, loss: Loss) -> io::Result<()> {
     };
     match loss {
         Loss::Disk | Loss::Directory => fs::remove_dir_all(dir)?,
+        Loss::Bit | Loss::Scattered => {
+            let batches = replica_log::intact_batches(&fs::read(segment)?);
+            batches
+                .get(sim::random(batches.len() as u64) as usize)
+                .map_or(Ok(()), |(_, place)| bit_rot::flip(segment, place))?;
+        }
         Loss::Segment => fs::remove_file(segment)?,
         Loss::EndOfSegment => overwrite(segment, &|file| file.set_len(sim::random(file.len()?)))?,
         Loss::PartitionMetadata => fs::remove_file(&dir.join(PARTITION_METADATA))?,

@@ -1,5 +1,6 @@
 //! What goes wrong, and what operators do meanwhile.
 
+use crate::bit_rot;
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::disks::{self, Loss};
@@ -8,7 +9,8 @@ use crate::outage;
 use crate::random::{millis, one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::operator::{self, Election};
-use corelog::base::BrokerId;
+use crate::workload::{PARTITIONS, TOPIC};
+use corelog::base::{BrokerId, TopicIdPartition};
 use corelog::peer::before;
 use corelog::ring::clock;
 use corelog::ring::runtime::{self, sleep};
@@ -27,6 +29,15 @@ enum Fault {
     StallDisk,
     StallMount,
     FillMount,
+    /// The disk answers EIO until the machine is switched off and on again.
+    FailMount,
+    LackDescriptors,
+    /// On several replicas of one partition.
+    FlipBits,
+    /// The other nodes reach this one and a second under each other's names.
+    SwapAddresses,
+    /// A bug shows in one replica's log.
+    ViolateInvariant,
     /// The broker is stopped, and returns with a damaged log or an empty disk.
     LoseFiles,
     /// All nodes stop, if none is being restarted.
@@ -58,6 +69,11 @@ const FAULTS: &[Fault] = &[
     Fault::StallDisk,
     Fault::StallMount,
     Fault::FillMount,
+    Fault::FailMount,
+    Fault::LackDescriptors,
+    Fault::FlipBits,
+    Fault::SwapAddresses,
+    Fault::ViolateInvariant,
     Fault::LoseFiles,
     Fault::StallConnections,
     Fault::ResetConnections,
@@ -154,7 +170,7 @@ impl Injector {
         };
         tracing::info!("FAULT {fault:?}, node {}, {duration:?}", node.id);
         match fault {
-            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk | Fault::LoseFiles => {
+            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk | Fault::LoseFiles | Fault::FailMount => {
                 return self.restart(node, fault, duration / 2).await;
             }
             Fault::RestartInPlace => return self.restart(node, fault, duration / 10).await,
@@ -169,9 +185,18 @@ impl Injector {
                 let _full = disks::fill(node, disks::choose_mount(node), pick(&[0, 100, 3000]));
                 return sleep(duration).await;
             }
+            Fault::LackDescriptors if !node.is_ready() => return,
+            Fault::LackDescriptors => {
+                node.has_had_disk_fault.set(true);
+                count("shortages of descriptors");
+                machine.limit_descriptors(pick(&[1, 3, 10]), duration);
+            }
             Fault::StallConnections => machine.stall_connections(duration),
             Fault::ResetConnections => return machine.reset_connections(),
             _ if cluster.is_standalone() => return,
+            Fault::FlipBits => return bit_rot::scatter(cluster),
+            Fault::SwapAddresses => swap_addresses(cluster, node, pick(&Vec::from_iter(others())), duration),
+            Fault::ViolateInvariant => return violate_invariant(cluster, node),
             Fault::CutLink => machine.cut_link_to(pick(&Vec::from_iter(others())).machine, duration),
             Fault::CutFromBrokers => others().filter(|other| other.is_broker).for_each(cut),
             Fault::CutFromControllers => others().filter(|other| other.is_controller).for_each(cut),
@@ -214,6 +239,7 @@ impl Injector {
                 pause(300..1000).await;
                 machine.crash(crash);
             }
+            Fault::FailMount if is_owner => disks::fail_until_power_cut(node, downtime * 2).await,
             Fault::RestartInPlace if node.request_restart_in_place() => count("restarts in place"),
             Fault::EmptyControllerDisk => machine.crash(Crash::Kill),
             _ => node.terminate(),
@@ -228,9 +254,30 @@ impl Injector {
                 disks::replace(node, &node.voters);
             } else if matches!(fault, Fault::LoseFiles) {
                 disks::lose(&self.cluster, node, Loss::choose());
+            } else if !machine.has_power() && one_in(3) {
+                bit_rot::flip_in_journal(&self.cluster, node);
             }
             self.cluster.start_again(node);
             self.restarting.borrow_mut().remove(&node.id);
         }
+    }
+}
+
+fn swap_addresses(cluster: &Cluster, first: &Node, second: &Node, duration: Duration) {
+    for node in &cluster.nodes {
+        node.machine.misdirect(first.machine, second.machine, duration);
+        node.machine.misdirect(second.machine, first.machine, duration);
+    }
+    [first, second].repeat(2).iter().for_each(|node| node.machine.reset_connections());
+    cluster.has_swapped_addresses.set(true);
+    count("addresses swapped");
+}
+fn violate_invariant(cluster: &Cluster, node: &Node) {
+    let Some(shard) = node.broker_shard().filter(|_| node.is_ready()) else { return };
+    let Some(topic_id) = shard.image().topic_by_name(TOPIC).map(|topic| topic.id) else { return };
+    if !cluster.has_lost_files.replace(true) {
+        node.has_had_disk_fault.set(true);
+        count("invariants violated on purpose");
+        shard.violate_invariant(TopicIdPartition { topic_id, partition: sim::random(PARTITIONS as u64) as i32 });
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::coverage::count;
 use crate::node::Node;
+use crate::preservation::on_disk;
 use crate::replica_log::{self, Batch, LOG_DIRS};
 use crate::workload::{PARTITIONS, partition_name};
 use corelog::log::journal;
@@ -18,6 +19,8 @@ type BatchId = (i64, i32);
 pub struct Losses {
     /// By partition name.
     batches: RefCell<BTreeMap<String, BTreeSet<BatchId>>>,
+    /// Exactly the batches of the main topic that faults have taken, and that the machine has not got again.
+    pub destroyed: RefCell<BTreeSet<Batch>>,
     damaged: RefCell<Option<String>>,
     /// A fault other than a power cut took something.
     has_lost_files: Cell<bool>,
@@ -34,11 +37,11 @@ impl Losses {
     /// lost too.
     pub fn record(&self, machine: Machine, fault: impl FnOnce()) {
         self.has_lost_files.set(true);
-        self.record_missing(machine, fault);
+        self.record_missing(machine, || self.record_destroyed(machine, false, fault));
     }
 
     pub fn record_power_cut(&self, machine: Machine, cut: impl FnOnce()) {
-        self.record_missing(machine, cut);
+        self.record_missing(machine, || self.record_destroyed(machine, true, cut));
         let needs_replay = |dir: &&str| journal::find_missing(dir.as_ref()).is_ok_and(|found| found.missing_bytes > 0);
         if machine.with_disk(|| LOG_DIRS.iter().any(needs_replay)) {
             count("power cuts that left records only in a journal");
@@ -56,9 +59,26 @@ impl Losses {
         }
     }
 
-    /// A damaged log may be rebuilt, so all of it counts as lost.
-    pub fn record_damage(&self, machine: Machine, name: &str) {
+    fn record_destroyed(&self, machine: Machine, is_power_cut: bool, fault: impl FnOnce()) {
+        let look = || [false, true].map(|in_journal| on_disk(machine, in_journal));
+        let before = look();
+        fault();
+        let [segments, journal] = look();
+        let is_replayed = |batch: &&Batch| is_power_cut && journal.contains(batch);
+        let lost =
+            before[0].difference(&segments).filter(|batch| !is_replayed(batch)).chain(before[1].difference(&journal));
+        self.destroyed.borrow_mut().extend(lost);
+    }
+
+    /// A damaged log may be set aside, so all of it counts as lost for elections.
+    pub fn record_damage(&self, machine: Machine, name: &str, fault: impl FnOnce()) {
         self.batches.borrow_mut().entry(name.to_owned()).or_default().extend(batch_ids(machine, name));
+        self.record_holes(machine, name, fault);
+    }
+
+    /// Other replicas have what `fault` takes, so it excuses no loss.
+    pub fn record_holes(&self, machine: Machine, name: &str, fault: impl FnOnce()) {
+        self.record_destroyed(machine, false, fault);
         self.has_lost_files.set(true);
         self.damaged.replace(Some(name.to_owned()));
     }

@@ -1,11 +1,14 @@
 //! Whole clusters under faults, in virtual time (`corelog::ring::sim`). See tests/simulation/README.md.
 
+mod backup;
+mod bit_rot;
 mod campaign;
 mod cluster;
 mod counts;
 mod coverage;
 mod disks;
 mod faults;
+mod features;
 mod history;
 mod isolation;
 mod load;
@@ -13,6 +16,7 @@ mod losses;
 mod metadata;
 mod node;
 mod outage;
+mod preservation;
 mod random;
 mod replica_log;
 mod scenario;
@@ -60,6 +64,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let seed = arguments.seed.or(arguments.counts.then_some(1));
     let Some(seed) = seed else { return campaign::run(&arguments.campaign, arguments.situation) };
+    corelog::base::invariants::set_strict(true);
     HASH_SEED.store(seed, Ordering::Relaxed);
     let cpu_seconds_max = if arguments.counts { COUNTS_CPU_SECONDS_MAX } else { CPU_SECONDS_MAX };
     let _ = setrlimit(Resource::RLIMIT_CPU, cpu_seconds_max, cpu_seconds_max);

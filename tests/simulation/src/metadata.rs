@@ -10,7 +10,7 @@ use corelog::metadata::loader::Loader;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog::record::{self, BatchView, Records};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Which committed records a partition may have lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +33,7 @@ pub struct Metadata {
     /// The last ISR that could commit, where it has changed.
     last_full_isr: BTreeMap<TopicIdPartition, Vec<BrokerId>>,
     leaders: BTreeMap<i32, BrokerId>,
+    reassigned_from: BTreeSet<(String, BrokerId)>,
 }
 
 impl Metadata {
@@ -55,6 +56,10 @@ impl Metadata {
     pub fn excuse(&self, topic: &str, partition: usize) -> Option<Excuse> {
         let topic_id = self.image().topic_by_name(topic)?.id;
         self.lossy.get(&TopicIdPartition { topic_id, partition: partition as i32 }).copied()
+    }
+
+    pub fn was_reassigned_from(&self, partition: &str, broker: BrokerId) -> bool {
+        self.reassigned_from.contains(&(partition.to_owned(), broker))
     }
 
     /// The leader of the highest epoch.
@@ -137,7 +142,13 @@ impl Metadata {
                 self.inspect_change(id, &old, &old.merged(change), nodes);
             }
             MetadataRecord::BrokerRegistrationChange(change) => {
-                assert!(change.log_dirs.is_empty(), "broker {} took a healthy log dir offline", change.broker_id);
+                let has_failed =
+                    nodes.iter().any(|node| node.id.0 == change.broker_id && node.has_had_disk_error.get());
+                assert!(
+                    change.log_dirs.is_empty() || has_failed,
+                    "broker {} took a healthy log dir offline",
+                    change.broker_id
+                );
                 if change.in_controlled_shutdown > 0 {
                     count("controlled shutdowns");
                 }
@@ -179,6 +190,9 @@ impl Metadata {
             ("reassignments cancelled", old.is_reassigning() && !new.is_reassigning() && !is_completed),
         ];
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
+        for removed in old.replicas.iter().filter(|id| !new.replicas.contains(id)) {
+            self.reassigned_from.insert((self.name_of(id), *removed));
+        }
         if new.isr.len() >= MIN_ISR {
             self.last_full_isr.insert(id, new.isr.clone());
         }
@@ -222,6 +236,8 @@ impl Metadata {
             |id: &BrokerId| nodes.iter().any(|it| it.id == *id && (it.has_had_disk_fault.get() || it.has_had_loss()));
         for (id, state) in self.image().partitions() {
             let is_lost = |id: BrokerId| state.directory_of(id) == Uuid::LOST;
+            let is_online =
+                |id: &BrokerId| self.image().broker(*id).is_some_and(|it| it.is_online(state.directory_of(*id)));
             let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
                 && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
@@ -229,7 +245,7 @@ impl Metadata {
                 && match state.leader {
                     // A rebuilt replica joins the ISR while it is reported as lost. It may lead after its next report.
                     BrokerId::NONE if !state.isr.is_empty() => state.isr.iter().all(has_had_fault),
-                    BrokerId::NONE => !state.elr.iter().any(|id| self.is_active(*id) && !is_lost(*id)),
+                    BrokerId::NONE => !state.elr.iter().any(|id| self.is_active(*id) && is_online(id)),
                     leader => state.isr.contains(&leader) && !is_lost(leader),
                 };
             assert!(is_valid, "{} is in an invalid state: {state:?}", self.name_of(id));

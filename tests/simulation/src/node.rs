@@ -41,6 +41,8 @@ pub struct Node {
     pub losses: Rc<Losses>,
     /// A disk of it has been full, stalled or damaged.
     pub has_had_disk_fault: Cell<bool>,
+    /// A disk of it has answered EIO.
+    pub has_had_disk_error: Cell<bool>,
     /// It runs a quorum of its own, which the checks ignore.
     pub is_stranger: Cell<bool>,
     config: Config,
@@ -56,7 +58,7 @@ struct Process {
     allowed_exit: Cell<Option<&'static str>>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
-    /// It may refuse to follow controllers that have lost metadata.
+    /// It may refuse to follow controllers that have lost metadata, or its disk fails.
     may_exit: Cell<bool>,
     /// The incarnations since the last power cut or new disk, if there was one.
     since_loss: RefCell<Option<Vec<Uuid>>>,
@@ -88,6 +90,7 @@ impl Node {
             machine,
             losses,
             has_had_disk_fault: Cell::new(false),
+            has_had_disk_error: Cell::new(false),
             is_stranger: Cell::new(false),
             is_broker,
             is_controller,
@@ -150,6 +153,10 @@ impl Node {
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }
         });
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.machine.is_running() && self.process.handle.borrow().as_ref().is_some_and(node::Handle::is_ready)
     }
 
     pub fn allowed_exit(&self) -> Option<&'static str> {

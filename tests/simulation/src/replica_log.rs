@@ -4,9 +4,11 @@ use corelog::base::Uuid;
 use corelog::log::format::files::read_partition_metadata;
 use corelog::log::format::names::{self, DirKind};
 use corelog::metadata::store::METADATA_PARTITION_DIR;
-use corelog::record::{self, BatchView};
+use corelog::record::BatchView;
+use corelog::record::header::MAGIC_AT;
 use corelog::ring::fs;
 use corelog::ring::sim::Machine;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// A broker uses the first or both.
@@ -16,7 +18,7 @@ pub const METADATA_DIR: &str = "/m";
 pub const MOUNTS: [&str; 3] = [LOG_DIRS[0], LOG_DIRS[1], METADATA_DIR];
 
 /// The place and identity of a record batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Batch {
     pub offset: i64,
     pub end_offset: i64,
@@ -49,22 +51,36 @@ pub fn directories(machine: Machine) -> Vec<(String, Option<Uuid>)> {
 
 /// The segments of `partition` (`topic-0`) with their base offsets, in order.
 pub fn segments(partition: &str) -> Vec<(i64, PathBuf)> {
-    let mut segments = Vec::new();
-    for dir in MOUNTS.map(|dir| Path::new(dir).join(partition)) {
-        for entry in fs::read_dir(&dir).unwrap_or_default() {
-            if let Some(base) = entry.name.strip_suffix(".log") {
-                segments.push((base.parse().expect("a base offset"), dir.join(&entry.name)));
-            }
-        }
-    }
-    segments
+    // At the end of a move two directories have the name.
+    let bytes = |segments: &Vec<(i64, PathBuf)>| {
+        segments.iter().map(|(_, path)| fs::read(path).map_or(0, |it| it.len())).sum::<usize>()
+    };
+    let found = MOUNTS.iter().map(|dir| segments_in(&Path::new(dir).join(partition))).filter(|it| !it.is_empty());
+    found.reduce(|first, second| std::cmp::max_by_key(first, second, bytes)).unwrap_or_default()
 }
 
-/// The batches up to a torn tail, each with its leader epoch.
-fn read_segment(path: &Path) -> Vec<(Batch, i32)> {
+pub fn segments_in(dir: &Path) -> Vec<(i64, PathBuf)> {
+    let entries = fs::read_dir(dir).unwrap_or_default().into_iter();
+    entries.filter_map(|entry| Some((entry.name.strip_suffix(".log")?.parse().ok()?, dir.join(&entry.name)))).collect()
+}
+
+/// Searches every position, so it needs no help from the broker's recovery.
+pub fn intact_batches(bytes: &[u8]) -> Vec<(Batch, Range<usize>)> {
+    let (mut found, mut at) = (Vec::new(), 0);
+    while let Some(skipped) = bytes.get(at + MAGIC_AT..).and_then(|rest| rest.iter().position(|magic| *magic == 2)) {
+        at += skipped;
+        let view = BatchView::parse_checked(&bytes[at..]).ok();
+        found.extend(view.map(|view| (Batch::of(&view), at..at + view.size())));
+        at += view.map_or(1, |view| view.size());
+    }
+    found
+}
+
+/// The intact batches, each with its leader epoch.
+pub fn read_segment(path: &Path) -> Vec<(Batch, i32)> {
     let bytes = fs::read(path).expect("a listed file");
-    let views = record::batches(&bytes).map_while(Result::ok);
-    views.map(|view| (Batch::of(&view), view.header().leader_epoch().0)).collect()
+    let epoch = |at: usize| BatchView::parse(&bytes[at..]).expect("an intact batch").header().leader_epoch().0;
+    intact_batches(&bytes).into_iter().map(|(batch, place)| (batch, epoch(place.start))).collect()
 }
 
 /// All batches, each with its leader epoch.

@@ -1,16 +1,17 @@
 //! One seed: start a cluster, run clients under faults, let it recover, verify.
 
 use crate::cluster::Cluster;
+use crate::features::Features;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
-use crate::workload::table;
-use crate::{coverage, faults, isolation, load, node, outage, tiered, workload};
+use crate::workload::{backlog, moves, reconfiguration, table};
+use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, tiered, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
 use std::time::Duration;
 
-const STANDALONE_EVERY: u64 = 20;
+const STANDALONE_EVERY: u64 = 8;
 const FAULTS_FOR: Duration = Duration::from_secs(7);
 /// After a staged situation.
 const LATER_FAULTS_FOR: Duration = Duration::from_secs(3);
@@ -26,15 +27,19 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         Some(_) => false,
     };
     let situation = forced.unwrap_or_else(|| if is_standalone { Situation::Mixed } else { Situation::choose() });
-    let has_table = situation == Situation::Compaction || one_in(10);
-    tracing::info!(?situation, has_table);
-    let cluster = Cluster::start(if is_standalone { 1 } else { pick(&[3, 3, 4]) }, situation);
+    let features = Features::choose(situation);
+    tracing::info!(?situation, ?features);
+    let cluster = Cluster::start(if is_standalone { 1 } else { pick(&[3, 3, 4]) }, situation, features);
     let _following = runtime::spawn(follow_metadata(cluster.clone()));
     eventually(|| cluster.converged()).await;
     step("creating the topic", workload::create_topic(&cluster, situation)).await;
-    if has_table {
+    if features.table {
         step("creating the compacted topic", table::create(&cluster)).await;
     }
+    if features.backlog {
+        step("creating the backlog", backlog::create(&cluster)).await;
+    }
+    let preserving = runtime::spawn(check_preservation(cluster.clone()));
     let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
     match situation {
         Situation::Isolation => isolation::check(&cluster, one_in(2)).await,
@@ -43,8 +48,15 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     let _varying = runtime::spawn(load::vary(cluster.clone()));
     let _disturbing = cluster.store.clone().map(|store| runtime::spawn(tiered::disturb(cluster.clone(), store)));
-    let clients = workload::start(&cluster, situation, has_table);
+    let mut clients = workload::start(&cluster, situation);
     let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
+    // Throttles and slow targets would make the outcome of a situation uncertain.
+    clients.extend(features.moves.then(|| ("moving logs", runtime::spawn(moves::request_repeatedly(cluster.clone())))));
+    clients.extend(
+        features.reconfiguration.then(|| ("reconfiguring", runtime::spawn(reconfiguration::run(cluster.clone())))),
+    );
+    clients
+        .extend(features.backups.then(|| ("taking backups", runtime::spawn(backup::take_repeatedly(cluster.clone())))));
     let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };
     step("stopping a node", faults::inject(&cluster, situation, duration)).await;
     tracing::info!("the faults are over");
@@ -55,7 +67,11 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     step("reading a damaged log", workload::read_damaged_log(&cluster)).await;
     eventually(|| cluster.converged()).await;
-    if has_table {
+    if features.moves {
+        step("emptying a log dir", moves::empty_a_log_dir(&cluster)).await;
+        eventually(|| cluster.converged()).await;
+    }
+    if features.table {
         eventually(|| table::verify(&cluster)).await;
         table::count_removed(&cluster);
     }
@@ -64,6 +80,8 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     if !(0..workload::PARTITIONS).all(|partition| cluster.is_durable(workload::TOPIC, partition)) {
         coverage::count("seeds with an excused loss");
     }
+    drop(preserving);
+    preservation::check(&cluster);
     if let Some(store) = &cluster.store {
         step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
         eventually(|| tiered::is_empty(store)).await;
@@ -82,6 +100,13 @@ async fn eventually(converged: impl Fn() -> Result<(), String>) {
     while let Err(why) = converged() {
         assert!(sim::elapsed() < deadline, "the cluster does not converge: {why}");
         pause(300..400).await;
+    }
+}
+
+async fn check_preservation(cluster: Rc<Cluster>) {
+    loop {
+        pause(200..600).await;
+        preservation::check(&cluster);
     }
 }
 

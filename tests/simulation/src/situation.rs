@@ -41,7 +41,7 @@ pub enum Situation {
     Group,
     /// Two operators delete and create the same topic.
     Recreate,
-    /// The topic is tiered, and the store fails too. No seed chooses this by itself.
+    /// The topic is tiered, and the store fails too. Other seeds draw this as a feature.
     Tiered,
     /// The topic has `flush.messages=1`, and all nodes lose power again and again. No seed chooses this by itself.
     PowerCuts,

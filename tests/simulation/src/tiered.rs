@@ -16,8 +16,6 @@ pub const SETTINGS: &[(&str, &[&str])] = &[
     ("rlmm.config.remote.log.metadata.topic.num.partitions", &["1", "2"]),
     ("remote.log.manager.task.interval.ms", &["150", "500"]),
     ("follower.fetch.last.tiered.offset.enable", &["false", "true"]),
-    ("log.initial.task.delay.ms", &["100"]),
-    ("log.retention.check.interval.ms", &["200", "700"]),
 ];
 
 /// Nothing expires in the remote tier, so only DeleteRecords may raise a log start offset.

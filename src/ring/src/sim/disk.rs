@@ -121,6 +121,10 @@ impl FileSystem {
         self.inodes[inode].allocated_bytes() + self.free_bytes(&self.inodes[inode].mount)
     }
 
+    fn has_failed(&self, mount: &str) -> bool {
+        self.mounts.get(mount).is_some_and(|mount| mount.has_failed)
+    }
+
     fn mount_stalled_until(&self, mount: &str) -> Instant {
         self.mounts.get(mount).map_or_else(Instant::default, |mount| mount.stalled_until)
     }
@@ -235,6 +239,20 @@ impl Disk {
         Ok(change(&mut world().disks.borrow_mut()[self.0.0]))
     }
 
+    /// The checks look at disks without meeting their faults.
+    fn fault(self, errno: i32, applies: impl FnOnce() -> bool) -> io::Result<()> {
+        let is_check = world().machines.borrow().mounted.is_some();
+        if !is_check && applies() { Err(io::Error::from_raw_os_error(errno)) } else { Ok(()) }
+    }
+
+    fn take_descriptor(self) -> io::Result<()> {
+        self.fault(libc::EMFILE, || self.0.lacks_descriptor())
+    }
+
+    pub fn hard_link(self, from: &Path, to: &Path) -> io::Result<()> {
+        self.change(|fs| fs.create(key(to), fs.entry(key(from))?))?
+    }
+
     pub fn free_bytes(self, path: &Path) -> u64 {
         self.look(|fs| fs.free_bytes(mount::of(key(path))) as u64)
     }
@@ -244,6 +262,7 @@ impl Disk {
     }
 
     pub fn open(self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        self.take_descriptor()?;
         let inode = match (self.look(|fs| fs.entry(key(path))), mode) {
             (_, OpenMode::CreateNew) | (Err(_), OpenMode::Create) => self.change(|fs| {
                 let inode = fs.inodes.len();
@@ -261,7 +280,7 @@ impl Disk {
     pub fn read(self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let mut bytes = vec![0; file.size() as usize];
-        file.read_at(&mut bytes, 0);
+        file.read_at(&mut bytes, 0)?;
         Ok(bytes)
     }
 
@@ -270,6 +289,7 @@ impl Disk {
     }
 
     pub fn read_dir(self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.take_descriptor()?;
         let path = key(path);
         self.look(|fs| {
             fs.entry(path)?;
@@ -312,6 +332,8 @@ impl Disk {
 
     pub fn sync_dir(self, path: &Path) -> io::Result<()> {
         self.stat(path)?;
+        self.take_descriptor()?;
+        self.fault(libc::EIO, || self.look(|fs| fs.has_failed(mount::of(key(path)))))?;
         self.change(|fs| {
             fs.use_device(mount::of(key(path)));
             fs.undo.clear();
@@ -337,7 +359,12 @@ impl File {
         self.disk.look(|fs| fs.inodes[self.inode].cached.len as u64)
     }
 
-    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> usize {
+    fn has_failed(&self) -> bool {
+        self.disk.look(|fs| fs.has_failed(&fs.inodes[self.inode].mount))
+    }
+
+    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.disk.fault(libc::EIO, || self.has_failed() && random(4) == 0)?;
         self.disk.look(|fs| {
             let content = &fs.inodes[self.inode].cached;
             let len = buffer.len().min(content.len.saturating_sub(position as usize));
@@ -345,7 +372,7 @@ impl File {
             let (data, hole) = buffer[..len].split_at_mut(len.min(stored.len()));
             data.copy_from_slice(&stored[..data.len()]);
             hole.fill(0);
-            len
+            Ok(len)
         })
     }
 
@@ -376,6 +403,7 @@ impl File {
     }
 
     fn write(&self, write: Write) -> io::Result<()> {
+        self.disk.fault(libc::EIO, || self.has_failed())?;
         self.disk.change(|fs| {
             fs.use_device(&fs.inodes[self.inode].mount);
             let inode = &mut fs.inodes[self.inode];
@@ -389,6 +417,7 @@ impl File {
     }
 
     pub fn sync(&self) -> io::Result<()> {
+        self.disk.fault(libc::EIO, || self.has_failed())?;
         self.disk.change(|fs| {
             fs.use_device(&fs.inodes[self.inode].mount);
             fs.inodes[self.inode].sync();

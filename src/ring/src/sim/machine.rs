@@ -48,6 +48,8 @@ type PowerCutWatcher = Rc<dyn Fn(&dyn Fn())>;
 #[derive(Default)]
 struct Running {
     frozen_until: Instant,
+    /// Until then, one open in so many finds no descriptor.
+    descriptor_shortage: (Instant, u64),
     signal: Option<Signal>,
     signalled: Rc<Event>,
     cores: Vec<local::Receiver<()>>,
@@ -154,6 +156,21 @@ impl Machine {
     /// Stops the process for a while, as SIGSTOP does. Its kernel still accepts connections and data.
     pub fn freeze(self, duration: Duration) {
         self.running(|running| running.frozen_until = world().now.get().plus(duration));
+    }
+
+    /// For a while, one in so many of the process's opens fails with EMFILE.
+    pub fn limit_descriptors(self, one_in: u64, duration: Duration) {
+        self.running(|running| running.descriptor_shortage = (world().now.get().plus(duration), one_in));
+    }
+
+    pub(super) fn lacks_descriptor(self) -> bool {
+        let (until, one_in) = self.running(|running| running.descriptor_shortage).unwrap_or_default();
+        until > world().now.get() && super::random(one_in) == 0
+    }
+
+    /// For a while, its new connections to `wanted` reach `reached`, as with a name that still has an old address.
+    pub fn misdirect(self, wanted: Self, reached: Self, duration: Duration) {
+        world().network.borrow_mut().misdirected.insert((self, wanted), (reached, world().now.get().plus(duration)));
     }
 
     /// Disk operations that begin within `duration` complete after it.

@@ -12,6 +12,7 @@ pub(super) struct Mount {
     /// The bytes that its files may take together.
     pub(super) capacity: Option<usize>,
     pub(super) stalled_until: Instant,
+    pub(super) has_failed: bool,
 }
 
 /// `/a` for `/a/b/c`.
@@ -25,6 +26,11 @@ impl Machine {
         let fs = &mut world().disks.borrow_mut()[self.0];
         let capacity = free_bytes.map(|free| fs.used_bytes(mount) + free);
         fs.mounts.entry(mount.to_owned()).or_default().capacity = capacity;
+    }
+
+    /// While a mount has failed, its machine's writes and syncs get EIO, and so do some reads.
+    pub fn fail_mount(self, mount: &str, has_failed: bool) {
+        world().disks.borrow_mut()[self.0].mounts.entry(mount.to_owned()).or_default().has_failed = has_failed;
     }
 
     /// Like [`Self::stall_disk`], but the other mounts work. A duration of zero ends the stall for new operations.

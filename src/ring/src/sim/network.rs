@@ -28,6 +28,7 @@ pub(super) struct Network {
     ends: Vec<End>,
     listeners: Vec<Option<Backlog>>,
     pub(super) cut_until: BTreeMap<(Machine, Machine), Instant>,
+    pub(super) misdirected: BTreeMap<(Machine, Machine), (Machine, Instant)>,
 }
 
 struct End {
@@ -150,6 +151,8 @@ impl Socket {
     pub async fn connect(address: SocketAddr) -> io::Result<Self> {
         let client = Machine::current();
         let server = Machine::at(address.ip()).ok_or(io::ErrorKind::HostUnreachable)?;
+        let misdirected = network(|network| network.misdirected.get(&(client, server)).copied());
+        let server = misdirected.filter(|(_, until)| *until > world().now.get()).map_or(server, |(reached, _)| reached);
         sleep_until(network(|network| network.arrival(client, server))).await;
         while !server.has_power() {
             sleep(RETRANSMISSION).await;

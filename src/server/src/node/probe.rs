@@ -1,9 +1,13 @@
-//! Lets the simulation read a shard's state. It sends no message and wakes no task, so it does not change the run.
+//! Lets the simulation read a shard's state. Reading sends no message and wakes no task, so it does not change the run.
 
+use crate::shard::maintenance::stage_backup;
 use crate::shard::{Shard, ShardIndex, ShardStats};
 use corelog_base::TopicIdPartition;
+use corelog_base::Uuid;
+use corelog_base::invariants::{self, Violation};
 use corelog_cluster::raft::Quorum;
 use corelog_metadata::MetadataImage;
+use corelog_ring::runtime;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -19,11 +23,29 @@ impl ShardProbe {
         WeakShardProbe(Rc::downgrade(&self.0))
     }
 
-    /// Calls `attach` on each shard of the same broker. This alone sends messages.
+    /// Calls `attach` on each shard of the same broker. This sends messages.
     pub fn probe_all(&self, attach: fn(Self)) {
         for core in (0..self.shard_count()).map(ShardIndex) {
             self.0.post(core, move |shard| attach(Self(shard.clone())));
         }
+    }
+
+    /// Has the first shard do the node's part of `corelog backup`, and call `staged` if that succeeds.
+    pub fn stage_backup(&self, id: Uuid, staged: impl FnOnce() + Send + 'static) {
+        self.0.post(ShardIndex(0), move |shard| {
+            let shard = shard.clone();
+            runtime::spawn(async move { _ = stage_backup(&shard, id).await.map(|_| staged()) }).detach();
+        });
+    }
+
+    /// Has the partition's log find an invariant violated, as in production. This sends a message.
+    pub fn violate_invariant(&self, id: TopicIdPartition) {
+        self.0.post(self.0.placement.owner_of(&id), move |owner| {
+            let (Some(partition), is_strict) = (owner.partition(&id), invariants::is_strict()) else { return };
+            invariants::set_strict(false);
+            partition.with_log(|log| log.set_inconsistent(Violation("a simulated one")));
+            invariants::set_strict(is_strict);
+        });
     }
 
     pub fn shard_count(&self) -> usize {

@@ -92,20 +92,39 @@ impl Client {
     }
 
     async fn exchange<R: Request>(&mut self, broker: BrokerId, request: &R) -> Option<R::Response> {
-        let address = self.cluster.node(broker).machine.address();
+        self.pipeline(broker, std::slice::from_ref(request)).await?.pop()
+    }
+
+    /// Sends all requests before it reads a response. The caller sets the time limit.
+    pub async fn pipeline<R: Request>(&mut self, broker: BrokerId, requests: &[R]) -> Option<Vec<R::Response>> {
+        let (address, mut responses) = (self.cluster.node(broker).machine.address(), Vec::new());
         let mut connection = match self.connections.remove(&broker) {
             Some(connection) => connection,
             None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),
         };
-        let response = connection.exchange(request).await?;
+        for request in requests {
+            connection.send_request(request).await?;
+        }
+        for _ in requests {
+            responses.push(connection.receive_response::<R>().await?);
+        }
         self.connections.insert(broker, connection);
-        Some(response)
+        Some(responses)
+    }
+
+    /// The topic's id, and the leader of one partition.
+    pub async fn leader_of(&mut self, topic: &str, partition: i32) -> Result<(Uuid, BrokerId), ErrorCode> {
+        let topic = self.describe(topic).await?;
+        status(topic.error_code)?;
+        let state = topic.partitions.iter().find(|it| it.partition_index == partition).expect("all partitions");
+        status(state.error_code).map(|()| (topic.topic_id, BrokerId(state.leader_id)))
     }
 
     pub async fn send_to_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ErrorCode> {
         let brokers =
             self.cluster.brokers().iter().filter(|it| !(self.avoids_bad_disks && it.has_had_disk_fault.get()));
-        self.send(pick(&Vec::from_iter(brokers.map(|broker| broker.id))), request).await
+        let ids = Vec::from_iter(brokers.map(|broker| broker.id));
+        self.send(if ids.is_empty() { self.cluster.any_broker().id } else { pick(&ids) }, request).await
     }
 
     /// The internal topics have one partition, so all keys have the same coordinator.

@@ -27,7 +27,7 @@ struct Cursor {
 pub async fn consume(mut client: Client, partition: usize) {
     let mut cursor = Cursor { partition, offset: 0, read_committed: false };
     while client.next_round(300).await && client.cluster.is_durable(TOPIC, partition) {
-        if client.cluster.store.is_some() && one_in(6) {
+        if (client.cluster.store.is_some() || client.cluster.features.moves) && one_in(6) {
             cursor.offset = client.history(partition).deleted_before;
         }
         let read = async |client: &mut Client| {
@@ -76,7 +76,7 @@ fn check_watermark(client: &Client, partition: usize, route: Route, earlier: i64
 }
 
 /// The last batch of a response may be cut off.
-fn batches(response: &PartitionData) -> impl Iterator<Item = BatchView<'_>> {
+pub fn batches(response: &PartitionData) -> impl Iterator<Item = BatchView<'_>> {
     let bytes = if let Some(Records::Bytes(bytes)) = &response.records { &bytes[..] } else { &[] };
     record::batches(bytes).map_while(Result::ok)
 }
@@ -87,8 +87,12 @@ impl Cursor {
         let (partition, name) = (self.partition, partition_name(self.partition));
         // As in Kafka, a new leader's fetch responses may show a lower high watermark than the old one's.
         let earlier = client.history(partition).highest_watermark(route.leader_epoch..=route.leader_epoch);
-        let response = client.send(broker, &self.request(route)).await?.responses.remove(0).partitions.remove(0);
+        let mut response = client.send(broker, &self.request(route)).await?.responses.remove(0).partitions.remove(0);
         status(response.error_code)?;
+        if client.cluster.node(broker).losses.was_damaged(&name) && !self.keep_intact(&mut response, client) {
+            // Batches are sent without being read. The broker checks them when a consumer does not get on.
+            return Err(ErrorCode::KafkaStorageError);
+        }
         if !client.cluster.is_durable(TOPIC, partition) {
             return Ok(response);
         }
@@ -114,6 +118,15 @@ impl Cursor {
             self.offset = batch.end_offset;
         }
         Ok(response)
+    }
+
+    /// Cuts the response before a corrupt batch. False if that is the first, or the replica skips what only an absent one has.
+    fn keep_intact(&self, response: &mut PartitionData, client: &Client) -> bool {
+        let len: usize = batches(response).take_while(|it| it.check_crc().is_ok()).map(|it| it.size()).sum();
+        let skips = batches(response).next().is_some_and(|first| Batch::of(&first).offset > self.offset);
+        let Some(Records::Bytes(bytes)) = &mut response.records else { return true };
+        let is_corrupt = !bytes.split_off(len).is_empty() && len == 0;
+        !(is_corrupt || (skips && client.cluster.is_durable(TOPIC, self.partition)))
     }
 
     fn request(&self, Route { topic_id, leader_epoch, .. }: Route) -> FetchRequest {
@@ -178,7 +191,8 @@ pub async fn verify_records(cluster: &Rc<Cluster>) {
                 cursor.fetch(client, route, route.any_replica).await
             };
             let response = client.retry(fetch).await.unwrap_or_else(|error| panic!("{name}: {error} below {end}"));
-            for (id, offset) in visible_batches(&response) {
+            for batch in visible_batches(&response) {
+                let (id, offset) = (producer::id_of(&batch), batch.header().base_offset());
                 assert!(visible.insert(id) || partition == TRIMMED_PARTITION, "{name}: a duplicate at {offset}");
             }
         }
@@ -188,8 +202,8 @@ pub async fn verify_records(cluster: &Rc<Cluster>) {
     }
 }
 
-/// Ids and offsets of the batches that are neither markers nor aborted.
-fn visible_batches(response: &PartitionData) -> Vec<(u64, i64)> {
+/// The batches that are neither markers nor aborted.
+pub fn visible_batches(response: &PartitionData) -> Vec<BatchView<'_>> {
     let mut aborted = response.aborted_transactions.clone().unwrap_or_default();
     let mut visible = Vec::new();
     for batch in batches(response) {
@@ -199,7 +213,7 @@ fn visible_batches(response: &PartitionData) -> Vec<(u64, i64)> {
         if batch.header().is_control() {
             aborted.retain(|txn| !covers(txn));
         } else if !aborted.iter().any(covers) {
-            visible.push((producer::id_of(&batch), offset));
+            visible.push(batch);
         }
     }
     visible

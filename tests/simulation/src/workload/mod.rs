@@ -1,11 +1,15 @@
 //! Model clients. They find leaders and coordinators over the wire, and record what they are told in the history.
 
+pub mod backlog;
 mod client;
 mod consumer;
 pub mod group;
+pub mod moves;
 mod offsets;
 pub mod operator;
 mod producer;
+pub mod reconfiguration;
+mod share;
 pub mod table;
 mod topics;
 mod transactions;
@@ -75,7 +79,7 @@ async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &
 }
 
 /// Starts this seed's clients. They end once the cluster has healed.
-pub fn start(cluster: &Rc<Cluster>, situation: Situation, has_table: bool) -> Vec<(&'static str, Task<()>)> {
+pub fn start(cluster: &Rc<Cluster>, situation: Situation) -> Vec<(&'static str, Task<()>)> {
     let client = || Client::new(cluster);
     let mut clients = Vec::new();
     for partition in 0..PARTITIONS {
@@ -93,7 +97,13 @@ pub fn start(cluster: &Rc<Cluster>, situation: Situation, has_table: bool) -> Ve
     clients.extend(one_in(3).then(|| ("deleting records", spawn(delete_records(client())))));
     let operators = if situation == Situation::Recreate { 2 } else { usize::from(one_in(4)) };
     clients.extend((0..operators).map(|_| ("recreating a topic", spawn(topics::recreate(client())))));
-    clients.extend(has_table.then(|| ("writing a table", spawn(table::write(client())))));
+    clients.extend(cluster.features.table.then(|| ("writing a table", spawn(table::write(client())))));
+    if cluster.features.backlog {
+        clients.push(("a pipelining producer", spawn(backlog::write_pipelined(client()))));
+        clients.push(("an aborting producer", spawn(backlog::write_transactions(client()))));
+        clients.push(("reading the backlog", spawn(backlog::read(client()))));
+    }
+    clients.extend(cluster.features.share_group.then(|| ("a share consumer", spawn(share::consume(client())))));
     if situation == Situation::Group || one_in(10) {
         let is_classic = one_in(2);
         let member = |index| ("a group's member", spawn(group::take_part(client(), index, is_classic)));

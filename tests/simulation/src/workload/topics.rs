@@ -3,6 +3,7 @@
 
 use super::client::Client;
 use super::producer::NewBatch;
+use super::reconfiguration::{TOPIC_RESOURCE, set};
 use crate::coverage::count;
 use crate::random::{one_in, pick};
 use crate::wire::status;
@@ -12,7 +13,6 @@ use corelog::record::BatchBuilder;
 
 const TOPIC: &str = "recreated";
 const PARTITIONS_MAX: i32 = 4;
-const TOPIC_RESOURCE: i8 = 2;
 
 pub async fn recreate(mut client: Client) {
     while client.next_round(1200).await {
@@ -65,12 +65,7 @@ async fn grow(client: &mut Client) -> Result<(), ErrorCode> {
 }
 
 async fn configure(client: &mut Client) -> Result<(), ErrorCode> {
-    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-    let value = Some(pick(&["100", "604800000"]).into());
-    let configs = vec![AlterableConfig { name: "segment.ms".into(), config_operation: 0, value }];
-    let resource = AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: TOPIC.into(), configs };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    status(client.send_to_any(&request).await?.responses[0].error_code)?;
+    set(client, (TOPIC_RESOURCE, TOPIC), &[("segment.ms", pick(&["100", "604800000"]))]).await?;
     count("topic configurations changed");
     Ok(())
 }

@@ -164,7 +164,7 @@ async fn remove_staging_after_command(shard: Rc<Shard>, id: Uuid) {
         runtime::sleep(COMMAND_POLL_INTERVAL).await;
         let config = shard.shared.config.clone();
         let remove = move || {
-            drop(DirLock::try_acquire(&config.metadata_log_dir)?);
+            DirLock::check_free(&config.metadata_log_dir)?;
             all_dirs(&config).iter().try_for_each(|dir| disk::delete_auxiliary_dir(&staging_dir(dir, id)))
         };
         match runtime::blocking(remove).await {

@@ -1,0 +1,39 @@
+//! Backups of running brokers. One that is staged has the committed batches that its broker had before and still has.
+
+use crate::cluster::Cluster;
+use crate::coverage::count;
+use crate::random::pause;
+use crate::replica_log::{self, LOG_DIRS, intact_batches};
+use crate::workload::{PARTITIONS, partition_name};
+use corelog::log::backup::staging_dir;
+use corelog::ring::{fs, sim};
+use corelog::storage::random_uuid;
+use std::rc::Rc;
+
+pub async fn take_repeatedly(cluster: Rc<Cluster>) {
+    while !cluster.healed.get() {
+        pause(500..2500).await;
+        let (node, partition) = (cluster.any_broker(), sim::random(PARTITIONS as u64) as usize);
+        let Some(shard) = node.broker_shard().filter(|_| node.is_ready()) else { continue };
+        let (id, name, machine) = (random_uuid(), partition_name(partition), node.machine);
+        let (history, mut expected) =
+            (&cluster.history.borrow().partitions[partition], replica_log::read(machine, &name));
+        expected.retain(|(batch, _)| {
+            history.committed.get(&batch.offset) == Some(batch) && !node.losses.was_damaged(&name)
+        });
+        shard.stage_backup(id, move || {
+            let staged = machine.with_disk(|| {
+                let segments =
+                    LOG_DIRS.map(|dir| replica_log::segments_in(&staging_dir(dir.as_ref(), id).join(&name))).concat();
+                Vec::from_iter(
+                    segments.iter().flat_map(|(_, path)| intact_batches(&fs::read(path).expect("a listed file"))),
+                )
+            });
+            let now = replica_log::read(machine, &name);
+            let missing =
+                expected.iter().find(|it| now.contains(it) && !staged.iter().any(|(batch, _)| *batch == it.0));
+            assert_eq!(missing, None, "the backup of {name} is incomplete");
+            count("backups staged");
+        });
+    }
+}

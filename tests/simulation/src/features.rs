@@ -1,0 +1,35 @@
+//! The features that one seed uses. Each is drawn by itself, so that all combinations occur.
+
+use crate::random::one_in;
+use crate::situation::Situation;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Features {
+    pub tiering: bool,
+    /// A compacted topic.
+    pub table: bool,
+    /// A topic with large batches, aborted transactions and retention, which is read from its start again and again.
+    pub backlog: bool,
+    /// Of that topic.
+    pub share_group: bool,
+    /// Between log directories.
+    pub moves: bool,
+    /// Cleanup policies, segment times, flushing and throttles change.
+    pub reconfiguration: bool,
+    pub backups: bool,
+}
+
+impl Features {
+    pub fn choose(situation: Situation) -> Self {
+        let backlog = one_in(4);
+        Self {
+            tiering: situation == Situation::Tiered || one_in(12),
+            table: situation == Situation::Compaction || one_in(5),
+            backlog,
+            share_group: backlog && one_in(3),
+            moves: one_in(3),
+            reconfiguration: one_in(2),
+            backups: one_in(8),
+        }
+    }
+}
