@@ -36,6 +36,11 @@ pub trait QuorumHost {
     fn committed(&self, image: &MetadataImage);
     /// The disk holds up the observer, or no longer does.
     fn set_stalled(&self, _is_stalled: bool) {}
+    /// True once after the node at the leader's address has denied being the leader. The observer's own connection may be
+    /// from before the address changed hands.
+    fn take_leader_refusal(&self) -> bool {
+        false
+    }
     /// Completes when the observer has to stop.
     fn until_closing(&self) -> impl Future<Output = ()>;
     /// For the jitter of back-offs.
@@ -102,14 +107,23 @@ impl<H: QuorumHost> Driver<H> {
         // Only the exchange is cancelled, never a write.
         while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
             let action = action.unwrap_or_else(|error| Action::Retry(driver.explain(&error)));
-            log = driver.perform_watched(action, log).await?;
+            log = match driver.perform_watched(action, log).await {
+                Err(ObserverError::Store(error)) if error.lacks_space() && poll_once(closing()).await.is_some() => {
+                    return Ok(());
+                }
+                performed => performed?,
+            };
         }
         driver.finish_snapshot(&mut log).await;
         if let Some(task) = driver.marker.take() {
             task.await;
         }
         let epoch = driver.observer.epoch();
-        runtime::blocking(move || log.close(epoch)).await.map_err(ObserverError::Store)
+        match runtime::blocking(move || log.close(epoch)).await {
+            // The next start recovers the log.
+            Err(error) if error.lacks_space() => Ok(()),
+            closed => closed.map_err(ObserverError::Store),
+        }
     }
 
     fn explain(&self, error: &PeerError) -> String {
@@ -123,7 +137,7 @@ impl<H: QuorumHost> Driver<H> {
             runtime::sleep(pause).await;
         }
         let (target, connected) = (self.observer.target(), self.connection.node());
-        if (&target.host, target.port) != (&connected.host, connected.port) {
+        if self.host.take_leader_refusal() || (&target.host, target.port) != (&connected.host, connected.port) {
             self.connection = self.host.connection(target.clone());
         }
         let timeout = self.observer.config().member.quorum_request_timeout;
@@ -186,7 +200,7 @@ impl<H: QuorumHost> Driver<H> {
                     return self.refuse_leader(&log, &error.to_string()).map(|()| log);
                 }
                 self.pause = Some(self.backoff.next(self.host.random()));
-                runtime::blocking(move || log.truncate(diverging, now)).await
+                self.rewrite(log, move |log| log.truncate(diverging, now)).await
             }
             Action::Install(id, bytes) => {
                 tracing::info!("loading the controller's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
@@ -195,7 +209,7 @@ impl<H: QuorumHost> Driver<H> {
                 if let Err(error @ (StoreError::Damaged(..) | StoreError::UnrelatedSnapshot)) = checked {
                     return self.refuse_leader(&log, &error.to_string()).map(|()| log);
                 }
-                // A failure in the middle would end the broker.
+                // After a failure in the middle the log would stay closed until there is space.
                 let (path, needed) = (dir.clone(), bytes.len() as u64 + INSTALL_SPARE_BYTES);
                 if runtime::blocking(move || fs::free_and_total_bytes(&path)).await.is_ok_and(|(free, _)| free < needed)
                 {
@@ -203,7 +217,7 @@ impl<H: QuorumHost> Driver<H> {
                     self.pause = Some(FULL_DISK_PAUSE);
                     return Ok(log);
                 }
-                runtime::blocking(move || log.install(id, &bytes, now)).await
+                self.rewrite(log, move |log| log.install(id, &bytes, now)).await
             }
             Action::Retry(why) => {
                 self.retry(&log, &why);
@@ -224,6 +238,25 @@ impl<H: QuorumHost> Driver<H> {
             StoreError::Io(..) | StoreError::Damaged(..) => ObserverError::Store(error),
             _ => ObserverError::StoreIn(dir, error),
         })
+    }
+
+    /// A change that runs out of resources leaves the files as a crash would. The next fetch asks for it again.
+    async fn rewrite(
+        &self,
+        log: ObservedLog,
+        change: impl FnOnce(ObservedLog) -> Result<ObservedLog, StoreError> + Send + 'static,
+    ) -> Result<ObservedLog, StoreError> {
+        let config = log.config().clone();
+        let mut outcome = runtime::blocking(move || change(log)).await;
+        while let Err(error) = &outcome
+            && error.lacks_space()
+            && before(clock::mono().plus(BACKOFF_MAX), self.host.until_closing()).await.is_none()
+        {
+            tracing::warn!(%error, "the metadata log waits for resources");
+            let (config, now) = (config.clone(), clock::now());
+            outcome = runtime::blocking(move || ObservedLog::open(config, now, None)).await;
+        }
+        outcome
     }
 
     fn announce_leader(&mut self) {

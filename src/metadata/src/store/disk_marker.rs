@@ -6,7 +6,7 @@ use super::{QUORUM_STATE, StoreError};
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::file_identity::file_identity;
-use corelog_ring::fs;
+use corelog_ring::{errno, fs};
 use std::io;
 use std::path::Path;
 
@@ -44,9 +44,13 @@ fn read(path: &Path) -> io::Result<Option<String>> {
 }
 
 /// The committed offset that the marker names, even if it is a copy; zero where it names none. Blocking.
-pub fn committed(dir: &Path) -> Offset {
-    let text = read(&dir.join(DISK_MARKER)).ok().flatten().unwrap_or_default();
-    Offset(text.split_once(COMMITTED).and_then(|(_, offset)| offset.trim().parse().ok()).unwrap_or(0))
+pub fn committed(dir: &Path) -> Result<Offset, StoreError> {
+    let path = dir.join(DISK_MARKER);
+    let text = match read(&path) {
+        Err(error) if errno::is_lack_of_resources(&error) => return Err(StoreError::io(&path, error)),
+        read => read.ok().flatten().unwrap_or_default(),
+    };
+    Ok(Offset(text.split_once(COMMITTED).and_then(|(_, offset)| offset.trim().parse().ok()).unwrap_or(0)))
 }
 
 /// Judges a directory whose log ends at `end`. Blocking.
@@ -127,7 +131,10 @@ mod tests {
         assert_eq!((verdict(7), verdict(6)), (None, Some("it has lost committed records")));
         assert_eq!(check(dir, Offset(9)).unwrap(), Verdict::Intact(Offset(7)));
         advance(dir, Offset(10)).unwrap();
-        assert_eq!((check(dir, Offset(10)).unwrap(), committed(dir)), (Verdict::Intact(Offset(10)), Offset(10)));
+        assert_eq!(
+            (check(dir, Offset(10)).unwrap(), committed(dir).unwrap()),
+            (Verdict::Intact(Offset(10)), Offset(10))
+        );
         let backup = std::fs::read(&path).unwrap();
         write(dir, Some(Offset(8))).unwrap();
         for len in 0..=backup.len() {

@@ -44,9 +44,9 @@ impl StoreError {
         matches!(self, Self::Write(WriteError::DiskFull(_)))
     }
 
-    /// [`Self::is_disk_full`], or another file of the log found no space. The same step may succeed later.
+    /// [`Self::is_disk_full`], or another file of the log found no space, descriptor or memory. The same step may succeed later.
     pub fn lacks_space(&self) -> bool {
-        self.is_disk_full() || matches!(self, Self::Io(_, error) if errno::is_disk_full(error))
+        self.is_disk_full() || matches!(self, Self::Io(_, error) if errno::is_lack_of_resources(error))
     }
 
     pub(super) fn io(path: &Path, error: io::Error) -> Self {

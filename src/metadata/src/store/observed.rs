@@ -71,7 +71,7 @@ impl ObservedLog {
         let log = Self {
             applied: LogEnd { offset, epoch: logged.unwrap_or(snapshot.epoch) },
             committed: snapshot.end_offset,
-            committed_at_start: disk_marker::committed(&store.dir)
+            committed_at_start: disk_marker::committed(&store.dir)?
                 .max(lineage::evidently_committed(store.image()))
                 .min(offset),
             marked: None,
@@ -253,6 +253,11 @@ impl ObservedLog {
             .and_then(|()| log.truncate_fully_and_start_at(id.end_offset))
             .map_err(|error| StoreError::io(dir, error))?;
         self.reopen(now)
+    }
+
+    /// What the copy was opened with.
+    pub fn config(&self) -> &StoreConfig {
+        &self.store.config
     }
 
     fn reopen(self, now: Now) -> Result<Self, StoreError> {

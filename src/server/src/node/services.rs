@@ -88,6 +88,7 @@ impl Server {
         let services = SharedServices {
             replica_faults: Default::default(),
             stray_logs: Default::default(),
+            has_controller_refused: Default::default(),
             refuses_connections: false.into(),
             request_budget: RequestBudget::new(request_memory),
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),

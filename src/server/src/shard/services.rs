@@ -66,6 +66,8 @@ pub struct SharedServices {
     pub stray_logs: StrayLogs,
     /// True on a member while a disk blocks it.
     pub refuses_connections: AtomicBool,
+    /// A request of any core got NOT_CONTROLLER until its timeout, and the observer has not reconnected since.
+    pub has_controller_refused: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
     pub metadata_dir: Option<Arc<corelog_log::directories::dir::LogDir>>,
     /// The mailbox of this node's controller, if it has one.

@@ -7,7 +7,7 @@ use corelog_base::invariants::{Violation, require};
 impl Replica {
     /// The arguments are from before the step.
     pub(super) fn invariants(&self, (before, high_watermark): (Election, Option<Offset>)) -> Result<(), Violation> {
-        let (election, end, id) = (self.election, self.log.end(), self.config.key.id);
+        let (election, end, id) = (self.election, self.log.end(), self.config.local.key.id);
         require(election.epoch >= before.epoch, "the epoch never goes back")?;
         let keeps_vote = before.vote.is_none_or(|vote| election.vote.is_some_and(|now| now.id == vote.id));
         require(election.epoch > before.epoch || keeps_vote, "a vote holds for its whole epoch")?;

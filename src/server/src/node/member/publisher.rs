@@ -13,6 +13,7 @@ use corelog_ring::mailbox::Receiver;
 use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 impl QuorumHost for Member {
     fn connection(&self, controller: Node) -> Connection {
@@ -36,6 +37,10 @@ impl QuorumHost for Member {
 
     fn set_stalled(&self, is_stalled: bool) {
         self.is_metadata_stalled.set(is_stalled);
+    }
+
+    fn take_leader_refusal(&self) -> bool {
+        self.shard.shared.has_controller_refused.swap(false, Relaxed)
     }
 
     async fn until_closing(&self) {

@@ -14,6 +14,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Per core, for one API of one broker, and for forwarded requests.
@@ -65,7 +66,11 @@ impl Cluster {
     ) -> Result<R::Response, PeerError> {
         let (controller, pool) = (self.controller.clone(), self.controller_pool(&shard.shared, channel));
         let (request, random) = (request.clone(), shard.random_u64());
-        runtime::spawn(async move { controller.send(&pool, &request, timeout, random).await }).await
+        let sent = runtime::spawn(async move { controller.send(&pool, &request, timeout, random).await }).await;
+        if sent.as_ref().is_err_and(|error| error.cause == Cause::NotController) {
+            shard.shared.has_controller_refused.store(true, Relaxed);
+        }
+        sent
     }
 
     fn broker_pool(&self, shard: &Shard, id: BrokerId, api: ApiKey) -> Rc<Pool> {
