@@ -2,6 +2,7 @@
 //! tests check the rest: the order inside a crate, `unsafe` and system calls only in `ring`, and the size of crates and files.
 
 mod layout;
+mod removal;
 mod source;
 mod violations;
 

@@ -39,7 +39,10 @@ impl Log {
 
     #[inline]
     pub(crate) fn check_invariants(&mut self) {
-        if let Err(violation) = self.invariants() {
+        // An offline log has dropped its queue without undoing it.
+        if let Err(violation) = self.invariants()
+            && !self.is_offline()
+        {
             self.set_inconsistent(violation);
         }
     }

@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_listing_loggers_exist_and_warn() {
-        let modules = [("server", "node/run"), ("log", "open"), ("log", "recover")];
+        let modules = [("server", "node/run"), ("log", "directories/open"), ("log", "recovery/recover")];
         for (logger, (krate, module)) in LISTING_LOGGERS.into_iter().zip(modules) {
             assert_eq!(logger_of(&format!("corelog_{krate}::{}", module.replace('/', "::"))), logger);
             let path = format!("../{krate}/src/{module}.rs");

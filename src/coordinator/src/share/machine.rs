@@ -152,6 +152,7 @@ impl Machine for ShareStates {
     }
 
     fn resign(&mut self, _: Now, fx: &mut Effects) {
+        self.entries.clear();
         for (token, _) in self.in_flight.drain(..).filter_map(|waiting| waiting.answer) {
             fx.answer(token, Answer::Refused(ErrorCode::NotCoordinator.into()));
         }

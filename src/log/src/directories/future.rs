@@ -58,3 +58,17 @@ impl LogDirs {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directories_named_in_advance_are_bounded() {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = crate::tests::many::dirs(&[dir.path()]);
+        let names = || (0..=PREFERRED_DIRS_MAX as i32).map(|partition| TopicPartition::new("t", partition));
+        names().for_each(|name| dirs.prefer(name, 0));
+        assert_eq!(names().filter_map(|name| dirs.take_preferred(&name)).count(), PREFERRED_DIRS_MAX);
+    }
+}

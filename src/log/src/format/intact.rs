@@ -1,7 +1,7 @@
 //! Finds the intact batches of a segment, also those after damaged bytes. Blocking.
 
 use super::scan::Scanner;
-use corelog_base::Offset;
+use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchHeader;
 use corelog_record::header::{HEADER_LEN, MAGIC_AT, MAGIC_V2};
 use corelog_ring::file::File;
@@ -26,6 +26,7 @@ pub struct IntactBatch {
     /// `None` in those formats.
     pub header: Option<BatchHeader>,
     pub crc: u32,
+    pub max_timestamp: TimestampMs,
 }
 
 pub struct IntactBatches {
@@ -93,6 +94,7 @@ impl IntactBatches {
             offsets,
             header,
             crc: header.map_or(u32::from_be_bytes(legacy_crc), |it| it.crc()),
+            max_timestamp: meta.max_timestamp,
         }))
     }
 

@@ -3,9 +3,11 @@ use super::state::ENTRY_BYTES_MAX;
 use super::*;
 use crate::cleaner::tests::support::{bytes_of, clean};
 use crate::directories::dir::{LOCK, LogDir, format};
+use crate::format::checkpoint::{OffsetCheckpoint, RECOVERY_POINTS};
 use crate::format::files::FileKind;
+use crate::removal::stray::StrayLog;
 use crate::test_support::*;
-use crate::{Log, LogConfig, LogDirs};
+use crate::{Log, LogConfig, LogDirs, Recovery};
 use bytes::Bytes;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::MetaProperties;
@@ -273,7 +275,7 @@ fn a_checkpoint_empties_the_file_only_if_the_segments_were_synced() {
 }
 
 #[test]
-fn a_torn_or_damaged_commit_ends_the_replay() {
+fn a_torn_commit_ends_the_replay_and_a_damaged_one_does_not() {
     let rig = Rig::with_commits(3);
     let batch_bytes = rig.synced.1;
     rig.cut_power();
@@ -288,8 +290,39 @@ fn a_torn_or_damaged_commit_ends_the_replay() {
     for at in (0..len).filter(|at| !(4..8).contains(at)).map(|at| BLOCK_BYTES + at) {
         let mut flipped = journal.clone();
         flipped[at] ^= 1 << (at % 8);
-        assert_eq!((restored(&flipped), restored(&journal[..at])), (1, 1), "at {at}");
+        assert!(restored(&flipped) >= 2 && restored(&journal[..at]) == 1, "at {at}");
     }
+}
+
+#[test]
+fn a_damaged_commit_costs_only_its_own_records_and_its_file_is_kept() {
+    for damaged in 0..3 {
+        let mut rig = Rig::with_commits(4);
+        rig.cut_power();
+        let mut journal = std::fs::read(rig.journal()).unwrap();
+        journal[damaged * BLOCK_BYTES + 150] ^= 1;
+        std::fs::write(rig.journal(), &journal).unwrap();
+        assert_eq!(replay_in(rig.dir.path()).unwrap().damaged_files.len(), 1);
+        let kept = StrayLog::list(rig.dir.path()).unwrap().remove(0);
+        assert_eq!(std::fs::read(kept.path.join(".corelog-journal-0.0")).unwrap(), journal);
+        let points = OffsetCheckpoint::read(rig.dir.path(), RECOVERY_POINTS).unwrap();
+        let recovery_point = points.get(&TopicPartition::new("t", 0)).unwrap();
+        rig.log = open(rig.dir.path(), &config(), Recovery { recovery_point, ..UNCLEAN });
+        let others = (0..5).filter(|offset| *offset != damaged as i64 + 1);
+        assert_eq!(all(&mut rig.log), Vec::from_iter(others.map(|offset| (offset, offset))));
+    }
+}
+
+/// Apache Kafka does not start with a directory whose name is not a partition's.
+#[test]
+fn a_directory_keeps_apache_kafka_away_until_the_replay() {
+    let foreign_dirs = |dir: &Path| {
+        names(dir).iter().filter(|name| dir.join(name).is_dir() && crate::format::names::parse(name).is_none()).count()
+    };
+    let mut rig = Rig::with_commits(1);
+    assert_eq!(foreign_dirs(rig.dir.path()), 1);
+    rig.restart();
+    assert_eq!(foreign_dirs(rig.dir.path()), 0);
 }
 
 #[test]

@@ -203,10 +203,9 @@ const EPOCH_FELL: Unsound = Unsound::OutOfOrder("the leader epoch is lower than 
 const OFFSET_RAISED: Unsound = Unsound::OutOfOrder("the batch's base offset is too high");
 
 impl Order<'_> {
-    /// True where the last batch leaves the only gap in the segment, by what one flipped bit would add.
+    /// True where the last batch leaves the only gap in the segment.
     fn has_lone_jump(&self) -> bool {
-        let is_one_bit = |(_, next): (u64, Offset)| self.next.since(next).unsigned_abs().is_power_of_two();
-        self.compaction_traces == 1 && self.jumped.is_some_and(is_one_bit)
+        self.compaction_traces == 1 && self.jumped.is_some()
     }
 
     /// Whether a sound batch also stands where it may.

@@ -79,12 +79,12 @@ impl Replacement {
     pub(crate) fn steps(&self) -> Vec<Step> {
         let new = |suffix: &str, kind: FileKind| with_suffix(kind.path(&self.dir, self.new.base), suffix);
         // Only the transaction index may be absent.
-        let rename = |kind: FileKind, from: PathBuf, to: PathBuf| match kind {
+        let step = |kind: FileKind, from: PathBuf, to: PathBuf| match kind {
             FileKind::TxnIndex => Step::RenameIfThere(from, to),
             _ => Step::Rename(from, to),
         };
         let mut steps: Vec<Step> =
-            SEGMENT_FILES.iter().map(|k| rename(*k, new(CLEANED_SUFFIX, *k), new(SWAP_SUFFIX, *k))).collect();
+            SEGMENT_FILES.iter().map(|k| step(*k, new(CLEANED_SUFFIX, *k), new(SWAP_SUFFIX, *k))).collect();
         steps.push(Step::SyncDir(self.dir.to_path_buf()));
         for old in &self.old {
             let mut kinds = SEGMENT_FILES.to_vec();
@@ -94,7 +94,7 @@ impl Replacement {
                 steps.push(Step::MarkDeleted(path, self.reason));
             }
         }
-        steps.extend(SEGMENT_FILES.iter().map(|k| rename(*k, new(SWAP_SUFFIX, *k), new("", *k))));
+        steps.extend(SEGMENT_FILES.iter().map(|k| step(*k, new(SWAP_SUFFIX, *k), new("", *k))));
         steps.push(Step::SyncDir(self.dir.to_path_buf()));
         steps
     }

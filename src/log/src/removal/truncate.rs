@@ -5,7 +5,7 @@ use crate::backup::unshare;
 use crate::core::Log;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, offsets_of};
 use crate::format::intact::IntactBatches;
-use crate::format::scan::Scanner;
+use crate::format::scan::{Scanned, Scanner};
 use crate::format::snapshot;
 use crate::reading::hints::Hints;
 use crate::recovery::rebuild::{ProducerReplay, replay_producers};
@@ -243,21 +243,35 @@ fn cut_segment(
     let mut cut = Segment::new(segment.base, segment.written.created);
     let mut batches =
         IntactBatches::new(file.clone(), 0..file.len()?.min(segment.written.size.into()), segment.base, None);
-    // Follows `batches`. It also reads the header of a damaged batch, which may still tell what its producer did.
-    let headers_from = |position| Scanner::new(file.clone(), position, segment.written.size.into(), false);
-    let mut headers = headers_from(0);
+    let scanner_at =
+        |position| Scanner::new(file.clone(), position, segment.written.size.into(), false).without_read_ahead();
     while let Some(batch) = batches.next_batch()?.filter(|batch| batch.offsets.start <= target) {
         if let size @ 1.. = batch.bytes.start as u32 - cut.written.size {
             let (base, last) = (cut.written.next, batch.offsets.start.plus(-1));
+            // The header of a damaged batch may still tell what its producer did.
+            let mut scanner = scanner_at(cut.written.size.into());
             let damaged =
-                headers.next()?.and_then(Result::ok).filter(|it| (it.meta.base, it.meta.last) == (base, last));
+                scanner.next()?.and_then(Result::ok).filter(|it| (it.meta.base, it.meta.last) == (base, last));
             damaged.iter().for_each(|damaged| replay.add(damaged));
             cut.batch_written(&BatchMeta { base, last, size, max_timestamp: TimestampMs::NONE }, interval);
-            headers = headers_from(batch.bytes.start);
         }
-        let Some(Ok(batch)) = headers.next()?.filter(|_| batch.offsets.end <= target) else { break };
-        cut.batch_written(&batch.meta, interval);
-        replay.add(&batch);
+        if batch.offsets.end > target {
+            break;
+        }
+        let (position, size, header) = (batch.bytes.start, (batch.bytes.end - batch.bytes.start) as u32, batch.header);
+        let last = batch.offsets.end.plus(-1);
+        let meta = BatchMeta {
+            base: header.map_or(last, |it| it.base_offset()),
+            last,
+            size,
+            max_timestamp: batch.max_timestamp,
+        };
+        cut.batch_written(&meta, interval);
+        if !header.is_some_and(|header| header.is_control()) {
+            replay.add(&Scanned { position, size, header, meta, whole: None });
+        } else if let Some(Ok(marker)) = scanner_at(position).next()? {
+            replay.add(&marker);
+        }
     }
     Ok(cut)
 }

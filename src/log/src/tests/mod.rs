@@ -12,6 +12,7 @@ mod model;
 mod read;
 mod recovery;
 mod recreate;
+mod removal;
 mod retention;
 mod tiered;
 mod truncate;

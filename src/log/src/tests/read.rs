@@ -120,9 +120,8 @@ fn a_segment_can_be_read_after_the_log_was_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = filled(dir.path(), &LogConfig::default());
     let plan = wait(plan(&mut log, 0, u32::MAX, 100, true)).unwrap();
-    let path = log.rename_for_delete(corelog_base::Uuid([3; 16])).unwrap();
-    assert!(path.to_str().unwrap().ends_with("-delete"));
-    crate::close::delete_dir(&path).unwrap();
+    log.close_files();
+    std::fs::remove_dir_all(log.dir()).unwrap();
     let range = plan.range.unwrap();
     let bytes = wait(range.file.read(range.position, range.len as usize)).unwrap();
     assert_eq!(batches(&bytes).filter(Result::is_ok).count(), 20);

@@ -1,6 +1,5 @@
 use crate::format::epochs::Epochs;
 use crate::format::scan::Unsound;
-use crate::recovery::found::FoundSegment;
 use crate::recovery::rebuild::check_segment;
 use crate::test_support::*;
 use crate::{AppendError, AppendOrigin, LogConfig, Recovery};
@@ -109,13 +108,12 @@ fn zeros_behind_the_last_batch_are_preallocated_space_and_no_damage() {
     for (behind, why) in [(vec![0; 100_000], true), ([vec![0; 5000], vec![1]].concat(), false), (vec![0; 7], true)] {
         let file = fs::OpenOptions::new().append(true).open(&path).unwrap();
         std::io::Write::write_all(&mut &file, &behind).unwrap();
-        let found = FoundSegment { size: written + behind.len() as u64, ..FoundSegment::default() };
+        let segment = (Offset(0), written + behind.len() as u64);
         let (mut epochs, config) = (Epochs::default(), LogConfig::default());
         let checked =
-            check_segment(&dir.path().join("t-0"), Offset(0), &found, &config, &mut epochs, true, now().wall, &|_| {
-                Ok(())
-            });
-        let cut = checked.unwrap().1.unwrap();
+            check_segment(&dir.path().join("t-0"), segment, &config, &mut epochs, &|_| false, now().wall, &|_| Ok(()));
+        let cut = checked.unwrap().cut.unwrap();
+        open(dir.path(), &config, UNCLEAN);
         assert_eq!((cut.bytes, cut.why == Unsound::Zeros), (behind.len() as u64, why));
         assert_eq!(fs::metadata(&path).unwrap().len(), written);
     }

@@ -46,7 +46,7 @@ fn it_does_not_inherit_the_offsets_of_a_deletion_that_a_crash_interrupted() {
     let dir = tempfile::tempdir().unwrap();
     let open = dirs(&[dir.path()]);
     trimmed_log(&open);
-    open.delete(&wanted(0).name).unwrap();
+    open.delete(wanted(0).id.topic_id, &wanted(0).name).unwrap();
     drop(open);
     dirs(&[dir.path()]).open_ahead(Vec::new(), 1, now(), || Instant(0));
     assert_successor_starts_empty(&dirs(&[dir.path()]));

@@ -1,6 +1,7 @@
 //! Which segments retention takes, and what the log is like afterwards.
 
-use crate::removal::deleted::{Snapshots, rename_segments};
+use crate::removal::Reason;
+use crate::removal::deleted::rename_segments;
 use crate::removal::retention::{Breach, Expired};
 use crate::test_support::*;
 use crate::{Log, LogConfig, Recovery};
@@ -145,7 +146,7 @@ fn the_log_begins_after_what_was_removed_and_readers_keep_their_file() {
         crate::Read::Ready(_) => panic!("a closed segment is not open"),
     };
     assert_eq!(log.remove_oldest(2), [Offset(0), Offset(1)]);
-    rename_segments(&dir.path().join("t-0"), &[Offset(0), Offset(1)], Snapshots::Go).unwrap();
+    rename_segments(&dir.path().join("t-0"), &[Offset(0), Offset(1)], Reason::Retention(Offset(2))).unwrap();
     assert_eq!((log.start_offset(), log.end_offset(), log.segment_count()), (Offset(2), Offset(3), 1));
     assert!(!wait(held.file.read(held.position, held.len as usize)).unwrap().is_empty());
     assert!(wait(looking.run()).unwrap().range.is_some(), "who was about to open the file finds it");
@@ -168,7 +169,7 @@ fn an_old_active_segment_rolls_and_goes_too() {
     write(&mut log);
     assert_eq!(judge(&mut log, at(9000)), expired(2, false, Breach::Time));
     assert_eq!(log.remove_oldest(2).len(), 2);
-    rename_segments(&dir.path().join("t-0"), &[Offset(0), Offset(1)], Snapshots::Go).unwrap();
+    rename_segments(&dir.path().join("t-0"), &[Offset(0), Offset(1)], Reason::Retention(Offset(2))).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (Offset(2), Offset(2)));
     assert_eq!(judge(&mut log, at(1 << 40)), None, "an empty segment stays");
     log.roll(at(0));

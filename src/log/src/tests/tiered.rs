@@ -2,7 +2,8 @@
 
 use crate::format::files::FileKind;
 use crate::format::snapshot;
-use crate::removal::deleted::{Snapshots, rename_segments};
+use crate::removal::Reason;
+use crate::removal::deleted::rename_segments;
 use crate::test_support::*;
 use crate::tiered::RemotePrefix;
 use crate::{Log, LogConfig, TieredConfig};
@@ -32,7 +33,7 @@ fn filled(dir: &Path) -> Log {
 fn enforce_retention(log: &mut Log) -> usize {
     let count = log.expired(log.written_offset(), LATER).map_or(0, |expired| expired.segments);
     let bases = log.remove_oldest(count);
-    rename_segments(log.dir(), &bases, Snapshots::Go).unwrap();
+    rename_segments(log.dir(), &bases, Reason::Uploaded(log.end_offset())).unwrap();
     bases.len()
 }
 

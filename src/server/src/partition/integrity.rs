@@ -6,7 +6,7 @@ use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{Read, ReadError, ReadPlan};
-use corelog_record::legacy::is_legacy;
+use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::{BatchError, BatchView};
 use corelog_ring::errno;
 use corelog_ring::runtime;
@@ -157,7 +157,8 @@ impl Partition {
             // A period without reads ends the repetition.
             self.state.set_due(Scan::Readers);
         }
-        if let Some(at) = lowest.filter(|_| periods == 2) {
+        // A verification can end without a verdict.
+        if let Some(at) = lowest.filter(|_| periods > 1 && periods.is_power_of_two()) {
             self.suspect(at..at.plus(1));
         }
     }
@@ -225,7 +226,10 @@ impl Partition {
             Ok((_, true)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Gap(plan.segment),
             Ok((_, false)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Compacted,
             Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
-            Ok(_) if is_legacy(&bytes) => Verdict::Unknown,
+            Ok(_) if LegacyEntry::parse_checked(&bytes).is_ok() => Verdict::Unknown,
+            Ok(_) if is_legacy(&bytes) => {
+                Verdict::Damaged("a wrong magic byte, or a corrupt message of format 0 or 1".into())
+            }
             Ok(_) => Verdict::Damaged("the segment ends inside a batch".into()),
         })
     }

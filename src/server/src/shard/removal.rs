@@ -89,8 +89,8 @@ async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, was_o
     let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
     let renamed = loop {
         let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-        let rename = move || if was_open { dirs.delete(id.topic_id, &name) } else { dirs.delete_unopened(&id, &name) };
-        match runtime::blocking(rename).await {
+        let delete = move || if was_open { dirs.delete(id.topic_id, &name) } else { dirs.delete_unopened(&id, &name) };
+        match runtime::blocking(delete).await {
             Err(e) if errno::is_out_of_descriptors(&e) && !shard.is_stopping() => runtime::sleep(SHORTAGE_PAUSE).await,
             renamed => break renamed,
         }

@@ -3,6 +3,7 @@
 use crate::group::{
     Answer, AppendId, Caller, Effects, GroupConfig, Groups, Record, RegexScan, Request, ScanLimits, Step, Token,
 };
+use crate::machine::Machine;
 use crate::test_log::Writing;
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, Offset, ProducerId, TimestampMs, Uuid};

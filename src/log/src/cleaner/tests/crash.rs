@@ -40,7 +40,7 @@ fn prepared(dir: &Path) -> (crate::Log, Replacement, Round) {
 fn a_crash_at_any_step_of_the_swap_loses_nothing() {
     let (before, after, steps) = {
         let dir = tempfile::tempdir().unwrap();
-        let (mut log, replacement, _) = prepared(dir.path());
+        let (mut log, mut replacement, _) = prepared(dir.path());
         let (before, steps) = (told(&mut log), replacement.steps().len());
         assert!(log.begin_replace(&replacement));
         replacement.swap().unwrap();

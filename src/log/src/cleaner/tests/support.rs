@@ -108,7 +108,7 @@ pub fn run(log: &mut Log, plan: RoundPlan) -> Result<(Offset, RoundStats), Clean
     loop {
         match round.step(10_000) {
             Ok(RoundStep::Worked(_)) => {}
-            Ok(RoundStep::Swap(replacement)) => {
+            Ok(RoundStep::Swap(mut replacement)) => {
                 assert!(log.begin_replace(&replacement));
                 for path in replacement.swap().unwrap() {
                     corelog_ring::fs::remove_file(&path).unwrap();

@@ -4,6 +4,7 @@ use super::*;
 use crate::partition::{FollowerError, LeaderOffsets};
 use bytes::Bytes;
 use corelog_base::{ProducerEpoch, ProducerId};
+use corelog_log::removal::{Cause, Disposal};
 use corelog_log::test_support::idempotent;
 use corelog_log::{AppendOrigin, EpochEnd, Truncation};
 use corelog_record::control::EndTxnMarker;
@@ -113,7 +114,7 @@ fn an_election_waits_for_the_truncation_under_way() {
         assert_eq!(truncation, Truncation::To(Offset(1)), "the leader never had epoch 3");
         follower.begin_truncation();
         elect(&follower, 1, 6);
-        follower.truncate(truncation).await.unwrap();
+        follower.truncate(truncation, Disposal::Keep(Cause::Truncation)).await.unwrap();
         assert_eq!((follower.leads(), follower.fetch_position()), (None, None));
         follower.apply(follower.end_truncation().unwrap(), NODE, now().mono);
         assert_eq!(follower.with_isr(|isr| isr.epoch_start()), Some(Offset(1)));

@@ -4,8 +4,10 @@
 use crate::partition::Partition;
 use crate::shard::failure::dir_failed;
 use crate::shard::{Shard, SharedServices};
+use corelog_log::removal::deleted::remove_after;
 use corelog_ring::{errno, runtime};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ const EXPIRY_EVERY: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub struct Checkpoints {
     is_scheduled: Cell<bool>,
+    /// Files of deleted segments, and their `file.delete.delay.ms`.
+    deleted: RefCell<Vec<(Vec<PathBuf>, Duration)>>,
 }
 
 impl Checkpoints {
@@ -35,9 +39,17 @@ impl Checkpoints {
         runtime::spawn_background(async move {
             runtime::sleep(after).await;
             shard.maintenance.checkpoints.is_scheduled.set(false);
+            let deleted = shard.maintenance.checkpoints.deleted.take();
             write_checkpoints(&shard).await;
+            deleted.into_iter().for_each(|(paths, delay)| remove_after(paths, delay.saturating_sub(after)));
         })
         .detach();
+    }
+
+    /// Until the scheduled checkpoint has the new log start offset, only these files tell a start after a crash that their
+    /// segments were not lost.
+    pub(super) fn remove_afterwards(&self, paths: Vec<PathBuf>, delay: Duration) {
+        self.deleted.borrow_mut().push((paths, delay));
     }
 }
 

@@ -10,7 +10,7 @@ use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
-use corelog_log::removal::deleted::delete_segments;
+use corelog_log::removal::deleted::{remove_after, rename_segments};
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::io;
@@ -122,9 +122,7 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
     }
     let Some(expired) = partition.expired(now) else { return Ok(()) };
     let (dir, bases, delay) = partition.with_log(|log| {
-        // A full disk cannot wait.
-        let delay = if log.health().is_full() { 0 } else { log.config().file_delete_delay_ms.unsigned_abs() };
-        let delay = Duration::from_millis(delay);
+        let delay = Duration::from_millis(log.config().file_delete_delay_ms.unsigned_abs());
         (log.shared_dir(), log.remove_oldest(expired.segments), delay)
     });
     if bases.is_empty() {
@@ -137,8 +135,14 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
         bases.len(),
         expired.why
     );
-    delete_segments(dir, bases, partition.with_log(|log| log.removal_reason(expired.why)), delay).await?;
+    let (reason, is_full) = partition.with_log(|log| (log.removal_reason(expired.why), log.health().is_full()));
+    let renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
     shard.maintenance.checkpoints.schedule(shard, partition);
+    if is_full {
+        remove_after(renamed, Duration::ZERO);
+    } else {
+        shard.maintenance.checkpoints.remove_afterwards(renamed, delay);
+    }
     Ok(())
 }
 

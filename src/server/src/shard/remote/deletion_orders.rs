@@ -4,9 +4,10 @@
 
 use crate::shard::Shard;
 use corelog_base::Uuid;
+use corelog_log::removal::disk;
 use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
-use corelog_ring::{fs, runtime};
+use corelog_ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -80,7 +81,7 @@ impl DeletionOrders {
         });
         if !expired.is_empty() {
             // A file that stays expires again after the next start.
-            runtime::blocking(move || expired.iter().for_each(|path| _ = fs::remove_file(path))).await;
+            runtime::blocking(move || expired.iter().for_each(|path| _ = disk::delete_auxiliary(path))).await;
         }
     }
 }
