@@ -166,7 +166,7 @@ scenario_tools() {
 scenarios() {
   local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
   # Two files at a time: scenarios wait for JVMs and for groups more than they compute.
-  (cd tests && "$tools/venv/bin/python" -m pytest -n "${WORKERS:-2}" --dist loadfile --junitxml "$report" --durations=25 "$@") 2>&1 |
+  (cd tests && CORELOG_CHECK_INVARIANTS=1 "$tools/venv/bin/python" -m pytest -n "${WORKERS:-2}" --dist loadfile --junitxml "$report" --durations=25 "$@") 2>&1 |
     tee "$logs/$suite.log"
   local counts; counts=$(python3 - "$report" <<'PY' || echo "0 1"
 import sys, xml.etree.ElementTree as tree

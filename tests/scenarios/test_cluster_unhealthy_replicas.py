@@ -1,6 +1,7 @@
 """A replica with a full, stalled or damaged disk gives way, says why, and returns by itself."""
 
 import contextlib
+import itertools
 import json
 import os
 import shutil
@@ -17,7 +18,7 @@ from harness.process import run
 from harness.variants import long
 
 pytestmark = pytest.mark.corelog
-KAFKA_STORAGE_ERROR = 56
+NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR = 6, 56
 #: only the mechanism under test may take a replica out of the ISR within a scenario's deadline
 NEVER_LAGS = {"replica_lag_time_max_ms": 600_000}
 RECORDS = [b"%d " % n + bytes(400_000) for n in range(7)]
@@ -115,6 +116,8 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
             cluster.produce("single", [bytes(900_000)])
         for topic in ("led", "followed", "idle"):
             cluster.wait_for_state(topic, lambda state: (state.isr, state.offline) == ({2, 3}, {1}), "broker 1 gives way")
+        wanted = [{"Topic": "followed", "Partitions": [{"Partition": 0, "FetchOffset": 1, "PartitionMaxBytes": 1000}]}]
+        assert cluster.ask(1, 12, cluster[1], Topics=wanted, RackId="a")["Responses"][0]["Partitions"][0]["ErrorCode"] == NOT_LEADER_OR_FOLLOWER
         write(cluster, "led", b"meanwhile")
         write(cluster, "followed", b"meanwhile")
         assert read(cluster, "single")[0] == b"before" and cluster.produce("single", [b"refused"]) == KAFKA_STORAGE_ERROR
@@ -197,7 +200,7 @@ DAMAGE = {
 
 
 @pytest.mark.parametrize("controller", [CORELOG, *long(JAVA)])
-def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(make_cluster, controller):
+def test_logs_that_were_damaged_while_their_leader_was_down_are_repaired(make_cluster, controller):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[controller]).start()
     segments = {topic: with_segments(cluster, topic, min_insync_replicas=2) for topic in DAMAGE}
     for id in (3, 2, 1):
@@ -221,7 +224,20 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_rebuilt(make_clu
         wait_for_repair(cluster, topic)
     assert len(cluster.wait_for_equal_replicas("missing-id")) == len(RECORDS)
     wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
-    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 6
+    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 1, "only for the malformed id"
+
+
+def test_replicas_with_different_holes_all_end_up_whole_and_fetch_only_those(cluster):
+    segments = with_segments(cluster, "holes", min_insync_replicas=2)
+    batches = cluster[1].batches("holes")
+    for id in (3, 2, 1):
+        cluster[id].stop()
+    # Each closed segment stays on one broker.
+    for id, segment in itertools.permutations(range(3), 2):
+        (cluster[id + 1].partition_dir("holes") / segments[segment].name).unlink()
+    wait_for_repair(cluster.start(), "holes")
+    assert cluster.wait_for_equal_replicas("holes") == batches and read(cluster, "holes") == RECORDS
+    assert metric(cluster[1], "corelog_replica_repaired_bytes_total") == sum(map(len, batches[2:6]))
 
 
 def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(cluster):

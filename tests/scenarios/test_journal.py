@@ -10,11 +10,13 @@ import threading
 
 import pytest
 from harness.console import ask, create_topics
+from harness.coordinators import TransactionalProducer, is_stable
 from harness.loopfs import KINDS, LoopFs
 from harness.node import Node
 from harness.observe import ADMIN, eventually, metric
 from harness.paths import CORELOG, SCRATCH
 from harness.process import die_with_us, run
+from harness.tiered import Standalone
 from harness.wire import Connection
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
@@ -220,10 +222,12 @@ def test_apache_kafka_finds_all_records_after_the_replay_command_and_makes_a_jou
     assert f"corelog replay-journal {data}" in run([CORELOG, "takeover", "--check", "--config", node.file], check=False).out
     backup = run([CORELOG, "backup", disk.path / "backup", "--config", node.file], check=False)
     assert backup.code == 1 and "replay-journal" in backup.err
+    refused = run(node.command("kafka"), check=False, timeout=120)
+    assert refused.code == 1 and "run_corelog_replay_journal_before_kafka" in refused.out + refused.err
     assert "to 4 segments" in run([CORELOG, "replay-journal", data]).out
     assert "only in the journal" not in run([CORELOG, "verify", data], check=False).out
 
-    # As after kill -9, Kafka finds complete segments beside a journal.
+    # As after kill -9 of release 0.2.0, Kafka finds complete segments beside a journal.
     for path, content in journal.items():
         path.write_bytes(content)
     node.start("kafka")
@@ -232,3 +236,17 @@ def test_apache_kafka_finds_all_records_after_the_replay_command_and_makes_a_jou
     for segment in data.glob("t-*/*.log"):
         os.truncate(segment, 0)
     assert "Restored 0 bytes" in run([CORELOG, "replay-journal", data]).out
+
+
+@pytest.mark.loop_mount
+@pytest.mark.parametrize("disk", KINDS[:1], indirect=True)
+def test_the_coordinator_knows_a_transaction_whose_records_outlive_a_power_cut(disk, make_broker):
+    node = Standalone(make_broker(log_dirs=disk.path / "data", transaction_state_log_num_partitions=1).start())
+    node.create_topic("t", [[1]], flush_messages=1)
+    node.ask(10, 3, Key="t", KeyType=1)
+    TransactionalProducer(node, "t").send(0, "open")
+    cut_power_and_mount(disk, node.broker)
+    node.broker.start()
+    assert node.high_watermark("t") == 1 and not is_stable(node, "t", 0)
+    TransactionalProducer(node, "t")
+    eventually(lambda: is_stable(node, "t", 0), "the new producer has aborted the transaction")

@@ -44,9 +44,19 @@ def test_a_listener_on_one_broker_guards_its_topics_on_all(make_cluster):
     assert registry.register("s", '"int"') == 1
     assert_guarded(cluster, "_schemas", "corelog.registry.listener", cluster[2])
     assert_guarded(cluster, "__mqtt_sessions", "corelog.mqtt.listener", cluster[3])
+
+
+def test_a_running_registry_gives_no_id_twice_after_a_deletion_that_no_broker_checked(make_cluster):
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], offsets_topic_replication_factor=1)
+    cluster[1].configure(**REGISTRY)
+    cluster.start().wait_for_leader("_schemas")
+    registry = Registry(cluster[1])
+    assert registry.register("s", '"int"') == 1
     # As a Java broker would forward it.
     cluster.ask_controller(cluster.active_controller(), 20, 5, TopicNames=["_schemas"], TimeoutMs=30000)
     wait_for(lambda: registry.request("GET /subjects") == (200, []), "the deletion")
+    registered = lambda: registry.request("POST /subjects/s/versions", {"schema": '"long"'})
+    assert wait_for(lambda: registered()[1].get("id"), "the new topic takes a schema") == 2
 
 
 def test_the_list_of_remote_segments_is_guarded_while_a_topic_is_tiered(make_broker, tmp_path):

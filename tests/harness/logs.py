@@ -1,0 +1,54 @@
+"""Reads, damages and moves the first partition of a topic on a standalone node."""
+
+from pathlib import Path
+
+from . import admin
+from .cluster_admin import wait_for
+from .tiered import Standalone, records_of
+
+TOPIC_RESOURCE, BROKER_RESOURCE, SET = 2, 4, 0
+
+
+def read(node: Standalone, topic: str, start: int = 0) -> dict[int, bytes]:
+    """The values by offset."""
+    end = node.high_watermark(topic)
+    found: dict[int, bytes] = {}
+
+    def is_complete() -> bool:
+        partition = {"Partition": 0, "FetchOffset": max(found, default=start - 1) + 1, "PartitionMaxBytes": 1 << 26}
+        response = node.ask(1, 12, Topics=[{"Topic": topic, "Partitions": [partition]}])
+        found.update(it for it in records_of(response["Responses"][0]["Partitions"][0]) if it[0] >= start)
+        return end == start or end - 1 in found
+
+    wait_for(is_complete, f"{topic} is read up to {end}", 60)
+    return found
+
+
+def flip_bit(file: Path, position: int) -> None:
+    with open(file, "r+b") as opened:
+        opened.seek(position)
+        byte = opened.read(1)[0]
+        opened.seek(position)
+        opened.write(bytes([byte ^ 1]))
+
+
+def delete_records(node: Standalone, topic: str, offset: int) -> None:
+    response = node.ask(21, 2, Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}], TimeoutMs=30000)
+    assert response["Topics"][0]["Partitions"][0]["LowWatermark"] == offset
+
+
+def configure(node: Standalone, topic: str | None, key: str, value: object) -> None:
+    """Without a topic, the broker."""
+    resource = (TOPIC_RESOURCE, topic) if topic else (BROKER_RESOURCE, "1")
+    assert admin.incremental_alter(node.broker.address, (*resource, [(key, SET, str(value))]))[0][0] == 0
+
+
+def begin_move(node: Standalone, topic: str, log_dir: Path) -> int:
+    """Returns the error code."""
+    response = node.ask(34, 2, Dirs=[{"Path": str(log_dir), "Topics": [{"Name": topic, "Partitions": [0]}]}])
+    return int(response["Results"][0]["Partitions"][0]["ErrorCode"])
+
+
+def move(node: Standalone, topic: str, log_dir: Path) -> None:
+    assert begin_move(node, topic, log_dir) == 0
+    wait_for((log_dir / f"{topic}-0").exists, f"{topic} is in {log_dir}", 60)
