@@ -38,6 +38,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} replicas of {{ $labels.instance }} are {{ $labels.fault }}; /health names them"}
+      - alert: RecordsOnlyInStrayLogs
+        expr: corelog_stray_logs_with_missing_records > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has set aside records that their partitions lack; run corelog stray-logs"}
       - alert: LogDirFillsUp
         expr: corelog_log_dir_free_bytes / corelog_log_dir_total_bytes < 0.15
         for: 10m
