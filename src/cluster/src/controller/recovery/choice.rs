@@ -55,6 +55,8 @@ pub struct Replica {
     pub id: BrokerId,
     pub log: Log,
     pub standing: Standing,
+    /// It is in the ISR or the ELR, so it has not crashed since it had all committed records.
+    pub is_intact: bool,
     pub can_lead: bool,
     /// Its broker failed together with the partition's last one. It may then be complete although it left the ISR
     /// first. `None` where this controller did not see the failure.
@@ -83,7 +85,7 @@ impl Replica {
 pub struct Timeouts {
     /// For a replica that may be ahead, although the metadata does not say so.
     pub recovery: Duration,
-    /// For a log that cannot be opened: the cause may pass.
+    /// For a log that cannot be opened, where an intact replica has reported.
     pub unreadable: Duration,
 }
 
@@ -145,6 +147,8 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
     let all_complete_answered =
         || all.iter().all(|other| !other.was_complete() || matches!(other.log, Log::Reported(_) | Log::Unreadable));
     let is_any_complete_left = || all.iter().any(Replica::may_be_complete);
+    let has_intact_report = all.iter().any(|other| other.is_intact && other.has_records());
+    let for_unreadable = if has_intact_report { timeouts.unreadable } else { timeouts.recovery };
     match replica.log {
         Log::Reported(_) | Log::NeverReported if replica.can_lead => Duration::ZERO,
         Log::Reported(end) => {
@@ -153,7 +157,7 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
         }
         Log::NeverReported if replica.standing == Standing::Eligible => FOREVER,
         Log::NeverReported if replica.was_complete() && !has_complete_report => FOREVER,
-        Log::Unreadable if replica.was_complete() && has_complete_report => timeouts.unreadable,
+        Log::Unreadable if replica.was_complete() && has_complete_report => for_unreadable,
         Log::Unreadable | Log::Asked | Log::Starting | Log::Away if replica.was_complete() => FOREVER,
         // An empty log may be a new one, so any other replica may have more.
         _ if !best.is_some_and(is_trusted) && all_complete_answered() => FOREVER,
@@ -162,7 +166,7 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
         Log::Away if replica.failed_in_outage != Some(false) => timeouts.recovery,
         // All logs that are left were behind, and the first to return need not be the longest.
         Log::Away if !is_any_complete_left() => timeouts.recovery,
-        Log::Unreadable if replica.failed_in_outage != Some(false) || !is_any_complete_left() => timeouts.unreadable,
+        Log::Unreadable if replica.failed_in_outage != Some(false) || !is_any_complete_left() => for_unreadable,
         Log::Away | Log::Unreadable | Log::NeverReported => Duration::ZERO,
     }
 }

@@ -59,6 +59,7 @@ impl Leaderless {
                 id,
                 log,
                 standing: standing(&self.state, id),
+                is_intact: self.state.isr.contains(&id) || self.state.elr.contains(&id),
                 can_lead: broker.is_some_and(|it| it.is_active() && it.is_online(self.state.directory_of(id))),
                 failed_in_outage: sessions.expired_or_shut_down_with_last_of(id, &self.state.replicas),
             }

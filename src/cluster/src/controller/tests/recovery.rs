@@ -248,7 +248,7 @@ fn a_replica_that_was_fenced_first_in_the_outage_gets_time_to_open_its_log() {
         brokers.start(2, SHORT);
         brokers.start(3, SHORT);
         brokers.start(1, UNREADABLE);
-        brokers.pass(3);
+        brokers.pass(TIMEOUT_SECONDS - 5);
         assert_eq!(brokers.leader(), -1);
         if opens {
             brokers.running.insert(1, FULL);
@@ -343,7 +343,7 @@ fn a_replica_that_cannot_lead_holds_the_election_up_only_if_it_may_be_ahead() {
         brokers.serve(3, lost);
         brokers.start(1, EMPTY);
         brokers.start(2, other);
-        brokers.pass(11);
+        brokers.pass(if lost == UNREADABLE { TIMEOUT_SECONDS + 5 } else { 11 });
         assert_eq!(brokers.leader(), leader, "{lost:?} {other:?}");
         if leader < 0 {
             brokers.assert_waits_for(&[3]);
