@@ -134,12 +134,19 @@ impl<'a> Replay<'a> {
 
     fn read(&mut self, files: &[PathBuf]) -> io::Result<()> {
         self.result.files = files.len();
-        files.iter().try_for_each(|path| self.read_file(path))
+        let unread = files.iter().map(|path| self.read_file(path)).collect::<io::Result<Vec<_>>>()?;
+        // Last, because the entry before a salvaged one may be in any file.
+        for (path, skipped) in files.iter().zip(unread).filter(|(_, skipped)| !skipped.is_empty()) {
+            let (file, missing_before) = (File::open(path, OpenMode::Read)?, self.result.missing_bytes);
+            skipped.iter().try_for_each(|range| self.salvage(&file, range))?;
+            self.result.damaged_files.extend((self.result.missing_bytes > missing_before).then(|| path.clone()));
+        }
+        Ok(())
     }
 
     /// Each commit is synced before the next is written. So one that is not whole is damaged if a later one follows, and
-    /// otherwise the torn end.
-    fn read_file(&mut self, path: &Path) -> io::Result<()> {
+    /// otherwise the torn end. Returns the ranges that it has skipped.
+    fn read_file(&mut self, path: &Path) -> io::Result<Vec<Range<u64>>> {
         let file = File::open(path, OpenMode::Read)?;
         let (len, missing_before) = (file.len()?, self.result.missing_bytes);
         let (mut position, mut end, mut last, mut commit, mut skipped) = (0, 0, None, Vec::new(), Vec::new());
@@ -163,12 +170,11 @@ impl<'a> Replay<'a> {
             position += header.len.next_multiple_of(BLOCK_BYTES) as u64;
             (end, last) = (position, Some(header.sequence));
         }
-        skipped.iter().try_for_each(|range| self.salvage(&file, range))?;
         // A checkpoint clears only the first block, so the commits of an earlier use follow it. The segments have all of those.
         if skipped.iter().any(|range| range.start > 0 || self.result.missing_bytes > missing_before) {
             self.result.damaged_files.insert(path.to_owned());
         }
-        Ok(())
+        Ok(skipped)
     }
 
     /// Applies the entries of a damaged commit whose batches are intact, so that one wrong bit costs one partition.

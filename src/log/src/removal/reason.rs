@@ -1,5 +1,6 @@
 //! Why records may go, and how many bytes have gone for each reason.
 
+use crate::journal::is_journal_file;
 use corelog_base::{Offset, Uuid};
 use std::fmt;
 use std::path::Path;

@@ -4,7 +4,7 @@ use super::client::{Client, Route};
 use super::{PARTITIONS, TOPIC, TRIMMED_PARTITION, partition_name, producer, transactions};
 use crate::cluster::Cluster;
 use crate::coverage::count;
-use crate::random::one_in;
+use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch};
 use crate::wire::status;
 use corelog::base::{BrokerId, ErrorCode};
@@ -12,8 +12,11 @@ use corelog::protocol::Records;
 use corelog::protocol::messages::fetch_response::PartitionData;
 use corelog::protocol::messages::*;
 use corelog::record::{self, BatchView};
+use corelog::ring::sim;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+
+const SEEKS_MAX: usize = 30;
 
 const LATEST_TIMESTAMP: i64 = -1;
 
@@ -147,6 +150,28 @@ impl Cursor {
             ..Default::default()
         }
     }
+}
+
+/// Jumps between old offsets without a pause, so that lookups overlap whatever the broker does to the log.
+pub async fn seek_rapidly(mut client: Client, broker: BrokerId, partition: usize) -> Result<(), ErrorCode> {
+    let route = client.route(partition).await?;
+    let offsets = Vec::from_iter(client.history(partition).committed.keys().copied());
+    for _ in 0..SEEKS_MAX.min(offsets.len()) {
+        let mut cursor = Cursor {
+            partition,
+            offset: pick(&offsets[..=sim::random(offsets.len() as u64) as usize]),
+            read_committed: false,
+        };
+        if !client.cluster.is_durable(TOPIC, partition) {
+            break;
+        }
+        if let Err(error) = cursor.fetch(&mut client, route, broker).await {
+            let is_expected = error == ErrorCode::OffsetOutOfRange || client.is_retriable(error);
+            assert!(is_expected, "{}: {error} for a seek to {}", partition_name(partition), cursor.offset);
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// A broker does not read its flushed segments at the start. It finds a damaged one when a reader gets there.

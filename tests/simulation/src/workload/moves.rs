@@ -2,6 +2,7 @@
 
 use super::client::Client;
 use super::reconfiguration::{ALL_BROKERS, set};
+use super::{TOPIC, consumer};
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::node::Node;
@@ -12,7 +13,7 @@ use corelog::base::{ErrorCode, TopicPartition};
 use corelog::log::format::names::{self, DirKind};
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::protocol::messages::alter_replica_log_dirs_request::*;
-use corelog::ring::fs;
+use corelog::ring::{fs, runtime};
 use std::rc::Rc;
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -59,6 +60,9 @@ pub async fn request_repeatedly(cluster: Rc<Cluster>) {
         let node = cluster.any_broker();
         let logs = Vec::from_iter(all_logs(node).into_iter().filter(|_| one_in(2)));
         let _ = request(client, node, &logs, pick(&LOG_DIRS)).await;
+        for log in logs.iter().filter(|log| *log.topic == *TOPIC) {
+            runtime::spawn(consumer::seek_rapidly(Client::new(&cluster), node.id, log.partition as usize)).detach();
+        }
     }
 }
 

@@ -56,6 +56,9 @@ pub async fn verify_offsets(cluster: &Rc<Cluster>) {
             status(found.error_code).map(|()| found.topics.first().map(|topic| topic.partitions[0].committed_offset))
         };
         let found = client.retry(fetch).await;
-        assert!(found == Ok(Some(offset)), "{group} committed offset {offset}, and now has {found:?}");
+        // After a crash a standalone node moves an offset back to the end of a log that has lost records.
+        let may_be_lower = cluster.is_standalone() && !cluster.is_durable(TOPIC, PARTITION);
+        let is_right = found.is_ok_and(|it| it.is_some_and(|it| it == offset || (may_be_lower && it < offset)));
+        assert!(is_right, "{group} committed offset {offset}, and now has {found:?}");
     }
 }

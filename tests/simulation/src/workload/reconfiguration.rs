@@ -14,7 +14,7 @@ pub const TOPIC_RESOURCE: i8 = 2;
 pub const GROUP_RESOURCE: i8 = 32;
 /// The default of all brokers.
 pub const ALL_BROKERS: (i8, &str) = (4, "");
-const SEGMENT_MS: &[&str] = &["300", "1000", "604800000"];
+const SEGMENT_MS: &[&str] = &["300", "1000", "3000", "604800000"];
 /// A change may take effect after the faults, so even the lowest rate lets replicas catch up.
 const RATES: &[&str] = &["20000", "1000000000"];
 

@@ -181,6 +181,7 @@ impl Copier {
         if !partition.with_log(|log| log.begin_move(&files)) {
             return Ok(false);
         }
+        self.progress.target_after_swap.set(Some(at));
         if let Err(error) = self.run(move |copy| copy.promote(&dirs.dirs()[at])).await {
             partition.end_move(None);
             return Err(Ended::Copy(error.into()));

@@ -45,6 +45,8 @@ pub struct Move {
     /// Bytes of the copy.
     pub bytes: Cell<u64>,
     pub(super) cancelled: Cell<bool>,
+    /// The directory last asked for, while the swap runs and can no longer be cancelled.
+    pub(super) target_after_swap: Cell<Option<usize>>,
 }
 
 impl Mover {
@@ -64,6 +66,10 @@ impl Mover {
             let offline = shard.why_absent(&id) == ErrorCode::KafkaStorageError;
             return Err(if offline { ErrorCode::KafkaStorageError } else { ErrorCode::ReplicaNotAvailable });
         };
+        if let Some(swapping) = self.move_of(&id).filter(|running| running.target_after_swap.get().is_some()) {
+            swapping.target_after_swap.set(Some(target));
+            return Ok(());
+        }
         if self.move_of(&id).is_some_and(|running| running.target == target) {
             return Ok(());
         }
@@ -79,6 +85,7 @@ impl Mover {
             end: Cell::new(partition.local_start_offset()),
             bytes: Cell::new(0),
             cancelled: Cell::new(false),
+            target_after_swap: Cell::new(None),
         });
         self.moves.borrow_mut().insert(id, one.clone());
         let unfinished = dirs.take_unfinished_move(&partition.name);
@@ -154,7 +161,13 @@ async fn run_move(copier: Copier, mut is_paused: bool) {
     let (shard, id, name) = (copier.shard.clone(), copier.id, copier.name.clone());
     let mut pause = RETRY_MIN;
     let ended = loop {
-        match attempt(&copier, &mut is_paused).await {
+        let ended = attempt(&copier, &mut is_paused).await;
+        if let Some(target) = copier.progress.target_after_swap.take().filter(|_| !copier.progress.cancelled.get())
+            && let Err(error) = shard.log_dir_mover.start(&shard, id, target)
+        {
+            tracing::warn!(partition = %name, %error, "cannot begin the move to another log dir");
+        }
+        match ended {
             Err(Ended::Copy(CopyError::Source(error) | CopyError::Target(error)))
                 if errno::is_lack_of_resources(&error) =>
             {

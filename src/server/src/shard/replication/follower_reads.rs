@@ -133,6 +133,8 @@ impl Entries {
             moved.extend(fetch.map(|_| PartitionUpdate { id: *id, fetch }));
             !has_left
         });
+        // The map's order differs from run to run.
+        moved.sort_unstable_by_key(|update| update.id);
         moved
     }
 
