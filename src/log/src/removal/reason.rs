@@ -69,13 +69,12 @@ impl Reason {
     /// Counts and logs a removal.
     pub(super) fn record(self, path: &Path, bytes: u64) {
         REMOVED_BYTES[self.index()].fetch_add(bytes, Relaxed);
-        match self {
-            _ if bytes == 0 => {}
-            // Routine work logs one line for all its segments.
-            Self::Retention(_) | Self::Uploaded(_) | Self::Compacted => {
-                tracing::debug!(file = %path.display(), "removed {bytes} bytes: {self}");
-            }
-            _ => tracing::info!(file = %path.display(), "removed {bytes} bytes: {self}"),
+        // Retention and compaction log one line for all their segments, and journal files come and go.
+        let is_journal = path.file_name().and_then(|name| name.to_str()).is_some_and(is_journal_file);
+        if is_journal || bytes == 0 || matches!(self, Self::Retention(_) | Self::Uploaded(_) | Self::Compacted) {
+            tracing::debug!(file = %path.display(), "removed {bytes} bytes: {self}");
+        } else {
+            tracing::info!(file = %path.display(), "removed {bytes} bytes: {self}");
         }
     }
 }
