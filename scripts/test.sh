@@ -187,12 +187,11 @@ step "Debian packages" packages
 (object_stores) >"$logs/object-stores.log" 2>&1 & stores=$!
 # Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
 workspace=(--workspace --exclude corelog-clients)
-tested=("${workspace[@]}" --exclude simulation --exclude quorum-simulation)
 if [ "$only" = quick ]; then
   # With a test among the targets the features are those of cargo test, so the two share one build.
-  step "debug build" cargo build "${tested[@]}" --bin corelog --test structure
+  step "debug build" cargo build "${workspace[@]}" --bin corelog --test structure
   if [ $# -eq 0 ]; then
-    rust_tests rust "${tested[@]}" --lib --test structure --test local_client
+    rust_tests rust "${workspace[@]}" --lib --test structure --test local_client
     set -- scenarios/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
   fi
   scenario_tools
@@ -206,8 +205,8 @@ if [ "$only" = packages ]; then
   start_packaging; collect packaging; scenarios packages packages "$@"; finish
 fi
 if [ "$only" = all ]; then
-  step "debug build" cargo build "${tested[@]}" --bins --tests
-  rust_tests rust "${tested[@]}"
+  step "debug build" cargo build "${workspace[@]}" --bins --tests
+  rust_tests rust "${workspace[@]}"
 fi
 scenario_tools
 step "release build" wait "$release"
@@ -217,14 +216,16 @@ if [ "$only" = all ]; then
   in_background simulation "$target/release/simulation" # tests/simulation/README.md
   in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
   in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
+  in_background simulation-overflow "$target/debug/simulation" --from 1001 --seeds 16 # only this build has overflow checks
   in_background simulation-counts "$target/release/simulation" --counts
   in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
+  in_background quorum-overflow "$target/debug/quorum-simulation" --seeds 30
   start_lint
   start_packaging
 fi
 scenarios clients "$@"
 if [ "$only" = all ]; then
   collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
-  collect simulation{,-tiered,-power-cuts,-counts} quorum rustfmt clippy mypy
+  collect simulation{,-tiered,-power-cuts,-overflow,-counts} quorum{,-overflow} rustfmt clippy mypy
 fi
 finish
