@@ -51,6 +51,14 @@ fn all_logs(node: &Node) -> Vec<TopicPartition> {
     LOG_DIRS.map(|dir| logs_in(node, dir, DirKind::Live)).concat()
 }
 
+/// Without the directories that an interrupted deletion has left on a standalone node: no request can move those.
+fn known_logs(node: &Node) -> Vec<TopicPartition> {
+    let mut logs = all_logs(node);
+    let Some(image) = node.broker_shard().filter(|_| node.is_ready()).map(|shard| shard.image()) else { return logs };
+    logs.retain(|log| image.topic_by_name(&log.topic).is_some_and(|topic| topic.partition(log.partition).is_some()));
+    logs
+}
+
 pub async fn request_repeatedly(cluster: Rc<Cluster>) {
     let client = &mut Client::new(&cluster);
     while client.next_round(1000).await {
@@ -70,10 +78,10 @@ pub async fn request_repeatedly(cluster: Rc<Cluster>) {
 pub async fn empty_a_log_dir(cluster: &Rc<Cluster>) {
     let (client, node, [from, to]) =
         (&mut Client::new(cluster), cluster.any_broker(), pick(&[LOG_DIRS, [LOG_DIRS[1], LOG_DIRS[0]]]));
-    let mut logs = all_logs(node);
+    let mut logs = known_logs(node);
     while request(client, node, &logs, to).await.is_err() {
         client.back_off().await;
-        logs = all_logs(node);
+        logs = known_logs(node);
     }
     let has_future = |node: &Node| LOG_DIRS.iter().any(|dir| !logs_in(node, dir, DirKind::Future).is_empty());
     while logs_in(node, from, DirKind::Live).iter().any(|log| logs.contains(log))
