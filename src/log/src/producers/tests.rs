@@ -1,4 +1,5 @@
 use super::*;
+use crate::appending::append::AppendOrigin;
 use corelog_record::BatchBuilder;
 
 fn batch(id: i64, epoch: i16, sequence: i32, count: i32) -> bytes::Bytes {
