@@ -108,7 +108,7 @@ impl<H: QuorumHost> Driver<H> {
         while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
             let action = action.unwrap_or_else(|error| Action::Retry(driver.explain(&error)));
             log = match driver.perform_watched(action, log).await {
-                Err(ObserverError::Store(error)) if error.lacks_space() && poll_once(closing()).await.is_some() => {
+                Err(ObserverError::Store(error)) if error.lacks_resources() && poll_once(closing()).await.is_some() => {
                     return Ok(());
                 }
                 performed => performed?,
@@ -121,7 +121,7 @@ impl<H: QuorumHost> Driver<H> {
         let epoch = driver.observer.epoch();
         match runtime::blocking(move || log.close(epoch)).await {
             // The next start recovers the log.
-            Err(error) if error.lacks_space() => Ok(()),
+            Err(error) if error.lacks_resources() => Ok(()),
             closed => closed.map_err(ObserverError::Store),
         }
     }
@@ -249,7 +249,7 @@ impl<H: QuorumHost> Driver<H> {
         let config = log.config().clone();
         let mut outcome = runtime::blocking(move || change(log)).await;
         while let Err(error) = &outcome
-            && error.lacks_space()
+            && error.lacks_resources()
             && before(clock::mono().plus(BACKOFF_MAX), self.host.until_closing()).await.is_none()
         {
             tracing::warn!(%error, "the metadata log waits for resources");

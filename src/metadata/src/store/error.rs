@@ -45,7 +45,7 @@ impl StoreError {
     }
 
     /// [`Self::is_disk_full`], or another file of the log found no space, descriptor or memory. The same step may succeed later.
-    pub fn lacks_space(&self) -> bool {
+    pub fn lacks_resources(&self) -> bool {
         self.is_disk_full() || matches!(self, Self::Io(_, error) if errno::is_lack_of_resources(error))
     }
 

@@ -89,10 +89,10 @@ async fn register(shard: &Rc<Shard>) -> Option<Result<(), ErrorCode>> {
     };
     let unfence = async || change_metadata(shard, move |image, _| unfence_broker(image, node)).await;
     // Any other failure of the metadata log has the same code, but also ends the broker.
-    let lacks_space = |error: &ErrorCode| *error == ErrorCode::KafkaStorageError;
+    let lacks_resources = |error: &ErrorCode| *error == ErrorCode::KafkaStorageError;
     let dir = &shard.shared.config.metadata_log_dir;
-    match startup::retry_while_full(shard, dir, lacks_space, fenced).await? {
-        Ok(_epoch) => startup::retry_while_full(shard, dir, lacks_space, unfence).await,
+    match startup::retry_while_full(shard, dir, lacks_resources, fenced).await? {
+        Ok(_epoch) => startup::retry_while_full(shard, dir, lacks_resources, unfence).await,
         Err(error) => Some(Err(error)),
     }
 }

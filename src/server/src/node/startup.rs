@@ -57,12 +57,12 @@ pub async fn unless_ending<T>(shard: &Shard, step: impl Future<Output = T>) -> O
 pub async fn retry_while_full<T, E: Display>(
     shard: &Shard,
     dir: &Path,
-    lacks_space: impl Fn(&E) -> bool,
+    lacks_resources: impl Fn(&E) -> bool,
     mut step: impl AsyncFnMut() -> Result<T, E>,
 ) -> Option<Result<T, E>> {
     loop {
         let error = match step().await {
-            Err(error) if lacks_space(&error) => error,
+            Err(error) if lacks_resources(&error) => error,
             outcome => return Some(outcome),
         };
         let pause = async {
@@ -81,7 +81,7 @@ pub async fn open_metadata_log<T>(
 ) -> Option<Result<T, StoreError>> {
     let config = StoreConfig::of(&shard.shared.config);
     let attempt = async || open(config.clone(), peeked.take()).await;
-    retry_while_full(shard, &config.dir, StoreError::lacks_space, attempt).await
+    retry_while_full(shard, &config.dir, StoreError::lacks_resources, attempt).await
 }
 
 /// Starts the services of other crates, such as the admin listener, loads the keys and opens the object store.

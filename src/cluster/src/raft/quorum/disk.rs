@@ -74,7 +74,7 @@ impl Quorum {
             self.snapshot_ended(task.await).await;
         }
         match self.close().await {
-            Err(error) if !error.lacks_space() => self.state.borrow_mut().end(Err(error)),
+            Err(error) if !error.lacks_resources() => self.state.borrow_mut().end(Err(error)),
             _ => {}
         }
     }
@@ -84,8 +84,8 @@ impl Quorum {
             let wake = or(self.stepped.listen(), self.changed.listen());
             let was_full = self.state.borrow().replica.is_disk_full();
             match self.write_pending(snapshot).await {
-                Err(error) if error.lacks_space() => {
-                    tracing::error!(dir = %self.dir.display(), %error, "the metadata log is waiting for disk space");
+                Err(error) if error.lacks_resources() => {
+                    tracing::error!(dir = %self.dir.display(), %error, "the metadata log is waiting for space, descriptors or memory");
                     self.step(Event::DiskFull(true));
                     runtime::sleep(RETRY_INTERVAL).await;
                     continue;
