@@ -73,18 +73,19 @@ pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, OpenError> {
     }
     let open = |path: &PathBuf| LogDir::open(path).map_err(OpenError::LogDir);
     let metadata_dir = (!config.log_dirs.contains(&config.metadata_log_dir)).then(|| open(&config.metadata_log_dir));
-    let mut opened = Vec::new();
+    let (mut opened, mut last_error) = (Vec::new(), None);
     for path in config.log_dirs.iter().filter(|path| dirs.contains(path)) {
         match LogDir::open(path) {
             Ok(dir) => opened.push(dir),
             Err(LogDirError::Io(_, e)) if *path != config.metadata_log_dir => {
                 offline.push(goes_offline(path, &e.to_string()));
+                last_error = Some(e);
             }
             Err(e) => return Err(OpenError::LogDir(e)),
         }
     }
     if opened.is_empty() {
-        return Err(OpenError::NoUsableDir);
+        return Err(OpenError::NoUsableDir(last_error));
     }
     let metadata_dir = metadata_dir.transpose()?;
     // Now that the directories are locked. A node with one needs no note: without that one it does not start.

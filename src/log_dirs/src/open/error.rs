@@ -23,8 +23,9 @@ pub enum OpenError {
     Format(#[from] FormatError),
     #[error(transparent)]
     Refused(#[from] StartRefusal),
-    #[error("None of the log directories can be used")]
-    NoUsableDir,
+    /// With the error of the last one, unless it was missing or unreadable.
+    #[error("None of the log directories can be used{}", .0.as_ref().map_or_else(String::new, |error| format!(": {error}")))]
+    NoUsableDir(Option<io::Error>),
     /// The advice has the command that formats this node.
     #[error("{advice}")]
     NotFormatted { advice: String },
