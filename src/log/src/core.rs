@@ -83,6 +83,8 @@ pub(super) struct Unsynced {
     pub dir: bool,
     /// The epoch file was written.
     pub epochs: bool,
+    /// A transaction index was written.
+    pub txn_index: bool,
     /// Producer snapshots that were written.
     pub snapshots: Vec<Offset>,
 }

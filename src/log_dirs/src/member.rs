@@ -32,7 +32,7 @@ pub fn previous_broker_epoch(node: BrokerId, image: Option<&MetadataImage>, dirs
 }
 
 fn had_records(dirs: &LogDirs, name: &TopicPartition) -> bool {
-    dirs.dirs().iter().any(|dir| dir.checkpoint(name).high_watermark > Offset::ZERO)
+    dirs.dirs().iter().any(|dir| dir.checkpoint(name).end_reached() > Offset::ZERO)
 }
 
 /// What [`reconcile`] leaves to do before any log is opened.
@@ -167,8 +167,37 @@ pub fn unusable_metadata(config: &Config, error: &StoreError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corelog_config::meta_properties::MetaProperties;
+    use corelog_log::directories::dir::{CheckpointEntry, format};
     use corelog_metadata::loader::Loader;
     use corelog_protocol::messages::{ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord};
+
+    #[test]
+    fn a_shutdown_is_not_clean_if_a_log_is_gone_that_had_records_above_its_high_watermark() {
+        let (topic_id, partition) = (Uuid([7; 16]), TopicPartition::new("t", 0));
+        let records = [
+            TopicRecord { name: "t".into(), topic_id }.into(),
+            PartitionRecord { topic_id, partition_id: 0, replicas: vec![1], ..Default::default() }.into(),
+        ];
+        let mut loader = Loader::default();
+        loader.apply(&records, Default::default()).unwrap();
+        for (recovery_point, epoch) in [(Offset(0), 9), (Offset(1), -1)] {
+            let path = tempfile::tempdir().unwrap();
+            let meta = MetaProperties { cluster_id: "c".into(), node_id: 1, directory_id: Some(Uuid([5; 16])) };
+            format(path.path(), &meta).unwrap();
+            let (dir, partition) = (LogDir::open(path.path()).unwrap(), partition.clone());
+            dir.set_checkpoint(CheckpointEntry {
+                partition,
+                recovery_point,
+                log_start: Offset(0),
+                high_watermark: Offset(0),
+            });
+            dir.write_checkpoints().and_then(|()| dir.write_clean_shutdown(9)).unwrap();
+            drop(dir);
+            let dirs = LogDirs::new(vec![LogDir::open(path.path()).unwrap()], Vec::new()).unwrap();
+            assert_eq!(previous_broker_epoch(BrokerId(1), Some(loader.image()), &dirs), epoch);
+        }
+    }
 
     #[test]
     fn tiered_topics_are_recognized_and_unrecorded_directories_are_refused_by_key() {

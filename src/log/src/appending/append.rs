@@ -222,7 +222,9 @@ impl Log {
         let size = (head.as_slice().len() + rest.len()) as u32;
         let meta = BatchMeta { base: header.base_offset(), last: header.last_offset(), size, max_timestamp };
         if self.accepted.should_roll(self.accepted_base, &meta, &self.config, now.wall) {
-            self.accept_roll(meta.base, now.wall);
+            // A gap in fetched offsets goes inside the segment. Between two segments it would look like a lost end.
+            let end = self.end_offset();
+            self.accept_roll(if meta.last.since(end) > i64::from(i32::MAX) { meta.base } else { end }, now.wall);
         }
         let (undo, aborted) = note_producer(&mut self.producers, header, max_timestamp, marker);
         self.charge_producers();

@@ -72,6 +72,10 @@ impl Log {
         if unsynced.epochs {
             paths.push(self.dir.join(LEADER_EPOCH_CHECKPOINT));
         }
+        // Apache Kafka trusts it once the segment ends at the recovery point.
+        if unsynced.txn_index {
+            paths.push(FileKind::TxnIndex.path(&self.dir, self.active().base));
+        }
         if upto <= self.flushed && paths.is_empty() && !unsynced.dir {
             self.unsynced = unsynced;
             return None;

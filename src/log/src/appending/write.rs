@@ -234,6 +234,7 @@ impl Log {
             None => {}
         }
         let active = self.active_mut();
+        let aborted_before = active.txn_entries();
         for batch in job.batches() {
             active.batch_written(&batch.meta, interval);
             if batch.aborted.is_some() {
@@ -242,6 +243,10 @@ impl Log {
         }
         active.file = job.file;
         let (base, next, size) = (active.base, active.written.next, active.written.size);
+        if active.txn_entries() > aborted_before {
+            self.unsynced.txn_index = true;
+            self.unsynced.dir |= aborted_before == 0;
+        }
         self.hints.note_end(base, next, size);
     }
 

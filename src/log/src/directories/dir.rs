@@ -94,6 +94,13 @@ pub struct CheckpointEntry {
     pub high_watermark: Offset,
 }
 
+impl CheckpointEntry {
+    /// An offset that the log has reached. A follower's high watermark lags behind its records.
+    pub fn end_reached(&self) -> Offset {
+        self.high_watermark.max(self.recovery_point)
+    }
+}
+
 /// A log directory in use by this process. Shared between threads.
 #[derive(Debug)]
 pub struct LogDir {
@@ -278,6 +285,11 @@ impl LogDir {
             log_start: offset_in(LogStarts),
             high_watermark: offset_in(HighWatermarks),
         }
+    }
+
+    /// False for a new log, and after someone has deleted the checkpoint file.
+    pub(crate) fn has_recovery_point(&self, partition: &TopicPartition) -> bool {
+        self.checkpoints.get(partition).get(RecoveryPoints).is_some()
     }
 
     /// The partitions in any checkpoint that are not `known`.

@@ -242,11 +242,11 @@ impl LogDirs {
         }
         let mut known = dir.checkpoint(&wanted.name);
         let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
-        if known.high_watermark > Offset::ZERO && log.is_new() {
+        if known.end_reached() > Offset::ZERO && log.is_new() {
             tracing::error!(
                 topic = %wanted.name.topic, partition = %wanted.name, dir = %dir.path().display(),
                 "the partition directory is missing; recreating it empty, without the records up to offset {}",
-                known.high_watermark
+                known.end_reached()
             );
         }
         if at_start && log.topic_id().is_none() && Self::is_lost_id(dir, &path, wanted)? {
@@ -273,6 +273,7 @@ impl LogDirs {
         let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
         log.cleaned = dir.cleaned(&wanted.name);
         if self.marks_damage.load(Ordering::Relaxed) {
+            log.is_contiguous_after_recovery_point = dir.has_recovery_point(&wanted.name);
             expected.hold_missing_segments(&path, &mut log.found, known.log_start)?;
         }
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })

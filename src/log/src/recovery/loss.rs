@@ -69,7 +69,7 @@ impl Expected {
         let lacks_start =
             knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
         Self {
-            end: if was_clean { known.high_watermark.max(known.recovery_point) } else { Offset::ZERO },
+            end: if was_clean { known.end_reached() } else { Offset::ZERO },
             missing_segment: lacks_start.then_some(known.log_start).or(orphan),
             is_marked: found.has_damage_marker,
         }

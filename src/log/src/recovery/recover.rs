@@ -34,6 +34,8 @@ pub struct UnrecoveredLog {
     pub(crate) found: Found,
     /// The cleaner's checkpoint: gaps before it are no damage, whatever the topic's policy is now.
     pub(crate) cleaned: Option<Offset>,
+    /// A member's log that has a recovery point. Its cleaner stays below that, so a later gap between segments is a lost end.
+    pub(crate) is_contiguous_after_recovery_point: bool,
     created: bool,
 }
 
@@ -54,7 +56,16 @@ impl UnrecoveredLog {
         let created = fs::create_dir(&dir)?;
         let found = if created { Found::default() } else { find(&dir)? };
         let topic_id = if created { None } else { files::read_partition_metadata(&dir)? };
-        Ok(Self { partition, dir, config: config.into(), topic_id, found, cleaned: None, created })
+        Ok(Self {
+            partition,
+            dir,
+            config: config.into(),
+            topic_id,
+            found,
+            cleaned: None,
+            is_contiguous_after_recovery_point: false,
+            created,
+        })
     }
 
     /// The topic id in `partition.metadata`; `None`: the directory is a stray, or of a time before ids.
@@ -80,8 +91,8 @@ impl UnrecoveredLog {
     /// Bytes of the segments that [`Self::recover`] will read, all of them.
     pub fn bytes_to_check(&self, recovery: Recovery) -> u64 {
         let nexts = self.found.segments.keys().skip(1).map(Some).chain([None]);
-        let unflushed = |next: Option<&Offset>| recovery.is_unflushed(next.copied());
-        self.found.segments.values().zip(nexts).filter(|(_, next)| unflushed(*next)).map(|(s, _)| s.size).sum()
+        let checked = self.found.segments.values().zip(nexts).filter(|(_, next)| recovery.must_check(next.copied()));
+        checked.map(|(segment, _)| segment.size).sum()
     }
 
     /// Checks and repairs what has to be, and gives the log.
@@ -198,6 +209,12 @@ impl Recovery {
     pub(super) fn is_unflushed(&self, next: Option<Offset>) -> bool {
         !self.clean && next.is_none_or(|next| next > self.recovery_point)
     }
+
+    /// Whether such a segment has to be read. One that ends at the recovery point may have been flushed before its roll, which
+    /// writes the rest of its indexes.
+    pub(super) fn must_check(&self, next: Option<Offset>) -> bool {
+        !self.clean && next.is_none_or(|next| next >= self.recovery_point)
+    }
 }
 
 /// Whether the epoch file must be written anew. Epochs in it that begin at the log's end or later do no harm: the next
@@ -208,7 +225,7 @@ fn says_otherwise(mut on_disk: Epochs, epochs: &Epochs, end: Offset) -> bool {
 }
 
 /// The epoch file; empty when there is none. `None` when it is malformed, as after a power cut: it is replaced without a sync.
-fn load_epochs(dir: &Path) -> io::Result<Option<Epochs>> {
+pub(crate) fn load_epochs(dir: &Path) -> io::Result<Option<Epochs>> {
     let path = dir.join(LEADER_EPOCH_CHECKPOINT);
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(Epochs::default())),

@@ -68,7 +68,7 @@ pub(super) fn load_segments(
         gap_after = gap_after.filter(|_| !checked.looks_compacted);
         if has_gap && !recovery.is_unflushed(loader.next_base()) {
             has_hole |= checked.cut.is_some();
-        } else if has_gap && checked.cut.is_some() {
+        } else if has_gap && (checked.cut.is_some() || loader.rules_out_compaction()) {
             break;
         } else if has_gap && !is_compacted && !checked.looks_compacted {
             gap_after.get_or_insert(segments.len());
@@ -91,10 +91,15 @@ impl Loader<'_> {
         self.rest.keys().next().copied()
     }
 
+    /// For a gap before the next segment, after the recovery point. Apache Kafka and older releases also compact there.
+    fn rules_out_compaction(&self) -> bool {
+        self.log.is_contiguous_after_recovery_point && self.log.cleaned < self.next_base()
+    }
+
     /// `None` where the segment has to be read.
     fn trusted(&self, base: Offset, found: &FoundSegment, now: TimestampMs) -> io::Result<Option<Segment>> {
         match self.next_base() {
-            next if self.recovery.is_unflushed(next) || !index_files_sound(found) => Ok(None),
+            next if self.recovery.must_check(next) || !index_files_sound(found) => Ok(None),
             Some(next) => Ok(Some(closed_segment(base, found, next))),
             None => load_active(&self.log.dir, base, found, now),
         }

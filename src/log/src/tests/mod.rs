@@ -1,5 +1,6 @@
 //! Scenarios over whole logs on a real file system.
 
+mod aborted;
 mod append;
 mod faults;
 mod flush;

@@ -5,6 +5,7 @@
 //! bounded steps on background threads, which give way to the cores. With nothing to clean the tasks sleep until a
 //! compacted log closes a segment, or a compaction lag is over: an idle broker has no timer for them.
 
+use super::flush::checkpoint_flushed;
 use super::retention::ids_where;
 use crate::partition::Partition;
 use crate::shard::failure::disk_failed;
@@ -312,6 +313,10 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition) -> Result<bool, Clea
     let is_outdated =
         |now: &Partition| now.tombstones_needed_from(shard.now().mono).is_some_and(|from| from < removes_below);
     drop(partition);
+    if shard.is_member() && !checkpoint_flushed(shard, id, plan.range.end).await {
+        wake_cleaner(shard);
+        return Ok(false);
+    }
     let begun = shard.now().mono;
     let mut round = Round::new(plan);
     let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);

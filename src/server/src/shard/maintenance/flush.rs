@@ -7,11 +7,12 @@
 
 use super::cleaner::wake_cleaner;
 use super::disk_full::handle_disk_full;
+use super::housekeeping::set_checkpoint;
 use crate::partition::{PREFETCHED_MAX, Partition, prefetch_all};
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::local::Event;
-use corelog_base::{Instant, TopicIdPartition};
+use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_log::Access;
 use corelog_ring::{prefetch, runtime};
 use std::cell::RefCell;
@@ -23,6 +24,8 @@ use std::time::Duration;
 
 /// How often producers' deadlines are looked at while any producer waits.
 const ACK_SWEEP: Duration = Duration::from_millis(200);
+/// How often the cleaner looks whether a flush that was already running has ended.
+const FLUSH_POLL: Duration = Duration::from_millis(5);
 /// Few at a time, because the kernel's part of a write fills the CPU's caches.
 const PREFETCHED_WRITES: usize = 8;
 
@@ -170,6 +173,26 @@ pub(in crate::shard) async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) 
         Err(e) => return disk_failed(&shard, &partition, &e),
     }
     shard.maintenance.flusher.continue_in_journal(&shard, &partition);
+}
+
+/// Puts a recovery point of at least `end` on the disk, before the cleaner leaves gaps below it. False if that has failed.
+pub(super) async fn checkpoint_flushed(shard: &Rc<Shard>, id: TopicIdPartition, end: Offset) -> bool {
+    let reaches_end = |it: &Rc<Partition>| it.with_log(|log| !log.is_offline() && log.written_offset() >= end);
+    while let Some(partition) = shard.partition(&id).filter(|it| reaches_end(it) && !shard.is_stopping()) {
+        if partition.with_log(|log| log.flushed_offset()) >= end {
+            let Some(dir) = shard.shared.log_dirs.number_of_partition(&partition.name) else { break };
+            // Usually the flush after the roll has set it, and the files are written already.
+            if shard.shared.log_dirs.dirs()[dir].checkpoint(&partition.name).recovery_point < end {
+                set_checkpoint(&shard.shared, &partition);
+            }
+            drop(partition);
+            let dirs = shard.shared.log_dirs.clone();
+            return runtime::blocking(move || dirs.dirs()[dir].write_checkpoints()).await.is_ok();
+        }
+        flush(shard.clone(), partition).await;
+        runtime::sleep(FLUSH_POLL).await;
+    }
+    false
 }
 
 /// What is written now is flushed in `flush.ms`, if it was not before. A log that is idle has no timer.

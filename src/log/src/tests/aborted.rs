@@ -1,0 +1,68 @@
+//! What read_committed consumers are told of aborted transactions.
+
+use crate::format::files::FileKind;
+use crate::test_support::*;
+use crate::{AppendOrigin, Log, LogConfig, Recovery};
+use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use corelog_record::control::EndTxnMarker;
+use corelog_record::{BatchBuilder, batches};
+use corelog_ring::fault::{self, Op};
+
+/// A record and its abort marker.
+fn abort(log: &mut Log, producer: i64) {
+    let (id, epoch) = (ProducerId(producer), ProducerEpoch(0));
+    let mut data = BatchBuilder::new(Offset(0)).producer(id, epoch, 0).transactional();
+    data.append(now().wall, None, Some(b"value"), &[]);
+    let marker = BatchBuilder::marker(id, epoch, EndTxnMarker { commit: false, coordinator_epoch: 0 }, now().wall);
+    for batch in [data, marker] {
+        log.append_as_leader(batch.build(), AppendOrigin::Coordinator, LeaderEpoch(0), now()).unwrap();
+    }
+    write(log);
+}
+
+/// The first offsets of the transactional batches in a fetch, and of the aborted transactions that come with it.
+fn fetch_committed(log: &mut Log, from: i64, max_bytes: u32) -> (Vec<i64>, Vec<i64>) {
+    let end = log.written_offset();
+    let plan = wait(plan(log, from, max_bytes, end.0, true)).unwrap();
+    let aborted = log.aborted(&plan, Offset(from), end).map_or_else(Vec::new, |lookup| wait(lookup.run()).unwrap());
+    let bytes = read(log, from, max_bytes, end.0, true).unwrap();
+    let data = batches(&bytes).map_while(Result::ok).filter(|batch| !batch.header().is_control());
+    (data.map(|batch| batch.header().base_offset().0).collect(), aborted.into_iter().map(|(_, first)| first).collect())
+}
+
+#[test]
+fn a_fetch_lists_the_aborts_of_its_own_records_and_not_those_of_the_whole_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    (0..1000).for_each(|producer| abort(&mut log, producer));
+    for (from, max_bytes) in [(0, 1), (0, 8000), (1000, 8000)] {
+        let (records, aborted) = fetch_committed(&mut log, from, max_bytes);
+        assert!((1..100).contains(&records.len()), "{records:?}");
+        assert_eq!(aborted, records);
+    }
+}
+
+#[test]
+fn a_segment_that_ends_at_the_recovery_point_gets_its_transaction_index_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    abort(&mut log, 1);
+    flush(&mut log);
+    let recovery = Recovery { recovery_point: log.flushed_offset(), ..UNCLEAN };
+    log.roll(now());
+    append(&mut log, batch(1, 10, 0));
+    // Release 0.2.0 synced the index only after the roll, so a power failure could take it.
+    std::fs::remove_file(FileKind::TxnIndex.path(log.dir(), Offset(0))).unwrap();
+    drop(log);
+    let mut log = open(dir.path(), &LogConfig::default(), recovery);
+    assert_eq!(fetch_committed(&mut log, 0, 1 << 20), (vec![0], vec![0]));
+}
+
+#[test]
+fn a_flush_after_an_abort_syncs_the_transaction_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    abort(&mut log, 1);
+    fault::inject(&FileKind::TxnIndex.path(log.dir(), Offset(0)), Op::Sync, libc::EIO, 1);
+    assert!(wait(log.begin_flush().unwrap().run()).is_err(), "the index was not synced");
+}
