@@ -109,7 +109,8 @@ fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeSet<Of
     let mut swaps = false;
     for entry in entries.iter().filter(|e| !e.is_dir) {
         let name = entry.name.as_str();
-        if let Some((FileKind::Log, base)) = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse) {
+        let deleted = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse);
+        if let Some((FileKind::Log | FileKind::OffsetIndex, base)) = deleted {
             deleted_segments.insert(base);
         }
         let unfinished = is(name, SWAP_SUFFIX) && min_cleaned.is_some_and(|min| base(name).is_none_or(|b| b >= min));

@@ -35,6 +35,13 @@ pub fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Resu
     Ok(renamed)
 }
 
+/// Takes the offset indexes out of the result of [`rename_segments`]. While one of them is there, a start after a crash knows that
+/// its segment was deleted and not lost.
+pub fn take_deletion_evidence(renamed: &mut Vec<PathBuf>) -> Vec<PathBuf> {
+    let kind = |path: &Path| FileKind::parse(path.file_stem()?.to_str()?).map(|(kind, _)| kind);
+    renamed.extract_if(.., |path| kind(path) == Some(FileKind::OffsetIndex)).collect()
+}
+
 /// Removes files after `delay`, in the background of the calling core. That one is gone by then is no error.
 pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
     if paths.is_empty() {

@@ -20,7 +20,7 @@ const EXPIRY_EVERY: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub struct Checkpoints {
     is_scheduled: Cell<bool>,
-    /// Files of deleted segments, and their `file.delete.delay.ms`.
+    /// Offset indexes of deleted segments, and their `file.delete.delay.ms`.
     deleted: RefCell<Vec<(Vec<PathBuf>, Duration)>>,
 }
 
@@ -40,13 +40,16 @@ impl Checkpoints {
             runtime::sleep(after).await;
             shard.maintenance.checkpoints.is_scheduled.set(false);
             let deleted = shard.maintenance.checkpoints.deleted.take();
-            write_checkpoints(&shard).await;
-            deleted.into_iter().for_each(|(paths, delay)| remove_after(paths, delay.saturating_sub(after)));
+            if write_checkpoints(&shard).await {
+                deleted.into_iter().for_each(|(paths, delay)| remove_after(paths, delay.saturating_sub(after)));
+            } else {
+                shard.maintenance.checkpoints.deleted.borrow_mut().extend(deleted);
+            }
         })
         .detach();
     }
 
-    /// Until the scheduled checkpoint has the new log start offset, only these files tell a start after a crash that their
+    /// Until a checkpoint has the new log start offset, only these files tell a start after a crash that their
     /// segments were not lost.
     pub(super) fn remove_afterwards(&self, paths: Vec<PathBuf>, delay: Duration) {
         self.deleted.borrow_mut().push((paths, delay));
@@ -64,24 +67,26 @@ pub(in crate::shard) fn set_checkpoint(shared: &SharedServices, partition: &Part
     });
 }
 
-/// Writes the checkpoint files of all log dirs, as far as they changed.
-pub(in crate::shard) async fn write_checkpoints(shard: &Shard) {
+/// Writes the checkpoint files of all log dirs, as far as they changed. False if a write failed.
+pub(in crate::shard) async fn write_checkpoints(shard: &Shard) -> bool {
     let dirs = shard.shared.log_dirs.clone();
     let write = runtime::blocking(move || {
         let written = dirs.dirs().iter().map(|dir| (dir.path().to_path_buf(), dir.write_checkpoints()));
         written.filter_map(|(path, written)| written.err().map(|e| (path, e))).collect::<Vec<_>>()
     });
-    for (dir, e) in write.await {
-        if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) {
+    let failures = write.await;
+    for (dir, e) in &failures {
+        if errno::is_lack_of_resources(e) {
             // Until there is space the next start only reads more than it had to.
             tracing::warn!(
                 dir = %dir.display(), error = %e,
                 "cannot write the checkpoint files; recovery after a crash may take longer"
             );
         } else {
-            dir_failed(shard, &dir, "writing checkpoints", &e);
+            dir_failed(shard, dir, "writing checkpoints", e);
         }
     }
+    failures.is_empty()
 }
 
 /// Forgets producers that have been silent for `producer.id.expiration.ms`, and silent client instances, for ever.

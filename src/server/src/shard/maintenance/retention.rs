@@ -10,7 +10,7 @@ use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::LogConfig;
-use corelog_log::removal::deleted::{remove_after, rename_segments};
+use corelog_log::removal::deleted::{remove_after, rename_segments, take_deletion_evidence};
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::io;
@@ -136,13 +136,11 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
         expired.why
     );
     let (reason, is_full) = partition.with_log(|log| (log.removal_reason(expired.why), log.health().is_full()));
-    let renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
+    let mut renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
     shard.maintenance.checkpoints.schedule(shard, partition);
-    if is_full {
-        remove_after(renamed, Duration::ZERO);
-    } else {
-        shard.maintenance.checkpoints.remove_afterwards(renamed, delay);
-    }
+    let delay = if is_full { Duration::ZERO } else { delay };
+    shard.maintenance.checkpoints.remove_afterwards(take_deletion_evidence(&mut renamed), delay);
+    remove_after(renamed, delay);
     Ok(())
 }
 
