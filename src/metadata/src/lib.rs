@@ -12,8 +12,8 @@ pub mod store;
 
 pub use delta::{MetadataDelta, TopicDelta};
 pub use image::{
-    BrokerEndpoint, BrokerRegistration, ConfigMap, ConfigResource, FeatureRange, LeaderRecoveryState, MetadataImage,
-    PartitionRegistration, ResourceType, TopicImage,
+    BrokerEndpoint, BrokerRegistration, CleanSince, ConfigMap, ConfigResource, FeatureRange, LeaderRecoveryState,
+    MetadataImage, PartitionRegistration, ResourceType, TopicImage,
 };
 pub use record::MetadataRecord;
 pub use store::{MetadataLog, StoreError};

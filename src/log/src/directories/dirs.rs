@@ -10,8 +10,10 @@ use crate::format::files::{PARTITION_METADATA, read_partition_metadata};
 use crate::format::names::{self, DirKind};
 use crate::recovery::loss::Loss;
 use crate::recovery::progress::Progress;
-use crate::removal::{Reason, disk};
-use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use crate::recovery::recover::load_epochs;
+use crate::removal::stray::set_aside_log;
+use crate::removal::{Cause, Reason, disk};
+use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_ring::{errno, fs};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -264,6 +266,27 @@ impl LogDirs {
         }
         self.free_name(dir, partition);
         Ok(None)
+    }
+
+    /// In place of [`Self::delete`], for a reassigned replica that may have the only copy of records. Returns the stray log.
+    pub fn keep_reassigned(&self, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        let Some(dir) = self.of_partition(partition) else { return Ok(None) };
+        let path = dir.path().join(partition.to_string());
+        // An earlier attempt may have found no descriptor for the sync.
+        let stray = fs::exists(&path).then(|| set_aside_log(&path, partition, Cause::Reassignment)).transpose()?;
+        fs::sync_dir(dir.path())?;
+        self.free_name(dir, partition);
+        Ok(stray)
+    }
+
+    /// The last leader epoch of a closed log: 0 if it has none, and `None` if it has no records or its disk has failed.
+    pub fn last_epoch_on_disk(&self, partition: &TopicPartition) -> io::Result<Option<LeaderEpoch>> {
+        let dir = self.of_partition(partition).filter(|dir| !dir.health().has_failed());
+        let Some(path) = dir.map(|dir| dir.path().join(partition.to_string())).filter(|path| fs::exists(path)) else {
+            return Ok(None);
+        };
+        let latest = load_epochs(&path)?.and_then(|epochs| epochs.latest()).map_or(LeaderEpoch(0), |it| it.epoch);
+        Ok((disk::log_bytes(&path)? > 0).then_some(latest))
     }
 
     fn free_name(&self, dir: &LogDir, partition: &TopicPartition) {

@@ -19,7 +19,8 @@ pub enum Reason {
     ReplicaDeleted(Uuid),
     /// The compacted segment is durable.
     Compacted,
-    /// The leader's log differs from this offset on, which is not below this replica's high watermark.
+    /// The leader's log differs from this offset on, which is not below this replica's high watermark. All elections
+    /// since the logs last matched were clean.
     Diverged(Offset),
     /// The bytes were written after the last sync, and are the rest of a failed write or hold no intact batch.
     TornEnd,

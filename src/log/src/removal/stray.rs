@@ -24,8 +24,10 @@ pub enum Cause {
     Unknown,
     /// They are damaged, or follow damage or a gap that recovery could not pass.
     Damage,
-    /// They were committed, and the leader lacks them.
+    /// They may be committed, and the leader lacks them.
     Truncation,
+    /// The replica was reassigned before it could compare its log with that of an uncleanly elected leader.
+    Reassignment,
     /// The log was unusable, and is copied from the leader.
     Rebuild,
     /// The log may have missed tombstones, and is copied from the leader.
@@ -37,14 +39,22 @@ pub enum Cause {
 }
 
 impl Cause {
-    const KNOWN: [Self; 6] =
-        [Self::Damage, Self::Truncation, Self::Rebuild, Self::MissedTombstones, Self::Move, Self::Journal];
+    const KNOWN: [Self; 7] = [
+        Self::Damage,
+        Self::Truncation,
+        Self::Reassignment,
+        Self::Rebuild,
+        Self::MissedTombstones,
+        Self::Move,
+        Self::Journal,
+    ];
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
             Self::Damage => "damage",
             Self::Truncation => "truncation",
+            Self::Reassignment => "reassignment",
             Self::Rebuild => "rebuild",
             Self::MissedTombstones => "missed_tombstones",
             Self::Move => "move",
@@ -79,15 +89,25 @@ impl StrayLog {
     pub fn read(path: PathBuf) -> io::Result<Option<Self>> {
         let parsed = path.file_name().and_then(|name| names::parse(name.to_str()?));
         let Some((DirKind::Stray, partition)) = parsed else { return Ok(None) };
+        Self::at(path, partition).map(Some)
+    }
+
+    /// The log in `path`, whatever the directory is called.
+    pub fn at(path: PathBuf, partition: TopicPartition) -> io::Result<Self> {
         let cause = Cause::KNOWN.into_iter().find(|cause| fs::exists(&cause.path(&path))).unwrap_or(Cause::Unknown);
         let (topic_id, bytes) = (topic_id_in(&path)?, disk::log_bytes(&path)?);
-        Ok(Some(Self { path, partition, topic_id, cause, bytes }))
+        Ok(Self { path, partition, topic_id, cause, bytes })
     }
 
     /// Those of one log directory.
     pub fn list(log_dir: &Path) -> io::Result<Vec<Self>> {
-        let entries =
-            fs::list_dir(log_dir, |_| false)?.into_iter().filter(|it| it.is_dir && it.name.ends_with(names::STRAY));
+        Self::list_where(log_dir, |_| true)
+    }
+
+    pub(crate) fn list_where(log_dir: &Path, is_wanted: impl Fn(&TopicPartition) -> bool) -> io::Result<Vec<Self>> {
+        let is_listed =
+            |name: &str| name.ends_with(names::STRAY) && names::parse(name).is_some_and(|(_, it)| is_wanted(&it));
+        let entries = fs::list_dir(log_dir, |_| false)?.into_iter().filter(|it| it.is_dir && is_listed(&it.name));
         entries.filter_map(|entry| Self::read(log_dir.join(entry.name)).transpose()).collect()
     }
 }

@@ -17,7 +17,7 @@ mod topic;
 pub use apply::ApplyError;
 pub use broker::{BrokerEndpoint, BrokerRegistration, FeatureRange};
 pub use config::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
-pub use partition::{LeaderRecoveryState, PartitionRegistration};
+pub use partition::{CleanSince, LeaderRecoveryState, PartitionRegistration};
 pub use topic::{TopicImage, TopicsImage};
 
 use crate::record::MetadataRecord;

@@ -28,6 +28,27 @@ impl LeaderRecoveryState {
     }
 }
 
+/// The leader epoch since which all elections are known to be clean. No record stores it: it is the epoch of the last unclean
+/// election that this process has replayed, or that of the snapshot it has loaded.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanSince(pub LeaderEpoch);
+
+impl CleanSince {
+    /// False where the leader may lack committed records of a log that last matched a leader's in `epoch`.
+    pub fn covers(self, epoch: LeaderEpoch) -> bool {
+        epoch >= self.0
+    }
+}
+
+/// Two nodes have the same metadata, whichever snapshot each has loaded.
+impl PartialEq for CleanSince {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for CleanSince {}
+
 /// A partition's replicas, leader and epochs. Changes come as whole new registrations; one with a lower partition
 /// epoch is older.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +75,7 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// Raised by each change.
     pub partition_epoch: PartitionEpoch,
+    pub clean_since: CleanSince,
 }
 
 pub(super) fn ids(raw: &[i32]) -> Vec<BrokerId> {
@@ -80,6 +102,7 @@ impl PartitionRegistration {
             recovery: LeaderRecoveryState::of(record.leader_recovery_state),
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
+            clean_since: CleanSince(LeaderEpoch(record.leader_epoch)),
         }
     }
 
@@ -112,6 +135,9 @@ impl PartitionRegistration {
         }
         if change.leader_recovery_state >= 0 {
             next.recovery = LeaderRecoveryState::of(change.leader_recovery_state);
+        }
+        if change.leader >= 0 && next.recovery == LeaderRecoveryState::Recovering {
+            next.clean_since = CleanSince(next.leader_epoch);
         }
         next.partition_epoch = PartitionEpoch(self.partition_epoch.0.saturating_add(1));
         next
@@ -162,4 +188,24 @@ impl PartitionRegistration {
 /// As many directories as replicas; absent ones are "migrating" (all zero).
 fn directories(given: &[Uuid], replicas: usize) -> Vec<Uuid> {
     if given.len() == replicas { given.to_vec() } else { vec![Uuid::ZERO; replicas] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replayed_clean_elections_vouch_for_earlier_epochs() {
+        let elect = |before: &PartitionRegistration, leader, leader_recovery_state| {
+            before.merged(&PartitionChangeRecord { leader, leader_recovery_state, ..Default::default() })
+        };
+        let covered = |it: &PartitionRegistration| (0..).find(|epoch| it.clean_since.covers(LeaderEpoch(*epoch)));
+        let loaded = PartitionRegistration::of(&PartitionRecord { leader_epoch: 3, ..Default::default() });
+        let clean = elect(&loaded, 1, -1);
+        let recovered = elect(&elect(&clean, 2, 1), NO_LEADER_CHANGE, 0);
+        let later = elect(&recovered, 1, -1);
+        assert_eq!([&loaded, &clean, &recovered, &later].map(covered), [3, 3, 5, 5].map(Some));
+        let reloaded = PartitionRegistration::of(&later.record(Uuid::ONE, 0, i16::MAX));
+        assert_eq!((covered(&reloaded), &reloaded), (Some(6), &later));
+    }
 }

@@ -7,7 +7,7 @@ use corelog_base::{LeaderEpoch, Now, Offset, PartitionEpoch};
 use corelog_cluster::replication::FetchPosition;
 use corelog_log::removal::{Cause, Disposal, Reason};
 use corelog_log::{AppendError, EpochEnd, FetchedBatches, Truncation};
-use corelog_metadata::PartitionRegistration;
+use corelog_metadata::{CleanSince, PartitionRegistration};
 use corelog_ring::runtime;
 use std::io;
 use std::sync::Arc;
@@ -118,10 +118,19 @@ impl Partition {
         Truncation::To(own_end.min(leader.end_offset))
     }
 
-    /// A leader's word does not justify deleting records that this replica knows to be committed.
+    /// True where an unclean election may have left committed records only in this log.
+    pub fn may_have_only_copy(&self, clean_since: CleanSince) -> bool {
+        self.state.borrow().may_have_only_copy(clean_since)
+    }
+
+    /// A leader's word does not justify deleting records that may be committed.
     pub fn disposal_for(&self, truncation: &Truncation) -> Disposal {
+        let clean_since = self.state.borrow().registration().map(|registration| registration.clean_since);
+        let is_leader_complete = clean_since.is_some_and(|since| !self.may_have_only_copy(since));
         match *truncation {
-            Truncation::To(offset) if offset.max(self.start_offset()) >= self.high_watermark() => {
+            Truncation::To(offset)
+                if is_leader_complete && offset.max(self.start_offset()) >= self.high_watermark() =>
+            {
                 Disposal::Delete(Reason::Diverged(offset))
             }
             Truncation::StartAt(start) if start >= self.end_offset() => Disposal::Delete(Reason::BelowLogStart(start)),

@@ -6,7 +6,7 @@ use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_cluster::replication::{Isr, LogCopy};
 use corelog_log::{FirstSequence, Log};
-use corelog_metadata::PartitionRegistration;
+use corelog_metadata::{CleanSince, PartitionRegistration};
 use std::sync::Arc;
 
 /// What this replica is in the current leader epoch.
@@ -42,6 +42,8 @@ pub struct State<A = Acks> {
     pub has_gaps: bool,
     /// As the registration says.
     is_in_isr: bool,
+    /// The last leader epoch in which this replica was in the ISR, or the leader found no divergence.
+    matched_in: LeaderEpoch,
     /// Decides whether this follower may append such batches.
     pub copy: LogCopy,
     registration: Option<Arc<PartitionRegistration>>,
@@ -63,6 +65,7 @@ impl<A> State<A> {
             deferred: self.deferred,
             has_gaps: self.has_gaps,
             is_in_isr: self.is_in_isr,
+            matched_in: self.matched_in,
             copy: self.copy,
             registration: self.registration,
         };
@@ -87,6 +90,7 @@ impl State {
             deferred: None,
             has_gaps: false,
             is_in_isr: false,
+            matched_in: LeaderEpoch(0),
             copy: LogCopy::default(),
             registration: None,
         }
@@ -103,12 +107,26 @@ impl State {
             return;
         }
         if current.is_none_or(|c| (c.leader, c.leader_epoch) != (registration.leader, registration.leader_epoch)) {
+            if matches!(self.role, Role::Follower(Some(_))) {
+                self.matched_in = self.leader_epoch();
+            }
             self.begin_leader_epoch(&registration, node, now);
         } else if let Role::Leader(isr) = &mut self.role {
             isr.apply(&registration, now);
         }
         self.is_in_isr = registration.isr.contains(&node);
+        if self.is_in_isr {
+            self.matched_in = registration.leader_epoch;
+        }
         self.registration = Some(registration);
+    }
+
+    /// True where the leader may lack committed records of this log. The high watermark does not tell: a replica learns
+    /// it after the producer has its acknowledgement.
+    pub fn may_have_only_copy(&self, clean_since: CleanSince) -> bool {
+        let matches_now = matches!(self.role, Role::Follower(Some(_))).then(|| self.leader_epoch());
+        let matched_in = matches_now.max(self.log.latest_epoch()).map_or(self.matched_in, |it| it.max(self.matched_in));
+        self.log.end_offset() > self.log.local_start_offset() && !clean_since.covers(matched_in)
     }
 
     fn begin_leader_epoch(&mut self, registration: &PartitionRegistration, node: BrokerId, now: Instant) {

@@ -9,10 +9,13 @@ use super::maintenance::stray_logs;
 use super::stop::RELEASE_TRIES;
 use crate::partition::Partition;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
+use corelog_log::directories::dirs::LogDirs;
 use corelog_log::removal::deleted::remove_dir_after;
-use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_metadata::{CleanSince, MetadataDelta, MetadataImage};
 use corelog_ring::retry::SHORTAGE_PAUSE;
 use corelog_ring::{errno, runtime};
+use std::io;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,11 +63,16 @@ pub(super) async fn remove(
         while shard.maintenance.cleaner.is_busy(&id) {
             runtime::sleep(POLL_INTERVAL).await;
         }
-        let was_open = partition.is_some();
+        let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
+        let removal = match &partition {
+            Some(open) if clean_since.is_some_and(|since| open.may_have_only_copy(since)) => Removal::Keep,
+            Some(_) => Removal::Delete,
+            None => Removal::Unopened(clean_since),
+        };
         if let Some(partition) = partition {
             until_unused(partition).await;
         }
-        delete(shard, id, name, was_open).await;
+        delete(shard, id, name, removal).await;
     }
     write_checkpoints(shard).await;
 }
@@ -84,13 +92,49 @@ pub(super) async fn until_unused(partition: Rc<Partition>) {
     }
 }
 
+/// What becomes of the log of a replica that this broker no longer has.
+#[derive(Clone, Copy)]
+enum Removal {
+    Delete,
+    /// An unclean election may have left committed records only here.
+    Keep,
+    /// Its files decide. `None` for a deleted topic.
+    Unopened(Option<CleanSince>),
+}
+
+impl Removal {
+    /// Returns the directory to delete. Blocking.
+    fn run(self, dirs: &LogDirs, id: TopicIdPartition, name: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        match self {
+            Self::Delete => dirs.delete(id.topic_id, name),
+            Self::Keep => {
+                if let Some(path) = dirs.keep_reassigned(name)? {
+                    tracing::warn!(
+                        topic = %name.topic, partition = %name,
+                        "the reassigned replica may have records that an unclean election has lost: kept as {}",
+                        path.display()
+                    );
+                }
+                Ok(None)
+            }
+            Self::Unopened(clean_since) => {
+                if let Some(since) = clean_since
+                    && dirs.last_epoch_on_disk(name)?.is_some_and(|epoch| !since.covers(epoch))
+                {
+                    Self::Keep.run(dirs, id, name)?;
+                }
+                dirs.delete_unopened(&id, name)
+            }
+        }
+    }
+}
+
 /// Renames the directory at once, and removes its files after `file.delete.delay.ms`.
-async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, was_open: bool) {
+async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, removal: Removal) {
     let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
     let renamed = loop {
         let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-        let delete = move || if was_open { dirs.delete(id.topic_id, &name) } else { dirs.delete_unopened(&id, &name) };
-        match runtime::blocking(delete).await {
+        match runtime::blocking(move || removal.run(&dirs, id, &name)).await {
             Err(e) if errno::is_out_of_descriptors(&e) && !shard.is_stopping() => runtime::sleep(SHORTAGE_PAUSE).await,
             renamed => break renamed,
         }

@@ -3,7 +3,7 @@
 use super::striping::Stripes;
 use crate::controller::{Mode, Refusal};
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
-use corelog_metadata::{BrokerRegistration, LeaderRecoveryState, MetadataImage, PartitionRegistration};
+use corelog_metadata::{BrokerRegistration, CleanSince, LeaderRecoveryState, MetadataImage, PartitionRegistration};
 use std::collections::HashMap;
 
 /// Places the replicas of new partitions. Counts what it placed, so that one request spreads over directories too.
@@ -73,6 +73,7 @@ impl<'a> Placer<'a> {
             recovery: LeaderRecoveryState::Recovered,
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(0),
+            clean_since: CleanSince(LeaderEpoch(0)),
         })
     }
 

@@ -4,9 +4,10 @@ use super::*;
 use crate::partition::{FollowerError, LeaderOffsets};
 use bytes::Bytes;
 use corelog_base::{ProducerEpoch, ProducerId};
-use corelog_log::removal::{Cause, Disposal};
+use corelog_log::removal::{Cause, Disposal, Reason};
 use corelog_log::test_support::idempotent;
 use corelog_log::{AppendOrigin, EpochEnd, Truncation};
+use corelog_protocol::messages::PartitionChangeRecord;
 use corelog_record::control::EndTxnMarker;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::time::Duration;
@@ -119,6 +120,24 @@ fn an_election_waits_for_the_truncation_under_way() {
         follower.apply(follower.end_truncation().unwrap(), NODE, now().mono);
         assert_eq!(follower.with_isr(|isr| isr.epoch_start()), Some(Offset(1)));
     });
+}
+
+#[test]
+fn records_above_the_high_watermark_are_deleted_only_after_clean_elections() {
+    let deleted = Disposal::Delete(Reason::Diverged(Offset(1)));
+    for (leader_recovery_state, disposal) in [(0, deleted), (1, Disposal::Keep(Cause::Truncation))] {
+        with_follower(i64::MAX, async |follower| {
+            replicate(&follower, batches(&[(0, 5), (1, 5)]), 1).await.unwrap();
+            let change =
+                PartitionChangeRecord { leader: 2, isr: Some(vec![2]), leader_recovery_state, ..Default::default() };
+            let registration = Arc::new(follower.state.borrow().registration().unwrap().merged(&change));
+            follower.apply(registration.clone(), NODE, now().mono);
+            assert_eq!(follower.disposal_for(&Truncation::To(Offset(1))), disposal);
+            assert_eq!(follower.may_have_only_copy(registration.clean_since), disposal != deleted);
+            replicate(&follower, Bytes::new(), 2).await.unwrap();
+            assert!(!follower.may_have_only_copy(registration.clean_since), "the leader has found no divergence");
+        });
+    }
 }
 
 #[test]
