@@ -240,6 +240,47 @@ def test_replicas_with_different_holes_all_end_up_whole_and_fetch_only_those(clu
     assert metric(cluster[1], "corelog_replica_repaired_bytes_total") == sum(map(len, batches[2:6]))
 
 
+def test_a_leader_is_repaired_from_the_old_log_of_a_replica_that_is_rebuilt_from_it(cluster):
+    segments = with_segments(cluster, "only-stray", replicas=[1, 2])
+    batches = cluster[1].batches("only-stray")
+    cluster[2].stop()
+    stray = cluster[2].partition_dir("only-stray").rename(cluster[2].data / f"only-stray-0.{'a' * 32}-stray")
+    (stray / "corelog-stray.rebuild").touch()
+    overwrite(segments[1], 200_000, b"flipped")
+    cluster[2].start()
+    wait_for_repair(cluster, "only-stray")
+    assert cluster.wait_for_equal_replicas("only-stray") == batches
+    wait_for(lambda: not stray.exists(), "the old log is deleted", 30)
+
+
+def test_a_broker_answers_only_the_repairs_that_are_meant_for_it(cluster):
+    with_segments(cluster, "addressed")
+    topics = [{"TopicId": cluster.metadata("addressed")["Topics"][0]["TopicId"], "Partitions": [{"Partition": 0, "PartitionMaxBytes": 1}]}]
+    fetch = lambda rack: cluster.ask(1, 13, cluster[2], ReplicaId=-1, Topics=topics, RackId=rack)
+    assert RECORDS[0] in fetch("corelog-repair-2")["Responses"][0]["Partitions"][0]["Records"]
+    with pytest.raises(ConnectionError):
+        fetch("corelog-repair-3")
+
+
+def test_no_replica_is_rebuilt_while_stray_logs_take_over_a_quarter_of_the_disk(cluster):
+    segments = {topic: with_segments(cluster, topic) for topic in ("malformed-id", "middle-log-file")}
+    cluster[1].stop()
+    for topic, files in segments.items():
+        DAMAGE[topic](files)
+    large = cluster[1].data / f"old-0.{'a' * 32}-stray" / f"{0:020}.log"
+    large.parent.mkdir()
+    large.touch()
+    os.truncate(large, shutil.disk_usage(large).total // 3)
+    cluster[1].start()
+    # The repair is planned together with the rebuild, and takes longer.
+    wait_for_repair(cluster, "middle-log-file")
+    assert [it["fault"] for it in health(cluster[1])["replica_faults"]] == ["unopened"]
+    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 0
+    shutil.rmtree(large.parent)
+    wait_for_repair(cluster, "malformed-id")
+    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 1
+
+
 def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(cluster):
     segments = with_segments(cluster, "remembered", min_insync_replicas=2)
     for id in (3, 2, 1):

@@ -13,8 +13,10 @@ pub enum ReplicaFault {
     NoResources,
     /// The log cannot be opened for another reason.
     Unopened,
-    /// The log was closed because a file that it had to change is missing or malformed, or its holes cannot be filled.
+    /// The log was closed because a file that it had to change is missing or malformed, or an invariant is violated.
     Closed,
+    /// The log has holes that cannot be filled.
+    NeedsRebuild,
     /// The log is open, but a segment is missing or corrupt.
     Damaged,
     /// The log lacks records that the leader lacks too. A replica that may have them does not answer.
@@ -29,10 +31,11 @@ pub enum ReplicaFault {
 
 impl ReplicaFault {
     /// Every fault.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoResources,
         Self::Unopened,
         Self::Closed,
+        Self::NeedsRebuild,
         Self::Damaged,
         Self::AwaitingReplica,
         Self::Incomplete,
@@ -46,6 +49,7 @@ impl ReplicaFault {
             Self::NoResources => "no_resources",
             Self::Unopened => "unopened",
             Self::Closed => "closed",
+            Self::NeedsRebuild => "needs_rebuild",
             Self::Damaged => "damaged",
             Self::AwaitingReplica => "awaiting_replica",
             Self::Incomplete => "incomplete",
@@ -56,7 +60,7 @@ impl ReplicaFault {
 
     /// True where a shutdown must not count as clean: the next process would not know what the log lacks.
     pub const fn forbids_clean_shutdown(self) -> bool {
-        matches!(self, Self::NoResources | Self::Unopened | Self::Closed | Self::Incomplete)
+        matches!(self, Self::NoResources | Self::Unopened | Self::Closed | Self::NeedsRebuild | Self::Incomplete)
     }
 }
 
@@ -143,6 +147,7 @@ impl<'a> ReplicaStanding<'a> {
                 ReplicaFault::NoResources
                 | ReplicaFault::Unopened
                 | ReplicaFault::Closed
+                | ReplicaFault::NeedsRebuild
                 | ReplicaFault::Incomplete
                 | ReplicaFault::Tiered,
             ) => true,
@@ -171,11 +176,17 @@ impl<'a> ReplicaStanding<'a> {
         match fault {
             ReplicaFault::Tiered if is_tiered => Some(Repair::Close),
             ReplicaFault::Tiered | ReplicaFault::NoResources => Some(Repair::Reopen),
-            ReplicaFault::Unopened | ReplicaFault::Closed if can_rebuild => Some(Repair::Rebuild),
+            // The leader's page cache may have the only other copy of its last records.
+            ReplicaFault::Closed if can_rebuild && self.partition.is_electable(self.node) => Some(Repair::Reopen),
+            ReplicaFault::Unopened | ReplicaFault::Closed | ReplicaFault::NeedsRebuild if can_rebuild => {
+                Some(Repair::Rebuild)
+            }
             ReplicaFault::Unopened if is_last => Some(Repair::RestoreTopicId),
             ReplicaFault::Unopened => Some(Repair::Reopen),
             // A shorter log must not go on in the same leader epoch.
-            ReplicaFault::Closed => (self.is_offline() && self.leader() == Leader::None).then_some(Repair::Reopen),
+            ReplicaFault::Closed | ReplicaFault::NeedsRebuild => {
+                (self.is_offline() && self.leader() == Leader::None).then_some(Repair::Reopen)
+            }
             ReplicaFault::Damaged | ReplicaFault::AwaitingReplica => Some(Repair::FillHoles),
             ReplicaFault::Incomplete
                 if !self.partition.is_electable(self.node) || self.partition.replicas.len() == 1 =>
@@ -249,11 +260,17 @@ mod tests {
                 (partition(2, &[1, 2], &[], &[1]), false),
                 (partition(-1, &[], &[2], &[1]), false),
             ] {
-                let expected = may_discard && matches!(fault, Unopened | Closed);
+                let is_reopened = fault == Closed && partition.elr.contains(&BrokerId(1));
+                let expected = may_discard && matches!(fault, Unopened | Closed | NeedsRebuild) && !is_reopened;
                 let repair = first(&partition).next_repair(fault, false);
                 assert_eq!(repair == Some(Repair::Rebuild), expected, "{fault:?} {partition:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_closed_log_of_an_eligible_leader_replica_is_opened_again() {
+        assert_eq!(first(&partition(2, &[2], &[1], &[1])).next_repair(Closed, false), Some(Repair::Reopen));
     }
 
     #[test]

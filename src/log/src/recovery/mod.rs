@@ -9,4 +9,5 @@ pub(crate) mod recent_batches;
 pub mod recover;
 pub mod repair;
 mod segments;
+pub mod stray_source;
 pub(crate) mod txn_rebuild;

@@ -1,18 +1,26 @@
 //! Intact batches stay in the log or in a stray log.
 
+use super::many::{TOPIC, dirs, wanted};
 use crate::cleaner::tests::support::clean;
-use crate::format::files::FileKind;
+use crate::directories::dirs::Wanted;
+use crate::format::epochs::Epochs;
+use crate::format::files::{FileKind, write_partition_metadata};
+use crate::recovery::loss::Loss;
+use crate::recovery::stray_source::StraySearch;
 use crate::removal::comparison::{Comparison, LogBatches};
+use crate::removal::deleted::{rename_segments, take_deletion_evidence};
 use crate::removal::stray::{StrayLog, set_aside_log};
-use crate::removal::{Cause, disk};
+use crate::removal::{Cause, Reason, disk};
 use crate::test_support::*;
 use crate::{Log, LogConfig, Recovery};
-use corelog_base::{Offset, TopicPartition};
+use corelog_base::{LeaderEpoch, Offset, TopicPartition, Uuid};
+use corelog_record::BatchHeader;
 use corelog_record::header::MAGIC_AT;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
 const BATCHES: i64 = 30;
@@ -94,6 +102,38 @@ fn the_gaps_of_a_topic_that_is_no_longer_compacted_are_no_damage() {
 }
 
 #[test]
+fn a_member_ends_a_compacted_log_at_a_lost_end_and_not_at_a_gap_that_it_has_fetched() {
+    let config = LogConfig { compact: true, segment_bytes: 2 * batch_len() as u32, ..LogConfig::default() };
+    let wanted = Wanted { config: config.into(), ..wanted(0) };
+    let fetched = [0, 1, 5, 6, 9];
+    // Without a recovery point, as after a deletion of the checkpoint files, all gaps may be the cleaner's.
+    for (loses_end, has_checkpoint, kept) in
+        [(false, true, &fetched[..]), (true, true, &[0, 1, 5]), (true, false, &[0, 1, 5, 9])]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let before = dirs(&[dir.path()]);
+        let mut log = before.open_or_create(&wanted, now()).unwrap();
+        if has_checkpoint {
+            before.set_checkpoint(&log, Offset::ZERO);
+            before.dirs()[0].write_checkpoints().unwrap();
+        }
+        for offset in fetched {
+            let bytes = [&i64::to_be_bytes(offset), &batch(1, 100, 0)[8..]].concat();
+            log.append_as_follower(bytes.into(), now()).unwrap();
+            write(&mut log);
+        }
+        if loses_end {
+            let second = fs::File::options().write(true).open(FileKind::Log.path(log.dir(), Offset(2))).unwrap();
+            second.set_len(batch_len() as u64).unwrap();
+        }
+        drop((log, before));
+        let after = dirs(&[dir.path()]);
+        after.mark_damaged_logs();
+        assert_eq!(intact_in(after.open_or_create(&wanted, now()).unwrap().dir()), kept);
+    }
+}
+
+#[test]
 fn a_stray_log_is_needed_until_the_log_has_its_batches_or_starts_after_them() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path()).shared_dir();
@@ -110,6 +150,55 @@ fn a_stray_log_is_needed_until_the_log_has_its_batches_or_starts_after_them() {
     log.truncate_to(Offset(BATCHES - 1)).unwrap();
     append(&mut log, batch(1, 99, 0));
     assert_eq!(needed_until(15), BATCHES, "other records at the same offset");
+}
+
+#[test]
+fn a_repair_gets_the_earliest_batches_of_this_topic_that_did_not_diverge() {
+    let (dir, partition) = (tempfile::tempdir().unwrap(), TopicPartition::new("t", 0));
+    let add_stray = |cause, topic_id, damaged: &[i64]| {
+        let path = filled(dir.path()).shared_dir();
+        write_partition_metadata(&path, topic_id).unwrap();
+        damaged.iter().for_each(|offset| flip(dir.path(), *offset, 100, 0));
+        set_aside_log(&path, &partition, cause).unwrap();
+    };
+    let first_found = |offsets: Range<i64>, epoch, log_end| {
+        let (offsets, mut epochs) = (Offset(offsets.start)..Offset(offsets.end), Epochs::default());
+        epochs.note(LeaderEpoch(epoch), Offset::ZERO);
+        let (partition, log_end) = (partition.clone(), Offset(log_end));
+        let search = StraySearch { partition, topic_id: TOPIC, offsets, epochs, log_end };
+        let bytes = search.run([dir.path()].into_iter(), 1000).unwrap();
+        assert!(bytes.len() < 1000 + batch_len());
+        BatchHeader::of(&bytes).map(|header| header.base_offset().0)
+    };
+    add_stray(Cause::Truncation, TOPIC, &[]);
+    add_stray(Cause::MissedTombstones, TOPIC, &[]);
+    add_stray(Cause::Rebuild, Uuid([9; 16]), &[]);
+    assert_eq!(first_found(12..15, 0, BATCHES), None);
+    add_stray(Cause::Rebuild, TOPIC, &[12, 13]);
+    assert_eq!((first_found(12..15, 0, BATCHES), first_found(12..14, 0, BATCHES)), (Some(14), None));
+    add_stray(Cause::Damage, TOPIC, &[12]);
+    assert_eq!(first_found(12..15, 0, BATCHES), Some(13));
+    assert_eq!((first_found(12..15, 1, BATCHES), first_found(12..15, 1, 12)), (None, Some(13)));
+}
+
+#[test]
+fn one_index_tells_a_start_after_a_crash_that_retention_took_the_first_segment() {
+    for keeps_evidence in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = dirs(&[dir.path()]).open_or_create(&wanted(0), now()).unwrap();
+        append(&mut log, batch(1, 100, 0));
+        log.roll(now());
+        append(&mut log, batch(1, 100, 0));
+        let mut renamed = rename_segments(log.dir(), &[Offset::ZERO], Reason::Retention(Offset(1))).unwrap();
+        if keeps_evidence {
+            assert_eq!(take_deletion_evidence(&mut renamed).len(), 1);
+        }
+        renamed.iter().for_each(|path| fs::remove_file(path).unwrap());
+        drop(log);
+        let restarted = dirs(&[dir.path()]);
+        restarted.open_or_create(&wanted(0), now()).unwrap();
+        assert_eq!(restarted.take_loss(&wanted(0).id), (!keeps_evidence).then_some(Loss::Segment(Offset::ZERO)));
+    }
 }
 
 #[test]

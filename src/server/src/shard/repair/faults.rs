@@ -95,6 +95,7 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
     let consequence = match fault {
         ReplicaFault::NoResources | ReplicaFault::Unopened => "the log cannot be opened; the replica is offline",
         ReplicaFault::Closed => "a file of the log is missing, malformed or cannot be written; the replica is offline",
+        ReplicaFault::NeedsRebuild => "the log is damaged; it will be copied from the leader",
         ReplicaFault::Damaged | ReplicaFault::AwaitingReplica => {
             "the log is damaged; what it lacks will be fetched from the other replicas"
         }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A segment is replaced only by one that has all its intact batches.
-//! - Offsets are given up only when every other replica has answered that it lacks them.
+//! - Offsets are given up only when every other replica has answered that it lacks them, also in its stray logs.
 //! - Compacted ranges of two replicas are not mixed while the leader is healthy: one may have a record whose tombstone the
 //!   other has removed. Such a log is rebuilt instead.
 
@@ -115,7 +115,7 @@ impl Repairer {
             let (others, leader, is_last_leader) = self.replicas();
             match obstacle {
                 _ if others.is_empty() => return Ok(()),
-                Obstacle::NeedsRebuild if leader.is_some() => return self.advance(ReplicaFault::Closed),
+                Obstacle::NeedsRebuild if leader.is_some() => return self.advance(ReplicaFault::NeedsRebuild),
                 Obstacle::AbsentReplica if leader.is_some() || is_last_leader => {
                     self.partition()?.set_gaps(Gaps::RefusedToFollowers);
                     self.advance(ReplicaFault::AwaitingReplica)?;
@@ -137,7 +137,7 @@ impl Repairer {
 
     fn advance(&self, fault: ReplicaFault) -> Result<(), Obstacle> {
         if self.partition().map(|_| self.shard.shared.replica_faults.get(&self.id))? == Some(ReplicaFault::Damaged)
-            || fault == ReplicaFault::Closed
+            || fault == ReplicaFault::NeedsRebuild
         {
             self.shard.shared.replica_faults.advance(&self.id, fault);
             announce(&self.shard, self.id);
@@ -348,6 +348,12 @@ impl Repairer {
                 Some(filling) if filling.offsets.start == wanted.start => return Ok(Some((filling, records))),
                 filling => found.extend(filling.map(|filling| (filling, records))),
             }
+        }
+        let own = sources::read_stray_logs(&self.shard, &*self.partition()?, wanted.clone()).await;
+        let records = own.map_err(|_| Obstacle::Temporary)?;
+        match locked(segment).filling(&records, wanted) {
+            Some(filling) if filling.offsets.start == wanted.start => return Ok(Some((filling, records))),
+            filling => found.extend(filling.map(|filling| (filling, records))),
         }
         obstacle.map_or(Ok(found.into_iter().min_by_key(|(filling, _)| filling.offsets.start)), Err)
     }

@@ -10,5 +10,5 @@ mod steps;
 pub use detection::verify_suspects;
 pub(super) use detection::{close_broken, close_inconsistent, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
-pub use sources::{REPAIR_RACK, read_for_repair};
+pub use sources::{read_for_repair, repair_addressee};
 pub use steps::{offer_for_comparison, repair};

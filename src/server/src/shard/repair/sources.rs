@@ -1,20 +1,28 @@
 //! How a repair asks other replicas for records, and how they answer.
 //!
 //! The request is a consumer's fetch with a special rack, which Apache Kafka and older releases serve as such. This release
-//! answers it in any role, also while the replica is offline, and skips its own damage.
+//! answers it in any role, also while the replica is offline. It skips its own damage, and looks into its stray logs.
+//!
+//! The rack names the broker that is asked. After two brokers have swapped addresses, the wrong one's gap would otherwise count
+//! as evidence that no replica has the records.
 
-use crate::partition::Fetched;
+use crate::partition::{Fetched, Partition};
 use crate::shard::Shard;
 use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use corelog_log::ReadError;
 use corelog_log::recovery::repair::starts_with_intact_batch;
+use corelog_log::recovery::stray_source::StraySearch;
 use corelog_protocol::Records;
 use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use corelog_protocol::messages::fetch_response::PartitionData;
+use corelog_record::BatchHeader;
+use corelog_ring::runtime;
+use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-pub const REPAIR_RACK: &str = "corelog-repair";
+const RACK_PREFIX: &str = "corelog-repair-";
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last stable offset that a damaged replica reports.
 const DAMAGED: i64 = -1;
@@ -27,6 +35,12 @@ pub(super) enum Answer {
     Refused,
     /// It is away, or cannot tell.
     Unknown,
+}
+
+/// The broker that a fetch from `rack` is meant for, if it belongs to a repair.
+#[inline]
+pub fn repair_addressee(rack: &str) -> Option<BrokerId> {
+    rack.strip_prefix(RACK_PREFIX)?.parse().ok().map(BrokerId)
 }
 
 pub(super) async fn ask(shard: &Shard, broker: BrokerId, id: TopicIdPartition, wanted: &Range<Offset>) -> Answer {
@@ -58,7 +72,8 @@ async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Of
         ..Default::default()
     };
     let topic = FetchTopic { topic_id: id.topic_id, partitions: vec![partition].into(), ..Default::default() };
-    let request = FetchRequest { topics: vec![topic].into(), rack_id: REPAIR_RACK.into(), ..Default::default() };
+    let rack_id = format!("{RACK_PREFIX}{broker}").into();
+    let request = FetchRequest { topics: vec![topic].into(), rack_id, ..Default::default() };
     // A broker that is gone would cost a timeout.
     shard.with_image(|image| image.broker(broker).is_some_and(|it| !it.fenced)).then_some(())?;
     let timeout = shard.live().replication.socket_timeout;
@@ -72,6 +87,12 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
     let offset = offset.max(partition.start_offset());
     let read =
         if offset < partition.local_start_offset() { Ok(Bytes::new()) } else { partition.read_intact(offset).await };
+    let read = match read {
+        Ok(own) if !partition.with_log(|log| log.is_remote(offset)) => {
+            or_from_stray_logs(&shard, &partition, offset, own).await
+        }
+        other => other,
+    };
     let (error, records) = match read {
         _ if partition.with_log(|log| log.is_remote(offset)) => (ErrorCode::OffsetMovedToTieredStorage, Bytes::new()),
         Ok(records) if records.is_empty() => (ErrorCode::OffsetOutOfRange, records),
@@ -81,4 +102,34 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
     let last_stable_offset =
         if partition.with_log(|log| log.is_damaged()) { DAMAGED } else { partition.last_stable_offset().0 };
     Fetched { last_stable_offset, remote: Some(Box::new(records)), ..Fetched::failed(error) }
+}
+
+/// `own` are the log's first batches from `offset` on. A stray log may have earlier ones.
+async fn or_from_stray_logs(
+    shard: &Shard,
+    partition: &Partition,
+    offset: Offset,
+    own: Bytes,
+) -> Result<Bytes, ReadError> {
+    let first = BatchHeader::of(&own).map(BatchHeader::base_offset);
+    let before = if own.is_empty() { Offset(i64::MAX) } else { first.unwrap_or(offset) };
+    let earlier = read_stray_logs(shard, partition, offset..before).await?;
+    Ok(if earlier.is_empty() { own } else { earlier })
+}
+
+/// The first batches of `offsets` that this broker's stray logs have. Empty where compaction may have removed them on purpose.
+pub(super) async fn read_stray_logs(shard: &Shard, partition: &Partition, offsets: Range<Offset>) -> io::Result<Bytes> {
+    let (dirs, name) = (shard.shared.log_dirs.clone(), partition.name.clone());
+    let was_compacted = dirs.of_partition(&name).is_some_and(|dir| dir.cleaned(&name).is_some());
+    let (epochs, log_end, is_compacted) =
+        partition.with_log(|log| (log.epochs().clone(), log.written_offset(), log.config().compact));
+    if offsets.is_empty() || ((was_compacted || is_compacted) && offsets.start < log_end) {
+        return Ok(Bytes::new());
+    }
+    let search = StraySearch { partition: name, topic_id: partition.id.topic_id, offsets, epochs, log_end };
+    runtime::blocking(move || {
+        let online = dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
+        search.run(online.map(|dir| dir.path()), FETCH_BYTES as usize).map(Bytes::from)
+    })
+    .await
 }

@@ -28,6 +28,10 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
     }
     let ids: Vec<_> = to_open.iter().map(|(id, ..)| *id).collect();
     open_logs(&shard, &image, to_open).await;
+    // A log may be shorter than before, and the old checkpoints would call its next records flushed.
+    for partition in ids.iter().filter_map(|id| shard.partition(id)) {
+        shard.maintenance.checkpoints.schedule(&shard, &partition);
+    }
     ids.into_iter().for_each(|id| shard.replication.fetchers.assign(&shard, id));
     shard.coordinators.follow_leadership(&shard);
 }
@@ -107,7 +111,7 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
 async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {
     let faults = &shard.shared.replica_faults;
     if let Some(partition) = take_offline(shard, id) {
-        faults.advance(&id, ReplicaFault::Closed);
+        faults.advance(&id, ReplicaFault::NeedsRebuild);
         removal::until_unused(partition).await;
     }
     until_idle(shard, id).await;

@@ -15,7 +15,7 @@ use crate::api::reply::{Close, Reply};
 use crate::api::throttle::FetchAllowance;
 use crate::partition::Reader;
 use crate::shard::fetch_session::{NO_SESSION, SessionError};
-use crate::shard::repair::REPAIR_RACK;
+use crate::shard::repair::repair_addressee;
 use bytes::Bytes;
 use corelog_base::ErrorCode;
 use corelog_protocol::decode_request;
@@ -41,8 +41,11 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     {
         return Box::pin(follower::handle(&ctx, request, id, epoch)).await;
     }
-    if &*request.rack_id == REPAIR_RACK && ctx.shard.is_member() && access::may_replicate(&ctx) {
-        return Box::pin(repair::handle(&ctx, request)).await;
+    if let Some(addressee) = repair_addressee(&request.rack_id)
+        && ctx.shard.is_member()
+        && access::may_replicate(&ctx)
+    {
+        return Box::pin(repair::handle(&ctx, request, addressee)).await;
     }
     // An incremental fetch also reads partitions that it does not name.
     if request.session_epoch > 0

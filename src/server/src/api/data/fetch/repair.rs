@@ -2,16 +2,20 @@
 
 use super::respond::{self, ResponseBuilder};
 use crate::api::RequestContext;
-use crate::api::reply::Reply;
+use crate::api::reply::{Close, Reply};
 use crate::partition::Fetched;
 use crate::shard::fetch_session::{Key, NO_SESSION, TopicKey};
 use crate::shard::repair::read_for_repair;
-use corelog_base::{ErrorCode, Offset, TopicIdPartition};
+use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use corelog_protocol::messages::FetchRequest;
 use corelog_ring::runtime;
 
 /// Answers the first partition, for a broker that has ClusterAction.
-pub async fn handle(ctx: &RequestContext, request: FetchRequest) -> Reply {
+pub async fn handle(ctx: &RequestContext, request: FetchRequest, addressee: BrokerId) -> Reply {
+    if addressee != ctx.shard.shared.identity.node_id {
+        // The next attempt then resolves the name again.
+        return Reply::Close(Close::Unanswerable("a repair that is meant for another broker"));
+    }
     let first = request.topics.iter().next().and_then(|topic| Some((topic.topic_id, topic.partitions.iter().next()?)));
     let Some((topic_id, wanted)) = first else { return respond::failed(ctx, ErrorCode::InvalidRequest) };
     let (id, offset) = (TopicIdPartition { topic_id, partition: wanted.partition }, Offset(wanted.fetch_offset));
