@@ -25,6 +25,11 @@ impl LogDirs {
         locked(&self.futures).iter().map(|(name, (at, _))| (name.clone(), *at)).collect()
     }
 
+    /// The number of the directory that has such a copy of one partition.
+    pub fn unfinished_move(&self, name: &TopicPartition) -> Option<usize> {
+        locked(&self.futures).get(name).map(|(at, _)| *at)
+    }
+
     /// Takes the unfinished copy of a partition: the number of its log directory, and its path.
     pub fn take_unfinished_move(&self, name: &TopicPartition) -> Option<(usize, PathBuf)> {
         locked(&self.futures).remove(name)

@@ -1,6 +1,5 @@
 //! Opening the logs of the partitions this core gained.
 
-use super::log_dir_moves::mover::follow_preferred_dir;
 use super::{Shard, repair};
 use crate::partition::Partition;
 use corelog_base::{TopicIdPartition, TopicPartition};
@@ -124,7 +123,7 @@ fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicC
     shard.partitions.borrow_mut().insert(id, partition.clone());
     shard.maintenance.full_disks.forget(&id);
     repair::note_opened(shard, &partition);
-    follow_preferred_dir(shard, &partition);
+    shard.log_dir_mover.note_opened(shard, &partition);
 }
 
 fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, error: &std::io::Error) {

@@ -32,6 +32,8 @@ const RETRY_MAX: Duration = Duration::from_secs(8);
 #[derive(Default)]
 pub struct Mover {
     moves: RefCell<HashMap<TopicIdPartition, Rc<Move>>>,
+    /// The broker has started, so moves may run.
+    has_resumed: Cell<bool>,
     /// A move has ended or was cancelled.
     pub(super) freed: Event,
 }
@@ -75,6 +77,7 @@ impl Mover {
         }
         self.cancel(&id);
         if dirs.number_of_partition(&partition.name) == Some(target) {
+            set_aside_unfinished(shard, &partition.name, dirs.take_unfinished_move(&partition.name));
             return Ok(());
         }
         if !dirs.are_all_online() {
@@ -112,6 +115,7 @@ impl Mover {
 
     /// Goes on with the moves that the last end of the process cut off.
     pub fn resume(&self, shard: &Rc<Shard>) {
+        self.has_resumed.set(true);
         for (name, target) in shard.shared.log_dirs.unfinished_moves() {
             let image = shard.image();
             let id = image
@@ -124,14 +128,26 @@ impl Mover {
                 continue;
             };
             if shard.partition(&id).is_some() {
-                tracing::info!(topic = %name.topic, partition = %name, "resuming the move to another log dir");
-                if let Err(e) = self.start(shard, id, target) {
-                    tracing::warn!(
-                        topic = %name.topic, partition = %name, error = %e,
-                        "cannot resume the move to another log dir"
-                    );
-                }
+                self.resume_one(shard, id, &name, target);
             }
+        }
+    }
+
+    fn resume_one(&self, shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, target: usize) {
+        tracing::info!(topic = %name.topic, partition = %name, "resuming the move to another log dir");
+        if let Err(error) = self.start(shard, id, target) {
+            tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot resume the move to another log dir");
+        }
+    }
+
+    /// After a log was opened: acts on a directory that was named for it in advance, and on a move that had to wait for it.
+    pub(in crate::shard) fn note_opened(&self, shard: &Rc<Shard>, partition: &Partition) {
+        let (dirs, id, name) = (&shard.shared.log_dirs, partition.id, &partition.name);
+        if dirs.take_preferred(name).is_some() {
+            runtime::spawn(record_directory(shard.clone(), id, name.clone())).detach();
+        }
+        if let Some(target) = self.has_resumed.get().then(|| dirs.unfinished_move(name)).flatten() {
+            self.resume_one(shard, id, name, target);
         }
     }
 
@@ -245,13 +261,6 @@ async fn give_up(copier: &Copier, ended: &Ended) {
         copier.run(move |copy| if is_healthy { copy.delete(Reason::UnusedCopy) } else { copy.set_aside() }).await
     {
         tracing::warn!(partition = %name, %error, "cannot remove the future log of an aborted move between log dirs");
-    }
-}
-
-/// After a log was opened: acts on a directory that was named for it in advance.
-pub(in crate::shard) fn follow_preferred_dir(shard: &Rc<Shard>, partition: &Partition) {
-    if shard.shared.log_dirs.take_preferred(&partition.name).is_some() {
-        runtime::spawn(record_directory(shard.clone(), partition.id, partition.name.clone())).detach();
     }
 }
 
