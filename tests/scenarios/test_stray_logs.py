@@ -5,11 +5,12 @@ import shutil
 
 import pytest
 
+from harness.cluster import CORELOG as NODE
 from harness.cluster import wait_for
 from harness.logs import delete_records, flip_bit, read
 from harness.observe import ADMIN, metric
 from harness.paths import CORELOG
-from harness.process import run
+from harness.process import free_port, run
 from harness.tiered import QUICK, Standalone, Topic, health
 
 pytestmark = pytest.mark.corelog
@@ -72,6 +73,48 @@ def test_stray_logs_above_a_quarter_of_the_disk_are_reported_and_kept(make_broke
         report = wait_for(lambda: health(broker).get("stray_logs"), "the stray log is listed", 30)
         assert (health(broker)["status"], bool(report["log_dirs_over_limit"])) == (status, status == "degraded")
     segment.unlink()
+
+
+def test_a_standalone_node_reports_a_log_that_its_metadata_lacks_and_leaves_it_in_place(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    node.create_topic("t", [[1]])
+    assert node.produce("t", VALUES) == 0
+    broker.stop()
+    unknown = shutil.copytree(broker.data / "t-0", broker.data / "gone-0")
+    listed = lambda: [(it["path"], it["cause"]) for it in health(broker).get("stray_logs", {}).get("logs", [])]
+    broker.start()
+    assert wait_for(listed, "the log is listed", 30) == [(str(unknown), "unknown")]
+    node.create_topic("gone", [[1]])
+    (renamed,) = broker.data.glob("gone-0.*-stray")
+    wait_for(lambda: listed() == [(str(renamed), "unknown")], lambda: f"only the new name is listed: {listed()}", 30)
+
+
+@pytest.mark.parametrize("cause", ["truncation", "reassignment"])
+def test_acknowledged_records_that_an_unclean_election_drops_stay_in_a_stray_log(make_cluster, cause):
+    # The old leader then does not know that its last records are committed.
+    never = {"replica_high_watermark_checkpoint_interval_ms": 3_600_000}
+    quick = {"broker_session_timeout_ms": 2000, "broker_heartbeat_interval_ms": 200}
+    cluster = make_cluster(NODE, NODE, controllers=[NODE], **never, **quick).start()
+    cluster.create_topic("t", [[1, 2]])
+    assert cluster.produce("t", [b"on both"]) == 0
+    cluster[2].stop()
+    cluster.wait_for_isr("t", [1])
+    assert cluster.produce("t", [b"only on the first"]) == 0
+    cluster[1].kill()
+    cluster[2].start()
+    cluster.wait_for_state("t", lambda state: state.leader == -1, "no leader")
+    wait_for(lambda: cluster.elect("t", unclean=True) == 0, "the election", 30)
+    cluster.wait_for_leader("t", 2)
+    if cause == "reassignment":
+        # The new leader lacks this listener, so the old one cannot fetch.
+        listeners = f"PLAINTEXT://{cluster[1].address},OTHER://127.0.0.1:{free_port()}"
+        protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OTHER:PLAINTEXT"
+        cluster[1].start(listeners=listeners, listener_security_protocol_map=protocols, inter_broker_listener_name="OTHER")
+        cluster.reassign("t", [2])
+    else:
+        cluster[1].start()
+    (marker,) = wait_for(lambda: list(cluster[1].data.glob(f"t-0.*-stray/corelog-stray.{cause}")), "the stray log", 30)
+    assert any(b"only on the first" in segment.read_bytes() for segment in marker.parent.glob("*.log"))
 
 
 def test_remote_segments_outlive_metadata_that_lacks_their_topic(make_broker, tmp_path):

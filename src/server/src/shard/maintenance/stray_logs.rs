@@ -4,12 +4,13 @@
 use super::flush::flush;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
-use corelog_base::{Offset, TopicIdPartition};
+use corelog_base::{Offset, TopicIdPartition, TopicPartition};
 use corelog_log::LogDir;
+use corelog_log::directories::dirs::LogDirs;
 use corelog_log::removal::comparison::Comparison;
 use corelog_log::removal::stray::StrayLog;
 use corelog_log::removal::{Cause, Reason, disk};
-use corelog_metadata::MetadataDelta;
+use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::{fs, runtime};
 use futures_lite::future::or;
 use std::cell::Cell;
@@ -33,6 +34,20 @@ struct Entry {
     /// From a comparison: the partition lacks records of it before this offset.
     needed_until: Option<Offset>,
     is_topic_deleted: bool,
+}
+
+impl Entry {
+    fn new(log: StrayLog) -> Self {
+        Self { log, needed_until: None, is_topic_deleted: false }
+    }
+}
+
+fn has_partition_name(log: &StrayLog) -> bool {
+    log.path.ends_with(log.partition.to_string())
+}
+
+fn is_known(image: &MetadataImage, name: &TopicPartition) -> bool {
+    image.topic_by_name(&name.topic).is_some_and(|topic| topic.partition(name.partition).is_some())
 }
 
 #[derive(Debug, Default)]
@@ -94,20 +109,33 @@ impl StrayLogs {
         }
     }
 
+    /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
+    /// Blocking.
+    fn add_unknown(&self, dirs: &LogDirs, image: &MetadataImage) {
+        for name in dirs.on_disk().into_iter().filter(|name| !is_known(image, name)) {
+            let path = dirs.of_partition(&name).map(|dir| dir.path().join(name.to_string()));
+            if let Some(log) = path.and_then(|path| StrayLog::at(path, name).ok()) {
+                self.state().entries.insert(log.path.clone(), Entry::new(log));
+            }
+        }
+    }
+
     /// Forgets what is gone from `dir`, and `with_new` looks for more. Blocking.
     fn refresh(&self, dir: &Path, with_new: bool) -> io::Result<()> {
         let is_here = |path: &Path| path.parent() == Some(dir);
         let mut logs =
             Vec::from_iter(self.state().entries.values().filter(|it| is_here(&it.log.path)).map(|it| it.log.clone()));
         let gone = Vec::from_iter(logs.extract_if(.., |log| !fs::exists(&log.path)));
-        let logs = if with_new { StrayLog::list(dir)? } else { logs };
+        if with_new {
+            logs.retain(has_partition_name);
+            logs.extend(StrayLog::list(dir)?);
+        }
         let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
         let is_over_limit = bytes > fs::free_and_total_bytes(dir)?.1 / DISK_PART_MAX;
         let mut state = self.state();
         gone.iter().for_each(|log| _ = state.entries.remove(&log.path));
         for log in logs {
-            let entry = Entry { log: log.clone(), needed_until: None, is_topic_deleted: false };
-            state.entries.entry(log.path.clone()).or_insert(entry).log = log.clone();
+            state.entries.entry(log.path.clone()).or_insert(Entry::new(log.clone())).log = log.clone();
         }
         if !is_over_limit {
             state.dirs_over_limit.remove(dir);
@@ -134,8 +162,18 @@ pub(in crate::shard) fn list_again(shard: &Shard) {
 
 pub(crate) async fn watch(shard: Rc<Shard>) {
     let (wakeup, strays, mut interval) = (&shard.maintenance.stray_logs, &shard.shared.stray_logs, INTERVAL_MIN);
+    if !shard.is_member() {
+        let (shared, image) = (shard.shared.clone(), shard.image());
+        runtime::blocking(move || shared.stray_logs.add_unknown(&shared.log_dirs, &image)).await;
+    }
     while !shard.is_stopping() {
-        let (shared, with_new) = (shard.shared.clone(), !wakeup.is_listed.replace(true));
+        let (shared, mut with_new) = (shard.shared.clone(), !wakeup.is_listed.replace(true));
+        // A new topic of that name has renamed such a log.
+        strays.state().entries.retain(|_, Entry { log, .. }| {
+            let is_replaced = has_partition_name(log) && shard.with_image(|image| is_known(image, &log.partition));
+            with_new |= is_replaced;
+            !is_replaced
+        });
         let refresh = move || {
             let mut online = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
             online.try_for_each(|dir| shared.stray_logs.refresh(dir.path(), with_new))
