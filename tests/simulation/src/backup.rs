@@ -4,8 +4,10 @@ use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::pause;
 use crate::replica_log::{self, LOG_DIRS, intact_batches};
-use crate::workload::{PARTITIONS, partition_name};
+use crate::workload::{PARTITIONS, TOPIC, partition_name};
+use corelog::base::{TopicPartition, Uuid};
 use corelog::log::backup::staging_dir;
+use corelog::log::format::checkpoint::{LOG_STARTS, OffsetCheckpoint};
 use corelog::ring::{fs, sim};
 use corelog::storage::random_uuid;
 use std::rc::Rc;
@@ -21,6 +23,7 @@ pub async fn take_repeatedly(cluster: Rc<Cluster>) {
         expected.retain(|(batch, _)| {
             history.committed.get(&batch.offset) == Some(batch) && !node.losses.was_damaged(&name)
         });
+        let is_tiered = cluster.store.is_some();
         shard.stage_backup(id, move || {
             let staged = machine.with_disk(|| {
                 let segments =
@@ -30,10 +33,24 @@ pub async fn take_repeatedly(cluster: Rc<Cluster>) {
                 )
             });
             let now = replica_log::read(machine, &name);
+            // The files of deleted segments may still be there.
+            let start = machine.with_disk(|| staged_start(id, partition, is_tiered));
+            expected.retain(|(batch, _)| batch.offset >= start);
             let missing =
                 expected.iter().find(|it| now.contains(it) && !staged.iter().any(|(batch, _)| *batch == it.0));
             assert_eq!(missing, None, "the backup of {name} is incomplete");
             count("backups staged");
         });
     }
+}
+
+/// The log start offset in backup `id`, or for a tiered log its first segment.
+fn staged_start(id: Uuid, partition: usize, is_tiered: bool) -> i64 {
+    let name = TopicPartition::new(TOPIC, partition as i32);
+    let start_in = |dir: &str| {
+        let staged = staging_dir(dir.as_ref(), id);
+        let first = replica_log::segments_in(&staged.join(name.to_string())).first()?.0;
+        if is_tiered { Some(first) } else { Some(OffsetCheckpoint::read(&staged, LOG_STARTS).ok()?.get(&name)?.0) }
+    };
+    LOG_DIRS.into_iter().find_map(start_in).unwrap_or(0)
 }

@@ -111,3 +111,16 @@ pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str) -> bo
     let was_replicated = |id: &BatchId| nodes.iter().filter(|node| node.losses.includes(name, *id)).count() >= 2;
     lost.filter(was_replicated).any(|id| !surviving.contains(&id))
 }
+
+/// Whether a fault has left a hole in the log of `leader` that none of `replicas` can fill. Its batches were not committed, but
+/// those after them stay, and a producer's retry of one counts as a duplicate.
+pub fn has_lost_only_copy(leader: &Node, replicas: &[&Node], name: &str) -> bool {
+    let log = replica_log::read(leader.machine, name);
+    let is_in_hole = |offset: i64| {
+        let next = log.iter().find(|(batch, _)| batch.end_offset > offset);
+        next.is_some_and(|(batch, _)| batch.offset > offset)
+    };
+    let elsewhere = BTreeSet::from_iter(replicas.iter().flat_map(|node| batch_ids(node.machine, name)));
+    let lost = leader.losses.batches.borrow().get(name).cloned().unwrap_or_default();
+    leader.losses.was_damaged(name) && lost.difference(&elsewhere).any(|(offset, _)| is_in_hole(*offset))
+}

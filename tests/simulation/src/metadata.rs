@@ -10,7 +10,7 @@ use corelog::metadata::loader::Loader;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog::record::{self, BatchView, Records};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Which committed records a partition may have lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,6 @@ pub struct Metadata {
     /// The last ISR that could commit, where it has changed.
     last_full_isr: BTreeMap<TopicIdPartition, Vec<BrokerId>>,
     leaders: BTreeMap<i32, BrokerId>,
-    reassigned_from: BTreeSet<(String, BrokerId)>,
 }
 
 impl Metadata {
@@ -56,10 +55,6 @@ impl Metadata {
     pub fn excuse(&self, topic: &str, partition: usize) -> Option<Excuse> {
         let topic_id = self.image().topic_by_name(topic)?.id;
         self.lossy.get(&TopicIdPartition { topic_id, partition: partition as i32 }).copied()
-    }
-
-    pub fn was_reassigned_from(&self, partition: &str, broker: BrokerId) -> bool {
-        self.reassigned_from.contains(&(partition.to_owned(), broker))
     }
 
     /// The leader of the highest epoch.
@@ -190,9 +185,6 @@ impl Metadata {
             ("reassignments cancelled", old.is_reassigning() && !new.is_reassigning() && !is_completed),
         ];
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
-        for removed in old.replicas.iter().filter(|id| !new.replicas.contains(id)) {
-            self.reassigned_from.insert((self.name_of(id), *removed));
-        }
         if new.isr.len() >= MIN_ISR {
             self.last_full_isr.insert(id, new.isr.clone());
         }
@@ -205,12 +197,18 @@ impl Metadata {
         }
         let is_damaged = |node: &Node| node.id == *leader && node.losses.was_damaged(&self.name_of(id));
         if is_unclean || (is_election && nodes.iter().any(is_damaged)) {
-            self.excuse_loss(id, old, nodes, is_unclean && self.allows_unclean_elections);
+            self.excuse_loss(id, (old, *leader), nodes, is_unclean && self.allows_unclean_elections);
         }
     }
 
     /// Unless it is excused here, an election must keep all committed records.
-    fn excuse_loss(&mut self, id: TopicIdPartition, old: &PartitionRegistration, nodes: &[Node], is_forced: bool) {
+    fn excuse_loss(
+        &mut self,
+        id: TopicIdPartition,
+        (old, leader): (&PartitionRegistration, BrokerId),
+        nodes: &[Node],
+        is_forced: bool,
+    ) {
         let name = self.name_of(id);
         let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
         let was_in_isr = |node: &Node| self.last_full_isr.get(&id).is_none_or(|isr| isr.contains(&node.id));
@@ -219,7 +217,10 @@ impl Metadata {
         let (excuse, counted_as) = if is_forced {
             (Excuse::Any, "losses excused: forced")
         } else if !losses::has_lost_all_copies(nodes, &compared, &name) {
-            return;
+            if !nodes.iter().any(|node| node.id == leader && losses::has_lost_only_copy(node, &replicas, &name)) {
+                return;
+            }
+            (Excuse::OnNoDisk, "losses excused: a hole above the high watermark")
         } else if compared.len() < replicas.len() {
             (Excuse::Any, "losses excused: on no disk of the last ISR")
         } else {

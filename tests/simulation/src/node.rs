@@ -165,7 +165,7 @@ impl Node {
 
     /// Whether the power was ever cut, or the disk replaced.
     pub fn has_had_loss(&self) -> bool {
-        self.process.since_loss.borrow().is_some()
+        !self.machine.has_power() || self.process.since_loss.borrow().is_some()
     }
 
     pub fn may_exit(&self, may_exit: bool) {

@@ -8,7 +8,7 @@ use crate::replica_log::{self, Batch, LOG_DIRS, intact_batches};
 use crate::tiered;
 use crate::workload::{PARTITIONS, TOPIC, partition_name};
 use corelog::base::{BrokerId, TopicPartition};
-use corelog::log::format::checkpoint::{HIGH_WATERMARKS, OffsetCheckpoint};
+use corelog::log::format::checkpoint::OffsetCheckpoint;
 use corelog::log::journal::is_journal_file;
 use corelog::ring::fs;
 use corelog::ring::sim::Machine;
@@ -45,9 +45,9 @@ pub fn checkpointed(node: &Node, file: &str, partition: usize) -> i64 {
     node.machine.with_disk(|| LOG_DIRS.map(Path::new).into_iter().filter_map(read).min()).unwrap_or_default().0
 }
 
-/// Who had each acknowledged batch at the last check, and whether that broker knew it to be committed.
+/// Who had each acknowledged batch at the last check.
 #[derive(Default)]
-pub struct Holders(BTreeMap<(usize, Batch), Vec<(BrokerId, bool)>>);
+pub struct Holders(BTreeMap<(usize, Batch), Vec<BrokerId>>);
 
 pub fn check(cluster: &Cluster) {
     let brokers = cluster.brokers();
@@ -57,11 +57,10 @@ pub fn check(cluster: &Cluster) {
     for partition in 0..PARTITIONS {
         let (history, Holders(known)) =
             (&cluster.history.borrow().partitions[partition], &mut *cluster.holders.borrow_mut());
-        let watermarks = Vec::from_iter(brokers.iter().map(|node| checkpointed(node, HIGH_WATERMARKS, partition)));
         for (_, &batch) in history.committed.range(history.deleted_before..) {
             let holders_in = |disks: &[BTreeSet<Batch>]| {
                 let holders = (0..brokers.len()).filter(|at| disks[*at].contains(&batch));
-                Vec::from_iter(holders.map(|at| (brokers[at].id, batch.end_offset <= watermarks[at])))
+                Vec::from_iter(holders.map(|at| brokers[at].id))
             };
             let mut holders = holders_in(&segments);
             let is_stored = || cluster.store.as_ref().is_some_and(|store| tiered::is_stored(store, partition, batch));
@@ -82,21 +81,12 @@ pub fn check(cluster: &Cluster) {
     }
 }
 
-fn check_removal(cluster: &Cluster, partition: usize, batch: Batch, holders: &[(BrokerId, bool)]) {
+fn check_removal(cluster: &Cluster, partition: usize, batch: Batch, holders: &[BrokerId]) {
     let name = partition_name(partition);
-    if holders.iter().any(|(id, _)| cluster.node(*id).losses.destroyed.borrow().contains(&batch)) {
+    if holders.iter().any(|id| cluster.node(*id).losses.destroyed.borrow().contains(&batch)) {
         return count("last copies destroyed by a fault");
     }
-    let holders = holders.iter().filter(|(id, _)| !cluster.metadata().was_reassigned_from(&name, *id));
-    let has_lost_election = !cluster.is_standalone() && !cluster.is_durable(TOPIC, partition);
-    match holders.clone().next() {
-        None if has_lost_election => count("last copies removed by a reassignment"),
-        // To its replica this looks like any tail of a deposed leader.
-        Some(_) if has_lost_election && holders.clone().all(|(_, knew)| !knew) => {
-            count("last copies truncated above the high watermark")
-        }
-        _ => panic!("{name}: the last copy of the acknowledged {batch:?} is gone from {:?}", Vec::from_iter(holders)),
-    }
+    panic!("{name}: the last copy of the acknowledged {batch:?} is gone from {holders:?}");
 }
 
 /// A second directory has a partition's name only when it is complete.

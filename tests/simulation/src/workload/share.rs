@@ -41,7 +41,11 @@ async fn join(client: &mut Client, member: &Str) -> Result<(Uuid, BrokerId), Err
     let (member_id, subscribed_topic_names) = (member.clone(), Some(vec![TOPIC.into()]));
     let request =
         ShareGroupHeartbeatRequest { group_id: GROUP.into(), member_id, subscribed_topic_names, ..Default::default() };
-    client.send_to_coordinator(Coordinator::Group, &request).await?;
+    let assignment = client.send_to_coordinator(Coordinator::Group, &request).await?.assignment;
+    // Until the partition is assigned, the coordinator may initialize its state again.
+    if !assignment.iter().flat_map(|it| &it.topic_partitions).any(|topic| topic.partitions.contains(&0)) {
+        return Err(ErrorCode::RebalanceInProgress);
+    }
     client.leader_of(TOPIC, 0).await
 }
 
