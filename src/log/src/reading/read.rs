@@ -152,12 +152,21 @@ impl SegmentView {
     pub(crate) async fn walk_to(&mut self, position: u32, offset: Offset) -> io::Result<Option<BatchPlace>> {
         let file = self.file().await?;
         let mut walk = Walk::new(file, position, self.size);
-        while let Some(place) = walk.next().await? {
-            if place.last >= offset {
-                return Ok(Some(place));
+        // A batch that ends before it begins is damaged. Its records must not be skipped like a gap of compaction.
+        let mut damaged_at = None;
+        let found = loop {
+            match walk.next().await? {
+                Some(place) if place.last < offset => damaged_at = (place.last < place.base).then_some(place.position),
+                found => break found,
             }
+        };
+        match damaged_at.filter(|_| found.is_none_or(|place| place.base > offset)) {
+            Some(position) => {
+                let why = format!("the batch at position {position} of a segment has a negative last offset delta");
+                Err(io::Error::new(io::ErrorKind::InvalidData, why))
+            }
+            None => Ok(found),
         }
-        Ok(None)
     }
 }
 

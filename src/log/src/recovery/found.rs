@@ -36,8 +36,8 @@ pub struct Found {
     pub snapshots: BTreeSet<Offset>,
     /// The base offsets that had an offset index and a time index, but no segment, not even one that was being deleted.
     pub orphaned_indexes: BTreeSet<Offset>,
-    /// The base offsets of the segments that were being deleted.
-    pub deleted_segments: BTreeSet<Offset>,
+    /// The base offsets of the segments that were being deleted, and whether their offset index was renamed already.
+    pub deleted_segments: BTreeMap<Offset, bool>,
     /// An earlier start found a segment missing.
     pub has_damage_marker: bool,
 }
@@ -82,7 +82,9 @@ pub fn find(dir: &Path) -> io::Result<Found> {
                 tracing::warn!(file = %kind.path(dir, base).display(), "deleting an index file that has no segment");
                 disk::delete_auxiliary(&kind.path(dir, base))?;
                 let is_index = matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex);
-                if is_index && !orphans.insert(base) && !found.deleted_segments.contains(&base) {
+                // The files that a compacted segment has replaced have its name, and do not explain its loss.
+                let was_being_deleted = found.deleted_segments.get(&base) == Some(&false);
+                if is_index && !orphans.insert(base) && !was_being_deleted {
                     found.orphaned_indexes.insert(base);
                 }
             }
@@ -102,7 +104,7 @@ fn is_leftover(name: &str) -> bool {
 
 /// Deletes `.deleted` and `.cleaned` files, and `.swap` files of a split that was not finished. True when `.swap`
 /// files are left.
-fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeSet<Offset>) -> io::Result<bool> {
+fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeMap<Offset, bool>) -> io::Result<bool> {
     let base = |name: &str| name.get(..20).and_then(|d| d.parse::<i64>().ok());
     let is = |name: &str, suffix: &str| name.ends_with(suffix);
     let min_cleaned = entries.iter().filter(|e| is(&e.name, CLEANED_SUFFIX)).filter_map(|e| base(&e.name)).min();
@@ -110,8 +112,8 @@ fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeSet<Of
     for entry in entries.iter().filter(|e| !e.is_dir) {
         let name = entry.name.as_str();
         let deleted = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse);
-        if let Some((FileKind::Log | FileKind::OffsetIndex, base)) = deleted {
-            deleted_segments.insert(base);
+        if let Some((kind @ (FileKind::Log | FileKind::OffsetIndex), base)) = deleted {
+            *deleted_segments.entry(base).or_default() |= kind == FileKind::OffsetIndex;
         }
         let unfinished = is(name, SWAP_SUFFIX) && min_cleaned.is_some_and(|min| base(name).is_none_or(|b| b >= min));
         if is(name, DELETED_SUFFIX) && !is(name, CHECKPOINT_DELETED) || is(name, CLEANED_SUFFIX) || unfinished {

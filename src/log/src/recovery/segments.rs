@@ -101,7 +101,9 @@ impl Loader<'_> {
         match self.next_base() {
             next if self.recovery.must_check(next) || !index_files_sound(found) => Ok(None),
             Some(next) => Ok(Some(closed_segment(base, found, next))),
-            None => load_active(&self.log.dir, base, found, now),
+            // Only headers are read, so the checkpoint has to confirm the end: a wrong bit could move it.
+            None => Ok(load_active(&self.log.dir, base, found, now)?
+                .filter(|active| [Offset::ZERO, active.written.next].contains(&self.recovery.recovery_point))),
         }
     }
 

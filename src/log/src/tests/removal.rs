@@ -5,6 +5,7 @@ use crate::cleaner::tests::support::clean;
 use crate::directories::dirs::Wanted;
 use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, write_partition_metadata};
+use crate::recovery::found::find;
 use crate::recovery::loss::Loss;
 use crate::recovery::stray_source::StraySearch;
 use crate::removal::comparison::{Comparison, LogBatches};
@@ -199,6 +200,32 @@ fn one_index_tells_a_start_after_a_crash_that_retention_took_the_first_segment()
         restarted.open_or_create(&wanted(0), now()).unwrap();
         assert_eq!(restarted.take_loss(&wanted(0).id), (!keeps_evidence).then_some(Loss::Segment(Offset::ZERO)));
     }
+}
+
+#[test]
+fn the_files_that_compaction_has_replaced_do_not_explain_a_missing_segment() {
+    for (renamed, is_lost) in [(&[FileKind::Log][..], false), (&[FileKind::Log, FileKind::OffsetIndex], true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = filled(dir.path()).shared_dir();
+        for kind in renamed {
+            let file = kind.path(&path, Offset::ZERO);
+            fs::copy(&file, format!("{}.deleted", file.display())).unwrap();
+        }
+        fs::remove_file(FileKind::Log.path(&path, Offset::ZERO)).unwrap();
+        assert_eq!(find(&path).unwrap().orphaned_indexes.contains(&Offset::ZERO), is_lost);
+    }
+}
+
+#[test]
+fn a_wrong_last_offset_delta_neither_moves_the_end_of_a_clean_log_nor_hides_a_batch() {
+    const LAST_OFFSET_DELTA_AT: usize = 23;
+    let dir = tempfile::tempdir().unwrap();
+    let recovery = Recovery { recovery_point: filled(dir.path()).close().unwrap().recovery_point, ..CLEAN };
+    flip(dir.path(), BATCHES - 1, LAST_OFFSET_DELTA_AT + 3, 6);
+    flip(dir.path(), 5, LAST_OFFSET_DELTA_AT, 7);
+    let mut log = open(dir.path(), &LogConfig::default(), recovery);
+    assert_eq!(log.end_offset(), Offset(BATCHES - 1));
+    assert_eq!([4, 5, 6].map(|offset| read(&mut log, offset, 1, BATCHES - 1, true).is_ok()), [true, false, true]);
 }
 
 #[test]
