@@ -8,6 +8,7 @@ use crate::random::{one_in, pick, sample};
 use crate::replica_log::{self, intact_batches};
 use crate::workload::{PARTITIONS, TOPIC, partition_name};
 use corelog::log::format::checkpoint::RECOVERY_POINTS;
+use corelog::record::BatchHeader;
 use corelog::ring::file::{File, OpenMode};
 use corelog::ring::{fs, sim};
 use std::io;
@@ -85,12 +86,15 @@ pub fn flip_in_journal(cluster: &Cluster, node: &Node) {
         let (history, found) =
             (&cluster.history.borrow().partitions[partition], intact_batches(&bytes[..before_last_commits(&bytes)]));
         let committed = found.into_iter().filter(|(batch, _)| history.committed.get(&batch.offset) == Some(batch));
-        candidates.extend(committed.map(|(_, place)| (path.clone(), place)));
+        // A transaction's markers in two partitions can be equal, so one does not tell its partition.
+        let is_data = |place: &Range<usize>| BatchHeader::of(&bytes[place.clone()]).is_some_and(|it| !it.is_control());
+        candidates.extend(committed.map(|(_, place)| place).filter(is_data).map(|place| (path.clone(), place)));
     }
     if candidates.is_empty() || cluster.has_lost_files.replace(true) {
         return;
     }
     let (path, place) = sample(candidates, 1).remove(0);
+    tracing::info!("FAULT the journal loses a batch of {}", partition_name(partition));
     node.has_had_disk_fault.set(true);
     node.losses.record_damage(node.machine, &partition_name(partition), || {
         node.machine.with_disk(|| flip(&path, &place)).expect("a healthy disk")

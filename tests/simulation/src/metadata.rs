@@ -169,7 +169,9 @@ impl Metadata {
             [&new.replicas, &new.isr, &new.elr].map(|ids| Vec::from_iter(ids.iter().map(|id| id.0)));
         tracing::info!(%leader, %leader_epoch, %partition_epoch, ?replicas, ?isr, ?elr, "{}", self.name_of(id));
         let is_election = ![old.leader, BrokerId::NONE].contains(leader);
-        let is_completed = !new.is_reassigning() && old.adding_replicas.iter().any(|id| new.replicas.contains(id));
+        let has_other_replicas = old.adding_replicas.iter().any(|id| new.replicas.contains(id))
+            || old.removing_replicas.iter().any(|id| !new.replicas.contains(id));
+        let is_completed = !new.is_reassigning() && has_other_replicas;
         let is_unclean = is_election && !is_completed && !old.isr.contains(leader) && !old.elr.contains(leader);
         let lost = |state: &PartitionRegistration| state.directories.iter().filter(|id| **id == Uuid::LOST).count();
         let events = [
