@@ -225,7 +225,8 @@ fn a_wrong_last_offset_delta_neither_moves_the_end_of_a_clean_log_nor_hides_a_ba
     flip(dir.path(), 5, LAST_OFFSET_DELTA_AT, 7);
     let mut log = open(dir.path(), &LogConfig::default(), recovery);
     assert_eq!(log.end_offset(), Offset(BATCHES - 1));
-    assert_eq!([4, 5, 6].map(|offset| read(&mut log, offset, 1, BATCHES - 1, true).is_ok()), [true, false, true]);
+    // The damaged batch comes first: a read that continues from offset 4 gets its bytes, and the client checks the CRC.
+    assert_eq!([5, 4, 6].map(|offset| read(&mut log, offset, 1, BATCHES - 1, true).is_ok()), [false, true, true]);
 }
 
 #[test]
