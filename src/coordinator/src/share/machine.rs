@@ -205,6 +205,11 @@ impl ShareStates {
         if before.is_none() && self.budget.admit(Claim::New, super::state::Entry::bytes(&key, 0)).is_err() {
             return step.answer(Answer::Refused(ErrorCode::CoordinatorNotAvailable.into()));
         }
+        // A request that was retried can arrive after consumption has begun, and must not undo it.
+        if let Some(state) = before.filter(|state| state.state_epoch == state_epoch && start_offset == -1) {
+            let state = ShareState { snapshot_epoch: state.snapshot_epoch + 1, written: step.now, ..state.clone() };
+            return self.write(key, Change::Snapshot(state), Some((step.token, Answer::Done)), step.fx);
+        }
         let state = ShareState {
             snapshot_epoch: before.map_or(0, |state| state.snapshot_epoch + 1),
             state_epoch,
