@@ -12,6 +12,9 @@ use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, Part
 use corelog::record::{self, BatchView, Records};
 use std::collections::BTreeMap;
 
+/// The topic that a client keeps deleting and creating.
+pub const RECREATED_TOPIC: &str = "recreated";
+
 /// Which committed records a partition may have lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
@@ -242,6 +245,9 @@ impl Metadata {
             let is_lost = |id: BrokerId| state.directory_of(id) == Uuid::LOST;
             let is_online =
                 |id: &BrokerId| self.image().broker(*id).is_some_and(|it| it.is_online(state.directory_of(*id)));
+            // Checkpoints name no topic id, so a log that was not created before a crash can pass for its lost predecessor.
+            let is_recreated = self.image().topic_by_id(&id.topic_id).is_some_and(|it| &*it.name == RECREATED_TOPIC);
+            let has_had_fault = |id: &BrokerId| has_had_fault(id) || (is_recreated && is_lost(*id));
             let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
                 && (state.elr.is_empty() || state.isr.len() < MIN_ISR)

@@ -11,7 +11,7 @@ use corelog::base::{BrokerId, ErrorCode, Offset};
 use corelog::protocol::messages::*;
 use corelog::record::BatchBuilder;
 
-const TOPIC: &str = "recreated";
+const TOPIC: &str = crate::metadata::RECREATED_TOPIC;
 const PARTITIONS_MAX: i32 = 4;
 
 pub async fn recreate(mut client: Client) {
