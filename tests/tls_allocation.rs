@@ -11,7 +11,6 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 const ROUNDS: usize = 20;
@@ -53,11 +52,8 @@ async fn least_allocated(round: impl AsyncFn()) -> [usize; 2] {
 
 /// A key and its certificate.
 fn identity() -> String {
-    let request =
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout /dev/stdout";
-    let made = Command::new("openssl").args(request.split(' ')).output().unwrap();
-    assert!(made.status.success(), "{made:?}");
-    String::from_utf8(made.stdout).unwrap()
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    made.signing_key.serialize_pem() + &made.cert.pem()
 }
 
 fn client(mut stream: impl Read + Write) {

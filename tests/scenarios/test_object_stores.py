@@ -373,6 +373,29 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
     assert committed(new, "readers") == (22, "note")
 
 
+@pytest.mark.parametrize("damage", ["flipped", "lost"])
+def test_damaged_schemas_do_not_replace_their_copy(make_broker, tmp_path, damage):
+    broker = make_broker(**QUICK, **ADMIN, **REGISTRY, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
+    copied = lambda: b"".join(file.read_bytes() for file in tmp_path.glob("corelog/catalog/schemas/*.log"))
+    error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
+    log = broker.data / "_schemas-0" / f"{0:020}.log"
+    create_topic(broker, "t", **TIERED)
+    sizes = []
+    for field in ("first", "second", "third"):
+        Registry(broker).register(field, record(field))
+        sizes.append(log.stat().st_size)
+    eventually(lambda: b"third" in copied(), "the copy", WITHIN)
+    broker.stop()
+    intact = copied()
+    log.write_bytes(log.read_bytes().replace(b"first", b"firsu") if damage == "flipped" else log.read_bytes()[: sizes[1]])
+    broker.start()
+    eventually(lambda: ("cannot be read" if damage == "flipped" else "lacks 1 record") in error(), "the error", WITHIN)
+    assert copied() == intact
+    if damage == "lost":
+        Registry(broker).register("third", record("again"))
+        eventually(lambda: b"again" in copied() and not error(), "a new copy", WITHIN)
+
+
 def test_a_catalog_that_cannot_be_written_is_reported(make_broker, tmp_path):
     (tmp_path / "corelog").write_text("a file in the place of the directory")
     broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start()

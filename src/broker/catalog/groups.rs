@@ -2,10 +2,11 @@
 //! asked again.
 
 use super::Result;
-use super::offsets::{LATEST, Leader, Listed};
+use super::offsets::{LedPartitions, Listed};
 use corelog_base::ErrorCode;
 use corelog_base::java_hash::partition_for;
 use corelog_base::topic::GROUP_METADATA_TOPIC;
+use corelog_cluster::peer::leader::OffsetSpec;
 use corelog_protocol::Str;
 use corelog_protocol::messages::ListGroupsRequest;
 use corelog_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
@@ -34,9 +35,9 @@ pub(super) struct Groups(BTreeMap<i32, Known>);
 
 impl Groups {
     /// True if an offset has changed. It fails, and changes nothing, rather than leave a group out.
-    pub async fn update(&mut self, leader: &Leader<'_>) -> Result<bool> {
+    pub async fn update(&mut self, leader: &LedPartitions<'_>) -> Result<bool> {
         let (mut next, mut names, mut has_changed) = (BTreeMap::new(), None, false);
-        for end in leader.list_all(GROUP_METADATA_TOPIC, LATEST).await? {
+        for end in leader.list_all(GROUP_METADATA_TOPIC, OffsetSpec::HighWatermark).await? {
             let (index, before) = (end.id.partition, self.0.get(&end.id.partition));
             if let Some(known) = before.filter(|known| known.end == end && known.is_settled) {
                 next.insert(index, known.clone());
@@ -68,7 +69,7 @@ fn check(code: i16) -> Result<()> {
     }
 }
 
-async fn names_by_partition(leader: &Leader<'_>) -> Result<BTreeMap<i32, Vec<Str>>> {
+async fn names_by_partition(leader: &LedPartitions<'_>) -> Result<BTreeMap<i32, Vec<Str>>> {
     let count = leader.image.topic_by_name(GROUP_METADATA_TOPIC).map_or(1, |topic| topic.partition_count());
     let listed = leader.client.send_locally(&ListGroupsRequest::default()).await?;
     check(listed.error_code)?;

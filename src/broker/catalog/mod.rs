@@ -7,6 +7,7 @@ mod schemas;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corelog_base::ErrorCode;
+use corelog_cluster::peer::leader::OffsetSpec;
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::{MetadataImage, MetadataRecord, ResourceType, TopicImage};
 use corelog_remote_storage::RemoteStorage;
@@ -14,7 +15,7 @@ use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Topic
 use corelog_ring::runtime;
 use corelog_server::local::{LocalNode, NodeClient, SharedServices};
 use groups::Groups;
-use offsets::{EARLIEST, Leader, Listed};
+use offsets::{LedPartitions, Listed};
 use schemas::Schemas;
 use std::error::Error;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl Writer {
             return cluster;
         }
         let client = NodeClient::new(&self.node, "corelog-catalog");
-        let leader = Leader { client: &client, image: &image, id: self.node.shared().identity.node_id };
+        let leader = LedPartitions { client: &client, image: &image, id: self.node.shared().identity.node_id };
         cluster.and(self.write_broker(&leader, storage).await).and(self.schemas.write(&leader, storage).await)
     }
 
@@ -112,8 +113,8 @@ impl Writer {
     }
 
     /// A restore takes the highest log start offset that any broker has written.
-    async fn write_broker(&mut self, leader: &Leader<'_>, storage: &RemoteStorage) -> Result<()> {
-        let mut log_starts = leader.list(tiered_topics(leader.image), EARLIEST).await?;
+    async fn write_broker(&mut self, leader: &LedPartitions<'_>, storage: &RemoteStorage) -> Result<()> {
+        let mut log_starts = leader.list(tiered_topics(leader.image), OffsetSpec::LogStart).await?;
         log_starts.retain(|start| start.error == ErrorCode::None && start.offset > 0);
         if !self.groups.update(leader).await? && self.log_starts.as_ref() == Some(&log_starts) {
             return Ok(());

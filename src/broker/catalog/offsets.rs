@@ -2,13 +2,11 @@
 
 use super::Result;
 use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
+use corelog_cluster::peer::leader::{Leader, OffsetSpec, list_offsets_request};
 use corelog_metadata::{MetadataImage, TopicImage};
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use corelog_ring::runtime;
-use corelog_server::local::NodeClient;
+use corelog_server::local::{NodeClient, REQUEST_TIMEOUT};
 
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
 /// With their topics they stay below the lowest `corelog.request.max.elements`.
 const PARTITIONS_PER_REQUEST: usize = 400;
 
@@ -22,38 +20,26 @@ pub(super) struct Listed {
 }
 
 /// The requests of one update of the catalog.
-pub(super) struct Leader<'a> {
+pub(super) struct LedPartitions<'a> {
     pub client: &'a NodeClient,
     pub image: &'a MetadataImage,
     pub id: BrokerId,
 }
 
-impl Leader<'_> {
+impl LedPartitions<'_> {
     /// ListOffsets for those partitions of `topics` that this broker leads.
-    pub async fn list(&self, topics: impl Iterator<Item = &TopicImage>, timestamp: i64) -> Result<Vec<Listed>> {
+    pub async fn list(&self, topics: impl Iterator<Item = &TopicImage>, spec: OffsetSpec) -> Result<Vec<Listed>> {
         let mut led = topics.flat_map(|topic| {
             let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == self.id);
-            led.map(move |(index, _)| (topic, *index))
+            led.filter_map(|(index, _)| Leader::in_topic(topic, *index)).map(Leader::in_any_epoch)
         });
-        let topic_request = |partitions: &[(&TopicImage, i32)]| {
-            let partition = |&(_, partition_index): &(_, i32)| ListOffsetsPartition {
-                partition_index,
-                timestamp,
-                ..Default::default()
-            };
-            ListOffsetsTopic {
-                name: (*partitions[0].0.name).into(),
-                partitions: partitions.iter().map(partition).collect(),
-            }
-        };
         let mut listed = Vec::new();
         loop {
             let some: Vec<_> = led.by_ref().take(PARTITIONS_PER_REQUEST).collect();
             if some.is_empty() {
                 return Ok(listed);
             }
-            let topics = some.chunk_by(|a, b| a.0.id == b.0.id).map(topic_request).collect();
-            let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+            let request = list_offsets_request(&some, spec, REQUEST_TIMEOUT);
             for topic in self.client.send_locally(&request).await?.topics {
                 let Some(topic_id) = self.image.topic_by_name(&topic.name).map(|topic| topic.id) else { continue };
                 listed.extend(topic.partitions.iter().map(|answer| Listed {
@@ -68,8 +54,8 @@ impl Leader<'_> {
     }
 
     /// As [`Self::list`] for one topic, which need not exist. It fails rather than leave a partition out.
-    pub async fn list_all(&self, topic: &str, timestamp: i64) -> Result<Vec<Listed>> {
-        let listed = self.list(self.image.topic_by_name(topic).map(|it| &**it).into_iter(), timestamp).await?;
+    pub async fn list_all(&self, topic: &str, spec: OffsetSpec) -> Result<Vec<Listed>> {
+        let listed = self.list(self.image.topic_by_name(topic).map(|it| &**it).into_iter(), spec).await?;
         match listed.iter().find(|it| it.error != ErrorCode::None) {
             Some(failed) => Err(format!("cannot read {topic}-{}: {}", failed.id.partition, failed.error).into()),
             None => Ok(listed),

@@ -1,15 +1,19 @@
 //! Copies `_schemas` to the object store. It is compacted, so it cannot be tiered, but restored records need their schemas.
 
 use super::Result;
-use super::offsets::{EARLIEST, LATEST, Leader, Listed};
-use corelog_base::ErrorCode;
-use corelog_protocol::Records;
-use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use super::offsets::{LedPartitions, Listed};
+use bytes::Bytes;
+use corelog_base::Offset;
+use corelog_cluster::peer::leader::{FetchOptions, Leader, OffsetSpec};
+use corelog_record::{FetchedBatches, UnreadableBatch};
 use corelog_registry::TOPIC;
 use corelog_remote_storage::{OBJECT_BYTES_MAX, RemoteStorage, catalog};
 use corelog_ring::runtime;
+use corelog_server::local::NodeClient;
+use std::collections::HashSet;
 
-const FETCH_BYTES: i32 = 1 << 20;
+const FETCH: FetchOptions = FetchOptions::of_bytes(1 << 20);
+const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
 /// The topic's leader writes the whole of it whenever it has grown.
 #[derive(Default)]
@@ -18,46 +22,67 @@ pub(super) struct Schemas {
 }
 
 impl Schemas {
-    pub async fn write(&mut self, leader: &Leader<'_>, storage: &RemoteStorage) -> Result<()> {
+    /// The stored copy may be the only one, so it is replaced only by intact batches that account for all its keys.
+    pub async fn write(&mut self, led: &LedPartitions<'_>, storage: &RemoteStorage) -> Result<()> {
         // A registry uses only the first partition.
-        let first = async |marker| {
-            Result::Ok(leader.list_all(TOPIC, marker).await?.into_iter().find(|it| it.id.partition == 0))
-        };
-        let Some(end) = first(LATEST).await?.filter(|end| end.offset > 0 && Some(*end) != self.written) else {
-            return Ok(());
-        };
-        let Some(start) = first(EARLIEST).await? else { return Ok(()) };
-        let batches = read(leader, start.offset, end).await?;
-        storage.put_object(&catalog::schemas_object(end.id.topic_id), batches.into()).await?;
+        let end = led.list_all(TOPIC, OffsetSpec::HighWatermark).await?.into_iter().find(|it| it.id.partition == 0);
+        let Some(end) = end.filter(|end| end.offset > 0 && Some(*end) != self.written) else { return Ok(()) };
+        let Some(leader) = Leader::of(led.image, &end.id) else { return Ok(()) };
+        let copy = read(led.client, &leader, Offset(end.offset)).await;
+        let copy = copy.map_err(|error| format!("cannot copy {TOPIC}: {error}"))?;
+        let name = catalog::schemas_object(end.id.topic_id);
+        let (stored, new) = (storage.get_object(&name).await?.unwrap_or_default(), copy.clone());
+        let missing = runtime::blocking_in_background(move || count_missing_keys(stored, new)).await;
+        match missing.map_err(|error| format!("cannot copy {TOPIC}: {error}"))? {
+            0 => storage.put_object(&name, copy).await?,
+            missing => Err(format!(
+                "{TOPIC} lacks {missing} record(s) that the object corelog/{name} has. Register them again, or move \
+                 the object away to accept their loss"
+            ))?,
+        }
         self.written = Some(end);
         Ok(())
     }
 }
 
-/// The batches from `offset` on, at least up to `end`.
-async fn read(leader: &Leader<'_>, mut offset: i64, end: Listed) -> Result<Vec<u8>> {
-    let mut batches = Vec::new();
-    while offset < end.offset {
-        let partition = FetchPartition { fetch_offset: offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
-        let topic = FetchTopic { topic: TOPIC.into(), topic_id: end.id.topic_id, partitions: vec![partition].into() };
-        let request = FetchRequest { topics: vec![topic].into(), ..Default::default() };
-        let response = leader.client.send_locally(&request).await?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-        let (from, records) =
-            (offset, if let Some(Records::Bytes(records)) = &data.records { &records[..] } else { &[] });
-        let mut len = 0;
-        for batch in corelog_record::batches(records).map_while(std::result::Result::ok) {
-            (offset, len) = (batch.header().next_offset().0, len + batch.size());
+/// The whole batches from the log start on, at least up to `end`.
+async fn read(client: &NodeClient, leader: &Leader, end: Offset) -> Result<Bytes> {
+    let (mut copy, mut offset) = (Vec::new(), client.offset(leader, OffsetSpec::LogStart).await?);
+    while offset < end {
+        let fetched = client.read(leader, offset, FETCH).await?;
+        let mut batches = fetched.batches(offset, DECOMPRESSED_BYTES_MAX);
+        let (batches, verified) = runtime::blocking_in_background(move || {
+            let verified = batches.try_for_each(|batch| batch.map(drop));
+            (batches, verified)
+        })
+        .await;
+        verified?;
+        // No checksum covers a base offset.
+        if batches.position() <= offset || batches.position() > fetched.high_watermark {
+            return Err(format!("it has no intact batch at offset {offset}").into());
         }
-        if offset <= from {
-            let error = ErrorCode::from_wire(data.error_code);
-            return Err(format!("{TOPIC} has no batch at offset {from} (error {error})").into());
-        }
-        if batches.len() + len > OBJECT_BYTES_MAX {
+        copy.extend_from_slice(&fetched.records[..fetched.records.len() - batches.remaining().len()]);
+        if copy.len() > OBJECT_BYTES_MAX {
             return Err(format!("{TOPIC} is larger than {} MiB, so it is not copied", OBJECT_BYTES_MAX >> 20).into());
         }
-        batches.extend_from_slice(&records[..len]);
-        runtime::yield_now().await;
+        offset = batches.position();
     }
-    Ok(batches)
+    Ok(copy.into())
+}
+
+/// The keys with a value in `stored` that have neither a value nor a tombstone in `new`.
+fn count_missing_keys(stored: Bytes, new: Bytes) -> std::result::Result<usize, UnreadableBatch> {
+    let mut keys = HashSet::new();
+    for batch in FetchedBatches::new(stored, Offset::ZERO, DECOMPRESSED_BYTES_MAX).flatten() {
+        // What cannot be read of the stored copy cannot be restored either.
+        let _ = batch.for_each_record(&mut |_, record| match (record.key, record.value) {
+            (Some(key), Some(_)) => _ = keys.insert(key.to_vec()),
+            (Some(key), None) => _ = keys.remove(key),
+            (None, _) => {}
+        });
+    }
+    for batch in FetchedBatches::new(new, Offset::ZERO, DECOMPRESSED_BYTES_MAX) {
+        batch?.for_each_record(&mut |_, record| _ = record.key.map(|key| keys.remove(key)))?;
+    }
+    Ok(keys.len())
 }

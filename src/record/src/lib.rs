@@ -5,12 +5,14 @@
 //! [`compress`] what packs them, [`rewrite`] what compaction leaves of a batch, [`control`] the batches brokers write, [`builder`] making batches,
 //! [`rebuild`] packing one anew, [`stream`] walking packed records, [`legacy`] recognising the formats 0 and 1 that old
 //! segments still hold, [`legacy_records`] looking into those and making v2 batches of them.
+//! Every consumer in corelog reads through [`fetched`].
 
 pub mod batch;
 pub mod builder;
 pub mod compress;
 pub mod compression;
 pub mod control;
+pub mod fetched;
 pub mod header;
 pub mod legacy;
 pub mod legacy_records;
@@ -31,5 +33,6 @@ pub use batch::{BatchError, BatchView, batches};
 pub use builder::BatchBuilder;
 pub use compression::Compression;
 pub use control::ControlType;
+pub use fetched::{FetchedBatch, FetchedBatches, UnreadableBatch};
 pub use header::{BatchHeader, HEADER_LEN};
 pub use records::{Record, RecordError, Records};

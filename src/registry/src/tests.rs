@@ -231,11 +231,12 @@ fn a_cut_batch_waits_and_a_damaged_one_is_never_skipped() {
     };
     let (mut bytes, mut image) = ([batch(0, "a"), batch(5, "b")].concat(), Image::default());
     let last = bytes.len() - 1;
-    assert_eq!((image.apply_batches(&bytes[..last]), image.next_offset), (Ok(()), Offset(1)));
+    assert_eq!((image.apply_batches(bytes[..last].to_vec().into()).is_ok(), image.next_offset), (true, Offset(1)));
     bytes[last] ^= 1;
-    assert!(image.apply_batches(&bytes).is_err() && image.next_offset == Offset(1));
+    assert!(image.apply_batches(bytes.clone().into()).is_err() && image.next_offset == Offset(1));
     bytes[last] ^= 1;
-    assert_eq!((image.apply_batches(&bytes), image.next_offset, image.mode("b")), (Ok(()), Offset(6), Mode::Import));
+    image.apply_batches(bytes.into()).unwrap();
+    assert_eq!((image.next_offset, image.mode("b")), (Offset(6), Mode::Import));
 }
 
 #[test]
@@ -248,6 +249,7 @@ fn messages_of_the_formats_0_and_1_are_read() {
         let mut crc = flate2::Crc::new();
         crc.update(&message);
         let entry = [&offset.to_be_bytes()[..], &sized(&[&crc.sum().to_be_bytes()[..], &message].concat())].concat();
-        assert_eq!((image.apply_batches(&entry), image.mode(&offset.to_string())), (Ok(()), Mode::Import));
+        image.apply_batches(entry.into()).unwrap();
+        assert_eq!(image.mode(&offset.to_string()), Mode::Import);
     }
 }

@@ -15,7 +15,7 @@ mod tests;
 
 pub use index::{Position, RemoteIndex};
 pub use lineage::{Lineage, Span};
-pub use record::{MetadataRecord, RecordError, decode_batches, encode_segment, encode_update, metadata_partition};
+pub use record::{MetadataRecord, decode_batches, encode_segment, encode_update, metadata_partition};
 pub use retention::{RetentionLimits, Summary};
 pub use segment::{Segment, SegmentState};
 pub use segments::PartitionSegments;

@@ -8,7 +8,7 @@ use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicIdPartition,
 use corelog_protocol::messages::remote_log_segment_metadata_record as added;
 use corelog_protocol::messages::remote_log_segment_metadata_update_record as updated;
 use corelog_protocol::{Decoder, EncodeError, Message, encode_to_bytes};
-use corelog_record::{BatchError, BatchView, Records};
+use corelog_record::{FetchedBatches, UnreadableBatch};
 use corelog_remote_storage::{RemoteSegment, SegmentMetadata};
 
 const FRAME_VERSION: u8 = 1;
@@ -24,14 +24,6 @@ pub enum MetadataRecord {
     Segment(SegmentMetadata, SegmentState),
     /// Type 1 changes its state, and replaces its custom metadata.
     Update { partition: TopicIdPartition, id: Uuid, state: SegmentState, custom_metadata: Option<Bytes> },
-}
-
-/// A batch of the metadata topic cannot be read. Skipping it could lose segments.
-#[derive(Debug, thiserror::Error)]
-#[error("the batch at offset {offset} is corrupt: {cause}")]
-pub struct RecordError {
-    offset: Offset,
-    cause: String,
 }
 
 /// The partition of the metadata topic, which has `count`, for the segments of `partition`.
@@ -147,26 +139,14 @@ impl MetadataRecord {
 }
 
 /// The records of the whole batches in `bytes` with their offsets, and the offset after the last batch. Records that a later
-/// Kafka may write, such as tombstones, are left out.
-pub fn decode_batches(mut bytes: &[u8]) -> Result<(Vec<(Offset, MetadataRecord)>, Offset), RecordError> {
-    let (mut records, mut next) = (Vec::new(), Offset::ZERO);
-    while !bytes.is_empty() {
-        let corrupt = |offset, cause: &dyn std::fmt::Display| RecordError { offset, cause: cause.to_string() };
-        let batch = match BatchView::parse_checked(bytes) {
-            Err(BatchError::Truncated { .. }) => break,
-            parsed => parsed.map_err(|error| corrupt(next, &error))?,
-        };
-        let (header, base) = (batch.header(), batch.header().base_offset());
-        let body = batch.unpacked(UNPACKED_BYTES_MAX).map_err(|error| corrupt(base, &error))?;
-        for record in Records::new(&body, header.count()).filter(|_| !header.is_control()) {
-            let record = record.map_err(|error| corrupt(base, &error))?;
-            let offset = Offset(base.0.saturating_add(record.offset_delta.into()));
-            match record.value.and_then(MetadataRecord::decode) {
-                Some(decoded) => records.push((offset, decoded)),
-                None => tracing::warn!(%offset, "skipping a record of __remote_log_metadata that describes no segment"),
-            }
-        }
-        (next, bytes) = (header.next_offset(), bytes.get(batch.size()..).unwrap_or_default());
+/// Kafka may write, such as tombstones, are left out. Skipping an unreadable batch could lose segments.
+pub fn decode_batches(bytes: Bytes) -> Result<(Vec<(Offset, MetadataRecord)>, Offset), UnreadableBatch> {
+    let (mut records, mut batches) = (Vec::new(), FetchedBatches::new(bytes, Offset::ZERO, UNPACKED_BYTES_MAX));
+    for batch in &mut batches {
+        batch?.for_each_record(&mut |offset, record| match record.value.and_then(MetadataRecord::decode) {
+            Some(decoded) => records.push((offset, decoded)),
+            None => tracing::warn!(%offset, "skipping a record of __remote_log_metadata that describes no segment"),
+        })?;
     }
-    Ok((records, next))
+    Ok((records, batches.position()))
 }

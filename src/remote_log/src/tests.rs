@@ -151,10 +151,10 @@ fn unknown_records_are_skipped_and_a_corrupt_batch_is_an_error() {
         batch.append(TimestampMs(0), Some(b"a key of a later Kafka"), value, &[]);
     }
     let mut bytes = batch.build().to_vec();
-    let (records, next) = decode_batches(&bytes).unwrap();
+    let (records, next) = decode_batches(bytes.clone().into()).unwrap();
     assert_eq!((records.len(), records[0].0, next), (1, Offset(12), Offset(13)));
     bytes[70] ^= 1;
-    assert!(decode_batches(&bytes).is_err());
+    assert!(decode_batches(bytes.into()).is_err());
 }
 
 #[test]

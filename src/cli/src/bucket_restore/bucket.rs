@@ -1,8 +1,9 @@
 //! Reads the catalog and all manifests.
 
+use bytes::Bytes;
 use corelog_base::topic::SCHEMAS_TOPIC;
-use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
-use corelog_record::{BatchView, Records};
+use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
+use corelog_record::FetchedBatches;
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Stored};
 use corelog_remote_storage::{
     ErrorKind, OBJECT_BYTES_MAX, Pending, RemoteStorage, SegmentMetadata, StorageError, block_on,
@@ -123,7 +124,7 @@ fn read_brokers(storage: &RemoteStorage, content: &mut Content) -> Result<(), St
 fn read_schemas(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
     let entry = content.cluster.as_ref().and_then(|cluster| cluster.content.topics.get(SCHEMAS_TOPIC));
     let Some(name) = entry.and_then(|entry| Uuid::parse(&entry.id)).map(catalog::schemas_object) else { return Ok(()) };
-    match records_of(&block_on(storage.get_object(&name))?.unwrap_or_default()) {
+    match records_of(block_on(storage.get_object(&name))?.unwrap_or_default()) {
         Ok(records) => content.schemas = records,
         Err(error) => {
             content.notes.push(format!("Skipped {SCHEMAS_TOPIC}: the object corelog/{name} is damaged: {error}"))
@@ -132,17 +133,12 @@ fn read_schemas(storage: &RemoteStorage, content: &mut Content) -> Result<(), St
     Ok(())
 }
 
-fn records_of(mut batches: &[u8]) -> Result<Vec<Record>, Box<dyn std::error::Error>> {
-    let mut records = Vec::new();
-    while !batches.is_empty() {
-        let batch = BatchView::parse_checked(batches)?;
-        let (header, body) = (batch.header(), batch.unpacked(OBJECT_BYTES_MAX)?);
-        for record in Records::new(&body, header.count()).filter(|_| !header.is_control()) {
-            records.push(record.map(|record| (record.key.map(Vec::from), record.value.map(Vec::from)))?);
-        }
-        batches = batches.get(batch.size()..).unwrap_or_default();
+fn records_of(object: Bytes) -> Result<Vec<Record>, Box<dyn std::error::Error>> {
+    let (mut records, mut batches) = (Vec::new(), FetchedBatches::new(object, Offset::ZERO, OBJECT_BYTES_MAX));
+    for batch in &mut batches {
+        batch?.for_each_record(&mut |_, it| records.push((it.key.map(Vec::from), it.value.map(Vec::from))))?;
     }
-    Ok(records)
+    if batches.remaining().is_empty() { Ok(records) } else { Err("its last batch is truncated".into()) }
 }
 
 fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {

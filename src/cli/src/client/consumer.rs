@@ -400,9 +400,9 @@ impl Consumer {
         let (Some(offset), Some(Records::Bytes(bytes))) = (position.fetch, &partition.records) else { return Ok(()) };
         let aborted = partition.aborted_transactions.as_deref().filter(|_| self.config.read_committed);
         let aborted = aborted.unwrap_or_default();
-        let fetched = Fetched::new(at, bytes.clone(), offset, aborted, self.config.check_crcs)?;
+        let fetched = Fetched::new(at, bytes.clone(), offset, aborted, self.config.check_crcs);
         position.fetch = Some(fetched.end());
-        if fetched.end() > offset {
+        if !fetched.is_empty() {
             self.last = Some(fetched.at().clone());
             self.fetched.push_back(fetched);
         }

@@ -5,6 +5,7 @@ mod connection;
 mod controller;
 pub mod envelope;
 mod error;
+pub mod leader;
 mod link;
 mod pool;
 mod refusals;

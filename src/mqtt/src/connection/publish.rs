@@ -11,13 +11,14 @@ use super::{Connection, End};
 use crate::buffers::Charge;
 use crate::codec::{AckKind, ProtocolError, Publish, Qos, Reason, Version};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off};
-use crate::log::{self, AppendError, Bound, Position};
+use crate::log::{self, AppendError, Position};
 use crate::message::{Message, Publisher, SEQUENCE, header};
 use crate::sessions::{Intent, SAVED_MESSAGES_GUARANTEED};
 use crate::stats::DropReason;
 use crate::topics::is_name;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use corelog_base::{Offset, ProducerId, TopicIdPartition};
+use corelog_cluster::peer::leader::OffsetSpec;
 use corelog_record::Record;
 use corelog_ring::{clock, runtime};
 use std::collections::{BTreeMap, BTreeSet};
@@ -281,7 +282,8 @@ async fn search(
     if context.node.with_image(|image| image.topic_by_id(&from.partition.topic_id).is_none()) {
         return Ok(());
     }
-    let (end, mut advanced_at) = (log::offset_at(context, from.partition, Bound::HighWatermark).await?, clock::mono());
+    let (end, mut advanced_at) =
+        (log::offset_at(context, from.partition, OffsetSpec::HighWatermark).await?, clock::mono());
     while from.offset < end
         && !missing.is_empty()
         && let Some(chunk) = log::read(context, from).await?

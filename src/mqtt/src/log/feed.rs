@@ -1,15 +1,16 @@
 //! Follows all partitions of a topic, with one long poll for each leader.
 
-use super::requests::{Bound, REQUEST_TIMEOUT, chunk_of, fetch_request, offsets_at, report};
+use super::requests::{FETCH, chunk_of, offsets_at, report};
 use super::{Chunk, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use crate::stats::DropReason;
 use corelog_base::local::{Event, Lock, Sender, oneshot};
 use corelog_base::{BrokerId, Offset, TopicIdPartition};
+use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec, fetch_request};
 use corelog_metadata::TopicImage;
 use corelog_protocol::Str;
 use corelog_ring::runtime;
-use corelog_server::local::BrokerConnection;
+use corelog_server::local::{BrokerConnection, REQUEST_TIMEOUT};
 use futures_lite::future::{BoxedLocal, or};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -84,7 +85,7 @@ impl Feed {
             self.syncs_begun.set(self.syncs_begun.get() + 1);
             let image = self.topic_image().ok_or(Unavailable)?;
             let ends =
-                offsets_at(&self.context, self.partitions(&image).map(|(id, ..)| id).collect(), Bound::LastStable)
+                offsets_at(&self.context, self.partitions(&image).map(|it| it.id).collect(), OffsetSpec::LastStable)
                     .await?;
             if self.start == Start::End && self.last_sync.get() == 0 {
                 self.positions.replace(ends.clone());
@@ -119,9 +120,9 @@ impl Feed {
             if self.start == Start::State && image.is_some() {
                 self.warn_unless_compacted();
             }
-            let mut by_leader: BTreeMap<BrokerId, Vec<(TopicIdPartition, i32)>> = BTreeMap::new();
-            for (partition, leader, epoch) in image.iter().flat_map(|image| self.partitions(image)) {
-                by_leader.entry(leader).or_default().push((partition, epoch));
+            let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
+            for leader in image.iter().flat_map(|image| self.partitions(image)) {
+                by_leader.entry(leader.broker).or_default().push(leader);
             }
             by_leader.remove(&BrokerId::NONE);
             self.positions.borrow_mut().retain(|id, _| image.as_ref().is_some_and(|image| image.id == id.topic_id));
@@ -149,18 +150,12 @@ impl Feed {
         self.context.node.with_image(|image| image.topic_by_name(&self.topic).cloned())
     }
 
-    /// With their leaders and leader epochs.
-    fn partitions<'a>(
-        &self,
-        image: &'a TopicImage,
-    ) -> impl Iterator<Item = (TopicIdPartition, BrokerId, i32)> + use<'a> {
+    fn partitions<'a>(&self, image: &'a TopicImage) -> impl Iterator<Item = Leader> + use<'a> {
         let partitions = image.partitions.iter().take(if self.start == Start::State { 1 } else { usize::MAX });
-        partitions.map(|(index, it)| {
-            (TopicIdPartition { topic_id: image.id, partition: *index }, it.leader, it.leader_epoch.0)
-        })
+        partitions.filter_map(|(index, _)| Leader::in_topic(image, *index))
     }
 
-    async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<(TopicIdPartition, i32)>, sink: Sink) {
+    async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {
         let mut connection = BrokerConnection::default();
         loop {
             // A full response leaves out the last partitions, so they take turns.
@@ -180,21 +175,16 @@ impl Feed {
     }
 
     /// The chunks that advance, and whether no partition failed.
-    async fn fetch(
-        &self,
-        connection: &mut BrokerConnection,
-        broker: BrokerId,
-        led: &[(TopicIdPartition, i32)],
-    ) -> (Vec<Chunk>, bool) {
+    async fn fetch(&self, connection: &mut BrokerConnection, broker: BrokerId, led: &[Leader]) -> (Vec<Chunk>, bool) {
         let from = |partition| Position { partition, offset: self.position(&partition) };
-        let positions: Vec<_> = led.iter().map(|(partition, epoch)| (from(*partition), *epoch)).collect();
-        let request = fetch_request(self.topic.clone(), &positions, FETCH_WAIT);
+        let positions: Vec<_> = led.iter().map(|leader| (leader, self.position(&leader.id))).collect();
+        let request = fetch_request(&positions, FetchOptions { wait: FETCH_WAIT, ..FETCH });
         let response = self.context.client.send_over(connection, broker, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
         let answers = response.ok().and_then(|mut response| response.responses.pop()).unwrap_or_default().partitions;
         let (mut chunks, mut is_whole) = (Vec::new(), !answers.is_empty());
         for data in answers {
-            let partition = TopicIdPartition { partition: data.partition_index, ..led[0].0 };
-            match chunk_of(&self.context, from(partition), data).await {
+            let partition = TopicIdPartition { partition: data.partition_index, ..led[0].id };
+            match chunk_of(&self.context, from(partition), Fetched::new(data)).await {
                 Ok(chunk) if chunk.next == chunk.from => {}
                 Ok(chunk) if chunk.next < chunk.from && self.start == Start::State => {
                     chunks.push(Chunk::empty(partition, chunk.from, Offset::ZERO));

@@ -11,7 +11,7 @@ pub use chunk::{Chunk, RECORDS_AT_ONCE};
 pub use feed::{Feed, Sink, Start};
 pub use producer::{NewRecord, Producer};
 pub use queue::{AppendError, Receipt};
-pub use requests::{Bound, fence_producer, offset_at, own_leader_epoch, read};
+pub use requests::{fence_producer, offset_at, own_leader_epoch, read};
 pub use topics::{Topics, state_partition};
 
 use corelog_base::{Offset, TopicIdPartition};

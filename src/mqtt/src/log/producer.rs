@@ -2,17 +2,17 @@
 //! request.
 
 use super::queue::{AppendError, Queue, Receipt};
-use super::requests::{Bound, REQUEST_TIMEOUT, leader, list_offsets, offset_at, report};
+use super::requests::{leader, list_offsets, offset_at, report};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use bytes::Bytes;
 use corelog_base::local::{Event, join_all};
 use corelog_base::topic::is_mqtt_state;
-use corelog_base::{BrokerId, ErrorCode, Instant, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
-use corelog_protocol::Str;
-use corelog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use corelog_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use corelog_base::{BrokerId, Instant, Offset, ProducerId, TimestampMs, TopicIdPartition, varint};
+use corelog_cluster::peer::leader::{Leader, OffsetSpec, appended_at, produce_request};
+use corelog_protocol::messages::{InitProducerIdRequest, ProduceResponse};
 use corelog_record::HEADER_LEN;
 use corelog_ring::{clock, runtime};
+use corelog_server::local::REQUEST_TIMEOUT;
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,6 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// As many as a core has pooled connections to a broker.
 const REQUESTS_PER_LEADER_MAX: usize = 4;
-const ACKS_ALL: i16 = -1;
 /// How long a leader waits for its followers.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a waiting request checks that its broker still leads.
@@ -57,7 +56,7 @@ pub struct Producer {
     pub failures: Cell<u64>,
 }
 
-type Batches = Vec<(TopicIdPartition, Str, Bytes)>;
+type Batches = Vec<(Leader, Bytes)>;
 
 impl NewRecord<'_> {
     /// An upper bound of what it adds to a batch.
@@ -106,7 +105,7 @@ impl Producer {
         let from = match known.filter(|(_, at)| clock::mono().since(*at) < END_OFFSET_AGE_MAX) {
             Some((end, _)) => end,
             None => {
-                let end = offset_at(&self.context, partition, Bound::HighWatermark).await?;
+                let end = offset_at(&self.context, partition, OffsetSpec::HighWatermark).await?;
                 self.with_queue(partition, |queue| queue.end = queue.end.max(Some((end, clock::mono()))));
                 end
             }
@@ -172,7 +171,7 @@ impl Producer {
             match batch {
                 Some(batch) => {
                     *bytes += batch.len();
-                    batches.push((partition, leader.topic, batch));
+                    batches.push((leader, batch));
                 }
                 None => runtime::spawn(self.clone().get_producer_id(partition)).detach(),
             }
@@ -191,7 +190,7 @@ impl Producer {
     }
 
     async fn send(self: Rc<Self>, broker: BrokerId, batches: Batches) {
-        let request = produce_request(&batches);
+        let request = produce_request(&batches, REPLICATION_TIMEOUT);
         let sent = async {
             self.start_subscriptions(&batches).await;
             self.context.client.send(broker, &request, REPLICATION_TIMEOUT + REQUEST_TIMEOUT).await.ok()
@@ -200,8 +199,8 @@ impl Producer {
         self.requests.borrow_mut().entry(broker).and_modify(|count| *count -= 1);
         self.has_work.notify();
         let mut retried = Vec::new();
-        for (partition, topic, _) in &batches {
-            let answer = answer_for(&response, partition, topic).inspect_err(|error| report("append", topic, *error));
+        for (leader @ Leader { id: partition, topic, .. }, _) in &batches {
+            let answer = appended_at(&response, leader).inspect_err(|error| report("append", topic, *error));
             if self.with_queue(*partition, |queue| queue.complete(answer, clock::mono())) {
                 retried.push(*partition);
             } else {
@@ -218,19 +217,19 @@ impl Producer {
     async fn start_subscriptions(&self, batches: &Batches) {
         let (subscribing, now) = (&self.context.shared.subscribing, clock::turn_began());
         if now.since(self.awaited_other_cores_at.get()) >= OTHER_CORES_INTERVAL
-            && batches.iter().any(|(_, topic, _)| !is_mqtt_state(topic))
+            && batches.iter().any(|(leader, _)| !is_mqtt_state(&leader.topic))
         {
             let cores = subscribing.cores_to_await(self.context.node.core(), now);
             let turns = cores.into_iter().map(|core| Box::pin(self.context.node.call(core, |_| read_sockets())));
             let _ = within(OTHER_CORES_TIMEOUT, join_all(turns.collect())).await;
             self.awaited_other_cores_at.set(clock::turn_began());
         }
-        let waiting = batches.iter().filter(|(_, topic, _)| !is_mqtt_state(topic));
-        let waiting = waiting.map(|(partition, _, batch)| (*partition, subscribing.waiting_for(*partition, batch)));
+        let waiting = batches.iter().filter(|(leader, _)| !is_mqtt_state(&leader.topic));
+        let waiting = waiting.map(|(leader, batch)| (leader.id, subscribing.waiting_for(leader.id, batch)));
         let waiting = Vec::from_iter(waiting.filter(|(_, starts)| !starts.is_empty()));
         for of_topic in waiting.chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
-            let led = Vec::from_iter(of_topic.iter().filter_map(|(id, _)| Some((*id, leader(&self.context, id)?))));
-            let ends = Box::pin(list_offsets(&self.context, &led, Bound::HighWatermark)).await;
+            let led = Vec::from_iter(of_topic.iter().filter_map(|(id, _)| leader(&self.context, id)));
+            let ends = Box::pin(list_offsets(&self.context, &led, OffsetSpec::HighWatermark)).await;
             for (partition, starts, end) in of_topic.iter().filter_map(|(id, it)| Some((*id, it, *ends.get(id)?))) {
                 starts.iter().for_each(|it| it.set(partition, end));
             }
@@ -239,8 +238,7 @@ impl Producer {
 
     /// A broker that is cut off never answers, and its successor should not wait for the timeout.
     async fn until_deposed(&self, broker: BrokerId, batches: &Batches) -> Option<ProduceResponse> {
-        let leads =
-            |(partition, ..): &(_, _, _)| leader(&self.context, partition).is_some_and(|it| it.broker == broker);
+        let leads = |(known, _): &(Leader, _)| leader(&self.context, &known.id).is_some_and(|it| it.broker == broker);
         loop {
             runtime::sleep(LEADER_CHECK_INTERVAL).await;
             if !batches.iter().all(leads) {
@@ -274,32 +272,4 @@ impl Producer {
 async fn read_sockets() {
     runtime::let_others_run().await;
     runtime::let_others_run().await;
-}
-
-/// `batches` are sorted by topic.
-fn produce_request(batches: &Batches) -> ProduceRequest {
-    let topics = batches.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(|batches| {
-        let partitions = batches
-            .iter()
-            .map(|(id, _, batch)| PartitionProduceData { index: id.partition, records: Some(batch.clone()) });
-        TopicProduceData {
-            name: batches[0].1.clone(),
-            topic_id: batches[0].0.topic_id,
-            partition_data: partitions.collect(),
-        }
-    });
-    ProduceRequest {
-        transactional_id: None,
-        acks: ACKS_ALL,
-        timeout_ms: REPLICATION_TIMEOUT.as_millis() as i32,
-        topic_data: topics.collect(),
-    }
-}
-
-/// Older versions name a topic, and newer ones have its id.
-fn answer_for(response: &ProduceResponse, id: &TopicIdPartition, name: &Str) -> Result<Offset, ErrorCode> {
-    let topic = response.responses.iter().find(|topic| topic.topic_id == id.topic_id || topic.name == *name);
-    let answer = topic.and_then(|topic| topic.partition_responses.iter().find(|answer| answer.index == id.partition));
-    let answer = answer.ok_or(ErrorCode::NetworkException)?;
-    if answer.error_code == 0 { Ok(Offset(answer.base_offset)) } else { Err(ErrorCode::from_wire(answer.error_code)) }
 }

@@ -4,53 +4,26 @@ use super::{Chunk, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
-use corelog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use corelog_protocol::messages::fetch_response::PartitionData;
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec, check, list_offsets_request};
+use corelog_protocol::messages::WriteTxnMarkersRequest;
 use corelog_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use corelog_protocol::messages::{FetchRequest, ListOffsetsRequest, WriteTxnMarkersRequest};
-use corelog_protocol::{Records, Str};
 use corelog_ring::runtime;
+use corelog_server::local::{PartitionError, REQUEST_TIMEOUT};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const CONSUMER: i32 = -1;
-const READ_UNCOMMITTED: i8 = 0;
-const READ_COMMITTED: i8 = 1;
-/// Beyond the time for which a request waits on purpose.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const PARTITION_BYTES_MAX: i32 = 256 << 10;
-const RESPONSE_BYTES_MAX: i32 = 1 << 20;
+pub(super) const FETCH: FetchOptions =
+    FetchOptions { partition_bytes_max: 256 << 10, is_read_committed: true, ..FetchOptions::of_bytes(1 << 20) };
+/// A larger batch is skipped.
+const BATCH_BYTES_MAX: usize = 128 << 20;
 
-/// An offset at one end of a partition.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Bound {
-    LogStart,
-    LastStable,
-    HighWatermark,
-}
-
-/// Where requests for a partition go.
-pub(super) struct Leader {
-    pub broker: BrokerId,
-    pub epoch: i32,
-    pub topic: Str,
-}
-
-/// `None` if the partition does not exist. Its broker is `BrokerId::NONE` during an election.
+/// `None` if the partition does not exist.
 pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader> {
-    context.node.with_image(|image| {
-        let topic = image.topic_by_id(&id.topic_id)?;
-        let partition = topic.partition(id.partition)?;
-        Some(Leader { broker: partition.leader, epoch: partition.leader_epoch.0, topic: Str::from(&*topic.name) })
-    })
+    context.node.with_image(|image| Leader::of(image, id))
 }
 
 /// The leader epoch, if this broker leads the partition.
 pub fn own_leader_epoch(context: &Context, id: &TopicIdPartition) -> Option<LeaderEpoch> {
-    leader(context, id).filter(|it| it.broker == context.broker_id()).map(|it| LeaderEpoch(it.epoch))
+    leader(context, id).filter(|it| it.broker == context.broker_id()).map(|it| it.epoch)
 }
 
 /// Warns of an error that a retry or an election does not cure.
@@ -67,44 +40,23 @@ pub(super) fn report(action: &str, topic: &str, error: ErrorCode) {
     }
 }
 
-/// A fetch without a session, for partitions of one topic.
-pub(super) fn fetch_request(topic: Str, positions: &[(Position, i32)], wait: Duration) -> FetchRequest {
-    let partitions = positions.iter().map(|(position, leader_epoch)| FetchPartition {
-        partition: position.partition.partition,
-        current_leader_epoch: *leader_epoch,
-        fetch_offset: position.offset.0,
-        partition_max_bytes: PARTITION_BYTES_MAX,
-        ..Default::default()
-    });
-    let topic_id = positions.first().map(|(position, _)| position.partition.topic_id).unwrap_or_default();
-    FetchRequest {
-        max_wait_ms: wait.as_millis() as i32,
-        min_bytes: 1,
-        max_bytes: RESPONSE_BYTES_MAX,
-        isolation_level: READ_COMMITTED,
-        topics: vec![FetchTopic { topic, topic_id, partitions: partitions.collect() }].into(),
-        ..Default::default()
-    }
-}
-
 /// One partition's part of a fetch response. After an offset that is out of range, the chunk is empty and ends at the
 /// nearest one that is in range.
-pub(super) async fn chunk_of(context: &Context, from: Position, data: PartitionData) -> Result<Chunk, ErrorCode> {
-    let Position { partition, offset } = from;
-    match ErrorCode::from_wire(data.error_code) {
-        ErrorCode::None => {}
-        error @ ErrorCode::OffsetOutOfRange => {
-            let start = offset_at(context, partition, Bound::LogStart).await.map_err(|_| error)?;
-            let end = offset_at(context, partition, Bound::HighWatermark).await.map_err(|_| error)?;
-            let mut chunk = Chunk::empty(partition, offset, offset.min(end).max(start));
-            chunk.removed = start.since(offset).max(0).unsigned_abs();
-            return Ok(chunk);
-        }
-        error => return Err(error),
+pub(super) async fn chunk_of(
+    context: &Context,
+    Position { partition, offset }: Position,
+    fetched: Result<Fetched, ErrorCode>,
+) -> Result<Chunk, ErrorCode> {
+    if let Err(error @ ErrorCode::OffsetOutOfRange) = fetched {
+        let start = offset_at(context, partition, OffsetSpec::LogStart).await.map_err(|_| error)?;
+        let end = offset_at(context, partition, OffsetSpec::HighWatermark).await.map_err(|_| error)?;
+        let mut chunk = Chunk::empty(partition, offset, offset.min(end).max(start));
+        chunk.removed = start.since(offset).max(0).unsigned_abs();
+        return Ok(chunk);
     }
-    let Some(Records::Bytes(bytes)) = data.records else { return Ok(Chunk::empty(partition, offset, offset)) };
-    let is_compressed = Chunk::is_compressed(&bytes);
-    let decode = move || Chunk::decode(partition, offset, &bytes, data.aborted_transactions.unwrap_or_default());
+    let batches = fetched?.batches(offset, BATCH_BYTES_MAX);
+    let is_compressed = batches.has_compression();
+    let decode = move || Chunk::decode(partition, batches);
     Ok(if is_compressed { runtime::blocking_for_requests(decode).await } else { decode() })
 }
 
@@ -112,14 +64,14 @@ pub(super) async fn chunk_of(context: &Context, from: Position, data: PartitionD
 pub async fn read(context: &Context, from: Position) -> Result<Option<Chunk>, Unavailable> {
     let attempts = async {
         loop {
-            let Leader { broker, epoch, topic } = leader(context, &from.partition)?;
-            let request = fetch_request(topic.clone(), &[(from, epoch)], Duration::ZERO);
-            let response = context.client.send(broker, &request, REQUEST_TIMEOUT).await.ok();
-            if let Some(data) = response.and_then(|mut response| response.responses.pop()?.partitions.pop()) {
-                match chunk_of(context, from, data).await {
-                    Ok(chunk) => return Some(chunk),
-                    Err(error) => report("read", &topic, error),
-                }
+            let leader = leader(context, &from.partition)?;
+            let fetched = context.client.read(&leader, from.offset, FETCH).await.map_err(|error| match error {
+                PartitionError::Refused(code) => code,
+                PartitionError::NoLeader | PartitionError::Request(_) => ErrorCode::NetworkException,
+            });
+            match chunk_of(context, from, fetched).await {
+                Ok(chunk) => return Some(chunk),
+                Err(error) => report("read", &leader.topic, error),
             }
             back_off().await;
         }
@@ -128,25 +80,29 @@ pub async fn read(context: &Context, from: Position) -> Result<Option<Chunk>, Un
 }
 
 /// One of the bounds of a partition.
-pub async fn offset_at(context: &Context, partition: TopicIdPartition, bound: Bound) -> Result<Offset, Unavailable> {
-    offsets_at(context, vec![partition], bound).await?.remove(&partition).ok_or(Unavailable)
+pub async fn offset_at(
+    context: &Context,
+    partition: TopicIdPartition,
+    spec: OffsetSpec,
+) -> Result<Offset, Unavailable> {
+    offsets_at(context, vec![partition], spec).await?.remove(&partition).ok_or(Unavailable)
 }
 
 /// The same for partitions of one topic. Those that no longer exist are left out.
 pub(super) async fn offsets_at(
     context: &Context,
     partitions: Vec<TopicIdPartition>,
-    bound: Bound,
+    spec: OffsetSpec,
 ) -> Result<Positions, Unavailable> {
     let attempts = async {
         let mut found = Positions::new();
         loop {
-            let mut by_leader: BTreeMap<BrokerId, Vec<(TopicIdPartition, Leader)>> = BTreeMap::new();
+            let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
             for id in partitions.iter().filter(|id| !found.contains_key(id)) {
-                leader(context, id).into_iter().for_each(|it| by_leader.entry(it.broker).or_default().push((*id, it)));
+                leader(context, id).into_iter().for_each(|it| by_leader.entry(it.broker).or_default().push(it));
             }
             let wanted = found.len() + by_leader.values().map(Vec::len).sum::<usize>();
-            let requests = by_leader.values().map(|led| Box::pin(list_offsets(context, led, bound)));
+            let requests = by_leader.values().map(|led| Box::pin(list_offsets(context, led, spec)));
             found.extend(join_all(requests.collect()).await.into_iter().flatten());
             if found.len() >= wanted {
                 return found;
@@ -158,29 +114,16 @@ pub(super) async fn offsets_at(
 }
 
 /// One request for partitions of one topic and leader. Those that fail are left out.
-pub(super) async fn list_offsets(context: &Context, led: &[(TopicIdPartition, Leader)], bound: Bound) -> Positions {
-    let Some((first, Leader { broker, topic, .. })) = led.first() else { return Positions::new() };
-    let partitions = led.iter().map(|(id, leader)| ListOffsetsPartition {
-        partition_index: id.partition,
-        current_leader_epoch: leader.epoch,
-        timestamp: if bound == Bound::LogStart { EARLIEST } else { LATEST },
-        ..Default::default()
-    });
-    let request = ListOffsetsRequest {
-        replica_id: CONSUMER,
-        isolation_level: if bound == Bound::LastStable { READ_COMMITTED } else { READ_UNCOMMITTED },
-        topics: vec![ListOffsetsTopic { name: topic.clone(), partitions: partitions.collect() }],
-        timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
-    };
+pub(super) async fn list_offsets(context: &Context, led: &[Leader], spec: OffsetSpec) -> Positions {
+    let Some(Leader { id, broker, topic, .. }) = led.first() else { return Positions::new() };
+    let request = list_offsets_request(led, spec, REQUEST_TIMEOUT);
     let response = context.client.send(*broker, &request, REQUEST_TIMEOUT).await.unwrap_or_default();
     let mut found = Positions::new();
-    for answer in response.topics.into_iter().flat_map(|topic| topic.partitions) {
-        match ErrorCode::from_wire(answer.error_code) {
-            ErrorCode::None => {
-                _ = found
-                    .insert(TopicIdPartition { partition: answer.partition_index, ..*first }, Offset(answer.offset))
-            }
-            error => report("list offsets", topic, error),
+    for listed in response.topics.into_iter().flat_map(|topic| topic.partitions) {
+        let partition = TopicIdPartition { partition: listed.partition_index, ..*id };
+        match check(listed.error_code) {
+            Ok(()) => _ = found.insert(partition, Offset(listed.offset)),
+            Err(error) => report("list offsets", topic, error),
         }
     }
     found

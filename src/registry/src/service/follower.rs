@@ -1,19 +1,16 @@
 //! Follows the committed records of `_schemas` into images, as a consumer of its leader.
 
-use super::topic::{self, EARLIEST, LATEST, Partition, REQUEST_TIMEOUT, unless_changed};
+use super::topic::{self, unless_changed};
 use super::{RETRY_BACKOFF, after};
 use crate::TOPIC;
 use crate::error::{Error, Result, code};
 use crate::image::Image;
 use corelog_base::local::{Event, Lock};
-use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Uuid};
+use corelog_base::{ErrorCode, Instant, LeaderEpoch, Uuid};
 use corelog_cluster::peer::before;
-use corelog_protocol::Records;
-use corelog_protocol::messages::FetchRequest;
-use corelog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use corelog_protocol::messages::fetch_response::PartitionData;
+use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec};
 use corelog_ring::{clock, runtime};
-use corelog_server::local::{Approval, BrokerConnection, LocalNode, NodeClient};
+use corelog_server::local::{Approval, BrokerConnection, LocalNode, NodeClient, PartitionError};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,13 +114,12 @@ impl Follower {
     }
 
     async fn sync(&self) -> bool {
-        let known = topic::partition(&self.node);
-        let Some(partition) = known else { return true };
+        let Some(partition) = &topic::partition(&self.node) else { return true };
         let reached = async {
-            let end = topic::offset(&self.client, partition, LATEST).await.ok()?;
+            let end = self.client.offset(partition, OffsetSpec::HighWatermark).await.ok()?;
             Some(self.until(|image| image.topic_id == partition.id.topic_id && image.next_offset >= end).await)
         };
-        unless_changed(&self.node, known, reached).await.flatten().is_some()
+        unless_changed(&self.node, Some(partition), reached).await.flatten().is_some()
     }
 
     async fn until(&self, is_wanted: impl Fn(&Image) -> bool) -> Arc<Image> {
@@ -165,7 +161,8 @@ impl Follower {
         }
         let (mut image, mut connection) = (Image::default(), BrokerConnection::default());
         while !self.node.is_stopping() {
-            let known = topic::partition(&self.node);
+            let leader = topic::partition(&self.node);
+            let known = leader.as_ref();
             let topic_id = known.map_or(Uuid::ZERO, |partition| partition.id.topic_id);
             if image.topic_id != topic_id {
                 self.start_over(&mut image, topic_id, "was deleted");
@@ -182,8 +179,7 @@ impl Follower {
                 connection = BrokerConnection::default();
                 continue;
             };
-            let applied = async { self.apply(&mut image, partition, fetched?).await };
-            if let Err(reason) = applied.await {
+            if let Err(reason) = self.apply(&mut image, partition, fetched).await {
                 self.note_problem(reason);
                 let is_lasting = self.problem.borrow().as_ref().is_some_and(|problem| problem.is_logged);
                 unless_changed(&self.node, known, runtime::sleep(RETRY_BACKOFF * if is_lasting { 20 } else { 1 }))
@@ -217,43 +213,26 @@ impl Follower {
     async fn fetch(
         &self,
         connection: &mut BrokerConnection,
-        from: Partition,
+        leader: &Leader,
         image: &Image,
-    ) -> Result<PartitionData, String> {
-        if from.leader == BrokerId::NONE {
-            return Err("it has no leader".to_owned());
-        }
-        let unverified_epoch = image.last_epoch.filter(|_| self.matched_epoch.get() != Some(from.epoch));
-        let partition = FetchPartition {
-            current_leader_epoch: from.epoch.0,
-            fetch_offset: image.next_offset.0,
-            last_fetched_epoch: unverified_epoch.map_or(-1, |epoch| epoch.0),
-            partition_max_bytes: FETCH_BYTES_MAX,
-            ..Default::default()
-        };
+    ) -> Result<Fetched, PartitionError> {
         let is_following = self.image.borrow().is_some() && !self.has_problem();
-        let topic = FetchTopic {
-            topic: TOPIC.into(),
-            topic_id: from.id.topic_id,
-            partitions: [partition].into_iter().collect(),
-        };
-        let request = FetchRequest {
-            max_wait_ms: if is_following { FETCH_WAIT.as_millis() as i32 } else { 0 },
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES_MAX,
-            topics: vec![topic].into(),
-            ..Default::default()
-        };
-        let response = self.client.send_over(connection, from.leader, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
-        let mut response = response.map_err(|error| error.to_string())?;
-        topic::check(response.error_code)?;
-        Ok(response.responses.pop().and_then(|mut topic| topic.partitions.pop()).ok_or("the response is empty")?)
+        let wait = if is_following { FETCH_WAIT } else { Duration::ZERO };
+        let unverified_epoch = image.last_epoch.filter(|_| self.matched_epoch.get() != Some(leader.epoch));
+        let last_fetched_epoch = unverified_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
+        let options = FetchOptions { wait, last_fetched_epoch, ..FetchOptions::of_bytes(FETCH_BYTES_MAX) };
+        self.client.follow(connection, leader, image.next_offset, options).await
     }
 
-    async fn apply(&self, image: &mut Image, partition: Partition, data: PartitionData) -> Result<(), String> {
-        let is_out_of_range = data.error_code == ErrorCode::OffsetOutOfRange.code();
-        if is_out_of_range || data.diverging_epoch.end_offset >= 0 {
-            let start = topic::offset(&self.client, partition, EARLIEST).await?;
+    async fn apply(
+        &self,
+        image: &mut Image,
+        partition: &Leader,
+        fetched: Result<Fetched, PartitionError>,
+    ) -> Result<(), String> {
+        let is_out_of_range = matches!(fetched, Err(PartitionError::Refused(ErrorCode::OffsetOutOfRange)));
+        if is_out_of_range || fetched.as_ref().is_ok_and(|fetched| fetched.is_diverging) {
+            let start = self.client.offset(partition, OffsetSpec::LogStart).await.map_err(topic::explain)?;
             if is_out_of_range && image.next_offset < start {
                 (image.next_offset, image.last_epoch) = (start, None);
             } else {
@@ -261,23 +240,21 @@ impl Follower {
             }
             return Ok(());
         }
-        topic::check(data.error_code)?;
+        let Fetched { records, high_watermark, .. } = fetched.map_err(topic::explain)?;
         self.matched_epoch.set(Some(partition.epoch));
         let position = image.next_offset;
-        if let Some(Records::Bytes(bytes)) = data.records
-            && !bytes.is_empty()
-        {
+        if !records.is_empty() {
             let mut moved = std::mem::take(image);
             let applied;
-            (applied, *image) = runtime::blocking(move || (moved.apply_batches(&bytes), moved)).await;
-            applied?;
+            (applied, *image) = runtime::blocking(move || (moved.apply_batches(records), moved)).await;
+            applied.map_err(|error| error.to_string())?;
         }
-        if image.next_offset == position && position.0 < data.high_watermark && self.current().is_none() {
+        if image.next_offset == position && position < high_watermark && self.current().is_none() {
             return Err(format!("its leader sends no records from offset {}", position.0));
         }
         self.problem.take();
         let published = self.current().map(|published| published.next_offset);
-        if published.is_none() && image.next_offset.0 >= data.high_watermark {
+        if published.is_none() && image.next_offset >= high_watermark {
             tracing::info!(versions = image.totals().versions, "the schema registry has loaded {TOPIC}");
             self.publish(Some(image));
         } else if published.is_some_and(|offset| offset != image.next_offset) {

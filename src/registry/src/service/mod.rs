@@ -160,7 +160,7 @@ impl Registry {
         let image = follower.current();
         Some(Facts {
             is_current: image.is_some() && !follower.has_problem(),
-            is_writer: topic::partition(&self.node).is_some_and(|it| it.leader == self.node.shared().identity.node_id),
+            is_writer: topic::partition(&self.node).is_some_and(|it| it.broker == self.node.shared().identity.node_id),
             subjects: image.as_ref().map_or(0, |image| image.subject_count()),
             totals: image.map(|image| image.totals()).unwrap_or_default(),
             bytes_max: self.config.bytes_max,

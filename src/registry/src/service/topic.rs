@@ -2,40 +2,24 @@
 
 use crate::TOPIC;
 use crate::error::{Error, Result, code};
+use corelog_base::ErrorCode;
 use corelog_base::java_hash::partition_for;
 use corelog_base::topic::GROUP_METADATA_TOPIC;
-use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_cluster::peer::leader::{self, Leader};
 use corelog_metadata::ResourceType;
+use corelog_protocol::messages::DescribeGroupsRequest;
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use corelog_protocol::messages::{DescribeGroupsRequest, ListOffsetsRequest};
-use corelog_server::local::{LocalNode, NodeClient};
-use std::time::Duration;
-
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
+use corelog_server::local::{LocalNode, NodeClient, PartitionError, REQUEST_TIMEOUT};
 
 /// Partition 0, which has all the records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Partition {
-    pub id: TopicIdPartition,
-    pub leader: BrokerId,
-    pub epoch: LeaderEpoch,
-}
-
-pub fn partition(node: &LocalNode) -> Option<Partition> {
-    node.with_image(|image| {
-        let topic = image.topic_by_name(TOPIC)?;
-        let (id, state) = (TopicIdPartition { topic_id: topic.id, partition: 0 }, topic.partition(0)?);
-        Some(Partition { id, leader: state.leader, epoch: state.leader_epoch })
-    })
+pub fn partition(node: &LocalNode) -> Option<Leader> {
+    node.with_image(|image| Leader::in_topic(image.topic_by_name(TOPIC)?, 0))
 }
 
 /// The result of `work`, or `None` as soon as the partition is no longer as `known`.
-pub async fn unless_changed<T>(node: &LocalNode, known: Option<Partition>, work: impl Future<Output = T>) -> Option<T> {
+pub async fn unless_changed<T>(node: &LocalNode, known: Option<&Leader>, work: impl Future<Output = T>) -> Option<T> {
     let changed = async {
-        while partition(node) == known {
+        while partition(node).as_ref() == known {
             node.image_changed().await;
         }
         None
@@ -87,17 +71,6 @@ pub(super) fn missing_settings(node: &LocalNode) -> Vec<&'static str> {
     settings.into_iter().filter(|(is_set, _)| !is_set).map(|(_, setting)| setting).collect()
 }
 
-/// For [`LATEST`], the high watermark, which a new leader tells only when it has reached that of its predecessor.
-pub(super) async fn offset(client: &NodeClient, partition: Partition, which: i64) -> Result<Offset, String> {
-    let wanted =
-        ListOffsetsPartition { current_leader_epoch: partition.epoch.0, timestamp: which, ..Default::default() };
-    let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions: vec![wanted] }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-    let mut response = client.send(partition.leader, &request, REQUEST_TIMEOUT).await.map_err(|it| it.to_string())?;
-    let answer = response.topics.pop().and_then(|mut topic| topic.partitions.pop()).ok_or("the response is empty")?;
-    check(answer.error_code).map(|()| Offset(answer.offset))
-}
-
 /// Whether `group`, in which other registries elect their writer, has members.
 pub(super) async fn has_members(node: &LocalNode, client: &NodeClient, group: &str) -> Result<bool, String> {
     let coordinator = node.with_image(|image| {
@@ -115,11 +88,17 @@ pub(super) async fn has_members(node: &LocalNode, client: &NodeClient, group: &s
 }
 
 pub(super) fn check(error_code: i16) -> Result<(), String> {
-    match ErrorCode::from_wire(error_code) {
-        ErrorCode::None => Ok(()),
-        error @ (ErrorCode::TopicAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed) => Err(format!("{error}; add the brokers' principal to super.users")),
-        error => Err(error.to_string()),
+    leader::check(error_code).map_err(|code| explain(code.into()))
+}
+
+/// With the remedy for a denial.
+pub(super) fn explain(error: PartitionError) -> String {
+    match error {
+        PartitionError::Refused(
+            ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed,
+        ) => format!("{error}; add the brokers' principal to super.users"),
+        _ => error.to_string(),
     }
 }

@@ -3,7 +3,7 @@
 //! The leader decides on an image of all committed records. The partition appends the result only in the same leader
 //! epoch, and only if its log ends where that image does. So no two decisions are made on the same state.
 
-use super::topic::{self, Partition, unless_changed};
+use super::topic::{self, unless_changed};
 use super::{RETRY_BACKOFF, Registry, after, busy, compute};
 use crate::TOPIC;
 use crate::caller::Caller;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Offset, TimestampMs};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::envelope::Origin;
+use corelog_cluster::peer::leader::Leader;
 use corelog_record::BatchBuilder;
 use corelog_record::header::HEADER_LEN;
 use corelog_ring::{clock, runtime};
@@ -106,28 +107,28 @@ impl Registry {
             topic::create(&self.node, &self.client).await?;
             return Err(no_leader("is being created"));
         };
-        if partition.leader == self.node.shared().identity.node_id {
+        if partition.broker == self.node.shared().identity.node_id {
             return self.write(caller, change, deadline).await;
         }
         // What cannot be repeated is not sent to a leader that is known to be away.
         if !change.is_idempotent() {
             self.follower().catch_up(deadline).await?;
         }
-        if topic::partition(&self.node) != Some(partition) || partition.leader.0 < 0 {
+        if topic::partition(&self.node).as_ref() != Some(&partition) || partition.broker.0 < 0 {
             return Err(no_leader("has no leader"));
         }
-        self.forward(partition, caller, change, deadline).await
+        self.forward(&partition, caller, change, deadline).await
     }
 
-    async fn forward(&self, to: Partition, caller: &Caller, change: &Arc<Change>, deadline: Instant) -> Attempt {
-        let (origin, change, leader) = (caller.origin(), change.clone(), to.leader.0);
+    async fn forward(&self, to: &Leader, caller: &Caller, change: &Arc<Change>, deadline: Instant) -> Attempt {
+        let (origin, change, leader) = (caller.origin(), change.clone(), to.broker.0);
         let failed = |reason: &dyn std::fmt::Display| {
             let message =
                 format!("Forwarding to broker {leader}, which leads {TOPIC} and must be corelog, failed: {reason}.");
             Error::new(code::FORWARDING_FAILED, message)
         };
         let request = runtime::blocking_for_requests(move || to_json(&*change)).await;
-        let sent = self.node.forward_to_registry(to.leader, &origin, &request, deadline.since(clock::mono()));
+        let sent = self.node.forward_to_registry(to.broker, &origin, &request, deadline.since(clock::mono()));
         let response = unless_changed(&self.node, Some(to), sent).await;
         let response = response.ok_or_else(|| Failure::Unconfirmed(failed(&"the leader has changed")))?;
         let response = response.map_err(|error| Failure::Unconfirmed(failed(&error)))?;
@@ -154,7 +155,7 @@ impl Registry {
     /// One attempt as the leader.
     async fn write(self: &Rc<Self>, caller: &Caller, change: &Arc<Change>, deadline: Instant) -> Attempt {
         let _turn = before(deadline, self.writing.lock()).await.ok_or_else(busy)?;
-        let partition = topic::partition(&self.node).filter(|it| it.leader == self.node.shared().identity.node_id);
+        let partition = topic::partition(&self.node).filter(|it| it.broker == self.node.shared().identity.node_id);
         let partition = partition.ok_or_else(|| no_leader("has another leader"))?;
         let image = self.follower().catch_up(deadline).await.map_err(Failure::Retriable)?;
         if image.topic_id != partition.id.topic_id {

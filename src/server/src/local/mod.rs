@@ -10,6 +10,7 @@ mod client;
 mod cores;
 mod listener;
 mod node_client;
+mod partitions;
 mod registry;
 mod service;
 
@@ -17,6 +18,7 @@ pub use change::{Change, ChangeError};
 pub use client::{Client, ClientError, Permissions};
 pub use listener::{ConnectionPermit, ServiceListener};
 pub use node_client::{BrokerConnection, CreateTopicError, NodeClient, RequestError};
+pub use partitions::{PartitionError, REQUEST_TIMEOUT};
 pub use registry::{FencedAppend, FencedAppendError};
 pub use service::{Authenticated, Service};
 

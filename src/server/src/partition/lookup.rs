@@ -6,14 +6,11 @@ use super::error::read_code;
 use super::state::State;
 use super::unreadable::Place;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TimestampMs};
+pub use corelog_cluster::peer::leader::{EARLIEST, LATEST};
 use corelog_log::reading::timestamp::{TimestampLookup, TimestampOffset};
 
 /// The replica id of tools that look at any replica.
 pub const DEBUGGING_REPLICA: BrokerId = BrokerId(-2);
-/// The `timestamp` that asks for the end of the log.
-pub const LATEST: i64 = -1;
-/// The `timestamp` that asks for the log start offset.
-pub const EARLIEST: i64 = -2;
 /// The `timestamp` that asks for the record with the largest one.
 pub const MAX_TIMESTAMP: i64 = -3;
 /// The `timestamp` that asks for the first offset on the broker's disk.

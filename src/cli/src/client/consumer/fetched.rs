@@ -2,13 +2,10 @@
 
 use crate::client::ClientError;
 use bytes::{Buf, Bytes};
-use corelog_base::TopicPartition;
+use corelog_base::{Offset, TopicPartition};
 use corelog_protocol::messages::fetch_response::AbortedTransaction;
-use corelog_record::control::EndTxnMarker;
 use corelog_record::records::{RecordError, first};
-use corelog_record::{self as record, BatchError, BatchHeader, BatchView, Record};
-use std::borrow::Cow;
-use std::collections::HashSet;
+use corelog_record::{BatchHeader, FetchedBatch, FetchedBatches, Record, UnreadableBatch};
 use std::sync::Arc;
 
 /// Unpacked a batch may take this much.
@@ -43,19 +40,16 @@ pub struct ConsumedRecord {
 pub struct Fetched {
     at: TopicPartition,
     /// The batches not begun yet.
-    batches: Bytes,
+    batches: FetchedBatches,
+    /// The one that is opened next.
+    upcoming: Option<Result<FetchedBatch, UnreadableBatch>>,
     /// Records before it were read earlier: a fetch begins with a whole batch.
     from: i64,
     /// The offset behind all that was handed out or left out.
     position: i64,
     /// Behind the last batch.
     end: i64,
-    /// Aborted transactions that begin later, the next one last.
-    aborted: Vec<AbortedTransaction>,
-    /// Producers whose aborted transaction is being passed over.
-    dropped: HashSet<i64>,
     batch: Option<OpenBatch>,
-    check_crcs: bool,
 }
 
 /// A batch whose records are being handed out.
@@ -68,44 +62,19 @@ struct OpenBatch {
 
 impl Fetched {
     /// The batches of an answer, from `offset` on. The last one may be cut off.
-    ///
-    /// # Errors
-    /// Bytes that begin with no batch.
-    pub fn new(
-        at: TopicPartition,
-        batches: Bytes,
-        offset: i64,
-        aborted: &[AbortedTransaction],
-        check_crcs: bool,
-    ) -> Result<Self, ClientError> {
-        let (mut whole, mut end) = (0, offset);
-        for batch in record::batches(&batches) {
-            match batch {
-                Ok(batch) => {
-                    whole += batch.size();
-                    end = end.max(batch.header().next_offset().0);
-                }
-                // The next fetch begins with it.
-                Err(BatchError::Truncated { .. }) => break,
-                Err(_) if whole > 0 => break,
-                Err(error) => return Err(ClientError::Malformed(format!("{at}: {error}"))),
-            }
-        }
-        let mut aborted = aborted.to_vec();
-        aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        let mut fetched = Self {
-            at,
-            batches: batches.slice(..whole),
-            from: offset,
-            position: offset,
-            end,
-            aborted,
-            dropped: HashSet::new(),
-            batch: None,
-            check_crcs,
-        };
-        fetched.pass_over()?;
-        Ok(fetched)
+    pub fn new(at: TopicPartition, bytes: Bytes, from: i64, aborted: &[AbortedTransaction], check_crcs: bool) -> Self {
+        let aborted = aborted.iter().map(|it| (it.first_offset, it.producer_id)).collect();
+        let batches =
+            FetchedBatches::new(bytes, Offset(from), UNPACKED_MAX).with_aborted(aborted).checking_crcs(check_crcs);
+        let end = batches.end_offset().0;
+        let mut fetched = Self { at, batches, upcoming: None, from, position: from, end, batch: None };
+        fetched.pass_over();
+        fetched
+    }
+
+    /// Whether there is neither a batch nor damage to report.
+    pub fn is_empty(&self) -> bool {
+        self.end <= self.from && !matches!(self.upcoming, Some(Err(_)))
     }
 
     /// The partition.
@@ -135,7 +104,7 @@ impl Fetched {
             let record = self.next_of_batch()?;
             if self.batch.as_ref().is_none_or(|batch| batch.left == 0) {
                 self.batch = None;
-                self.pass_over()?;
+                self.pass_over();
             }
             if record.is_some() {
                 return Ok(record);
@@ -144,54 +113,24 @@ impl Fetched {
     }
 
     /// Passes over batches that have no records for us, so that the position lies behind them.
-    fn pass_over(&mut self) -> Result<(), ClientError> {
-        while !self.batches.is_empty() {
-            let batch = self.first_batch()?;
-            let header = *batch.header();
-            let (size, producer) = (batch.size(), header.producer_id().0);
-            let marker = header.is_control().then(|| {
-                let marker = batch.records().next().and_then(Result::ok).and_then(|record| EndTxnMarker::of(&record));
-                marker.is_some_and(|marker| !marker.commit)
-            });
-            while self.aborted.last().is_some_and(|next| next.first_offset <= header.last_offset().0) {
-                self.dropped.extend(self.aborted.pop().map(|transaction| transaction.producer_id));
-            }
-            match marker {
-                Some(true) => drop(self.dropped.remove(&producer)),
-                Some(false) => {}
-                None if header.is_transactional() && self.dropped.contains(&producer) => {}
-                None if header.count() == 0 => {}
-                None => return Ok(()),
-            }
-            self.batches.advance(size);
-            self.position = self.position.max(header.next_offset().0);
+    fn pass_over(&mut self) {
+        self.upcoming = self.batches.next();
+        while let Some(Ok(batch)) = &self.upcoming
+            && (!batch.is_for_consumers() || batch.header.count() == 0)
+        {
+            self.position = self.position.max(self.batches.position().0);
+            self.upcoming = self.batches.next();
         }
-        self.position = self.position.max(self.end);
-        Ok(())
-    }
-
-    fn first_batch(&self) -> Result<BatchView<'_>, ClientError> {
-        BatchView::parse(&self.batches).map_err(|error| ClientError::Malformed(format!("{}: {error}", self.at)))
     }
 
     /// Unpacks the next batch; false when there is none.
     fn open(&mut self) -> Result<bool, ClientError> {
-        if self.batches.is_empty() {
-            return Ok(false);
-        }
-        let batch = self.first_batch()?;
-        let header = *batch.header();
-        let malformed = |why: &dyn std::fmt::Display| self.malformed(&header, why);
-        if self.check_crcs {
-            batch.check_crc().map_err(|e| malformed(&e))?;
-        }
-        let records = match batch.unpacked(UNPACKED_MAX).map_err(|e| malformed(&e))? {
-            Cow::Borrowed(plain) => self.batches.slice_ref(plain),
-            Cow::Owned(unpacked) => Bytes::from(unpacked),
-        };
-        let size = batch.size();
-        self.batches.advance(size);
-        self.batch = Some(OpenBatch { records, left: header.count(), header });
+        let malformed =
+            |it: &UnreadableBatch| ClientError::Malformed(format!("{} at offset {}: {}", self.at, it.offset, it.cause));
+        let Some(batch) = &self.upcoming else { return Ok(false) };
+        let batch = batch.as_ref().map_err(malformed)?;
+        let records = batch.body().map_err(|error| malformed(&error))?;
+        self.batch = Some(OpenBatch { records, left: batch.header.count(), header: batch.header });
         Ok(true)
     }
 
@@ -269,7 +208,7 @@ mod tests {
     }
 
     fn fetched(batches: &[Bytes], offset: i64, aborted: &[AbortedTransaction]) -> Fetched {
-        Fetched::new(TopicPartition::new("t", 0), batches.concat().into(), offset, aborted, true).unwrap()
+        Fetched::new(TopicPartition::new("t", 0), batches.concat().into(), offset, aborted, true)
     }
 
     /// The position before each record, then offset and value.

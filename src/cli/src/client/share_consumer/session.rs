@@ -144,7 +144,7 @@ impl Session {
         let Records::Bytes(batches) = &data.records else { return Ok(()) };
         let partition = data.partition_index;
         let at = TopicPartition::new(&*config.topic, partition);
-        let mut fetched = Fetched::new(at, batches.clone(), 0, &[], config.fetch.check_crcs)?;
+        let mut fetched = Fetched::new(at, batches.clone(), 0, &[], config.fetch.check_crcs);
         let mut ranges: Vec<_> = data.acquired_records.iter().collect();
         ranges.sort_by_key(|range| range.first_offset);
         let mut next = fetched.next()?;

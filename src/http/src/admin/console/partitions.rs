@@ -3,20 +3,20 @@
 use super::{Caller, Error, Result};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, Uuid};
+pub use corelog_cluster::peer::leader::{EARLIEST, LATEST};
+use corelog_cluster::peer::leader::{Leader, OffsetSpec, list_offsets_request};
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelog_protocol::messages::{
     DescribeLogDirsRequest, DescribeLogDirsResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
 use corelog_server::monitor::{Fetches, PartitionFacts};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
 /// For a look-up in remote storage.
-const LOOKUP_TIMEOUT_MS: i32 = 4000;
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What other brokers are asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,12 +134,14 @@ impl Offsets {
     }
 }
 
-pub fn leader_of(topic: &TopicImage, partition: i32) -> Result<BrokerId> {
+pub fn leader_of(topic: &TopicImage, partition: i32) -> Result<Leader> {
     let name = &topic.name;
-    match topic.partition(partition).map(|partition| partition.leader) {
+    match Leader::in_topic(topic, partition) {
         None => Err(Error::not_found(format!("Topic {name} has no partition {partition}."))),
-        Some(BrokerId::NONE) => Err(Error::unavailable(format!("Partition {name}-{partition} has no leader."))),
-        Some(leader) => Ok(leader),
+        Some(Leader { broker: BrokerId::NONE, .. }) => {
+            Err(Error::unavailable(format!("Partition {name}-{partition} has no leader.")))
+        }
+        Some(leader) => Ok(leader.in_any_epoch()),
     }
 }
 
@@ -153,14 +155,13 @@ pub(super) async fn offsets_at(
     let (mut offsets, mut by_leader) = (Offsets::default(), BTreeMap::<_, Vec<_>>::new());
     for partition in partitions {
         match leader_of(topic, partition) {
-            Ok(leader) => by_leader.entry(leader).or_default().push(partition),
+            Ok(leader) => by_leader.entry(leader.broker).or_default().push(leader),
             Err(error) => offsets.errors.push(error),
         }
     }
-    let ask = |(leader, partitions)| {
-        Box::pin(
-            async move { (leader, caller.read(leader, &list_offsets(&[(&topic.name, partitions)], timestamp)).await) },
-        )
+    let ask = |(broker, partitions): (_, Vec<_>)| {
+        let request = list_offsets_request(&partitions, OffsetSpec::Timestamp(timestamp), LOOKUP_TIMEOUT);
+        Box::pin(async move { (broker, caller.read(broker, &request).await) })
     };
     for (leader, response) in join_all(by_leader.into_iter().map(ask).collect()).await {
         let response = response.map_err(|error| offsets.errors.push(error)).unwrap_or_default();
@@ -176,28 +177,22 @@ pub(super) async fn offsets_at(
     offsets
 }
 
-fn list_offsets(topics: &[(&str, Vec<i32>)], timestamp: i64) -> ListOffsetsRequest {
-    let partition = |&partition_index: &i32| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-    let topics = topics.iter().map(|(name, indexes)| ListOffsetsTopic {
-        name: (*name).into(),
-        partitions: indexes.iter().map(partition).collect(),
-    });
-    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), timeout_ms: LOOKUP_TIMEOUT_MS, ..Default::default() }
-}
-
 fn requests(topics: &[Arc<TopicImage>], node: BrokerId, detail: Detail) -> BTreeMap<BrokerId, Requests> {
-    let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
     for topic in topics {
-        for (index, partition) in topic.partitions.iter().filter(|(_, it)| ![node, BrokerId::NONE].contains(&it.leader))
-        {
-            by_leader.entry(partition.leader).or_default().entry(&topic.name).or_default().push(*index);
+        let remote = topic.partitions.iter().filter(|(_, it)| ![node, BrokerId::NONE].contains(&it.leader));
+        for leader in remote.filter_map(|(index, _)| Leader::in_topic(topic, *index)) {
+            by_leader.entry(leader.broker).or_default().push(leader.in_any_epoch());
         }
     }
-    let requests = by_leader.into_iter().map(|(leader, topics)| {
-        let topics = Vec::from_iter(topics);
-        let logs = topics.iter().map(|it| DescribableLogDirTopic { topic: it.0.into(), partitions: it.1.clone() });
-        let rest = || (list_offsets(&topics, EARLIEST), DescribeLogDirsRequest { topics: Some(logs.collect()) });
-        (leader, (list_offsets(&topics, LATEST), (detail == Detail::All).then(rest)))
+    let requests = by_leader.into_iter().map(|(broker, led)| {
+        let logs = led.chunk_by(|a, b| a.id.topic_id == b.id.topic_id).map(|of_topic| DescribableLogDirTopic {
+            topic: of_topic[0].topic.clone(),
+            partitions: of_topic.iter().map(|leader| leader.id.partition).collect(),
+        });
+        let offsets = |spec| list_offsets_request(&led, spec, LOOKUP_TIMEOUT);
+        let rest = || (offsets(OffsetSpec::LogStart), DescribeLogDirsRequest { topics: Some(logs.collect()) });
+        (broker, (offsets(OffsetSpec::HighWatermark), (detail == Detail::All).then(rest)))
     });
     requests.collect()
 }

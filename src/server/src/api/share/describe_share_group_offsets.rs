@@ -5,6 +5,7 @@ use crate::api::RequestContext;
 use crate::api::coordinate::ask;
 use crate::api::pace::Pace;
 use crate::api::reply::Close;
+use crate::partition::LATEST;
 use crate::partition::{OffsetAsk, Reader};
 use crate::shard::coordination::{ask_share_coordinator_for_client, remote_end_offsets};
 use corelog_base::local::join_all;
@@ -24,7 +25,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LATEST: i64 = -1;
 /// The lag is unknown if the leader takes longer than this to tell its end offset.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions that are described concurrently.

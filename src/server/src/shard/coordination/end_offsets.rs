@@ -1,17 +1,13 @@
 //! The high watermarks of partitions that other brokers lead, for the lag of groups.
 
-use super::{by_topic, remote_leader};
+use super::remote_leader;
 use crate::shard::Shard;
 use corelog_base::local::join_all;
-use corelog_base::{BrokerId, TopicIdPartition, TopicPartition};
-use corelog_protocol::messages::ListOffsetsRequest;
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use std::collections::{BTreeMap, BTreeSet};
+use corelog_base::{BrokerId, TopicPartition};
+use corelog_cluster::peer::leader::{Leader, OffsetSpec, list_offsets_request};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-
-const LATEST: i64 = -1;
-const CONSUMER: i32 = -1;
 
 /// Asks each leader once. The result has an entry for each of `partitions` that exists and that this member does
 /// not lead: `None` if it has no leader or the leader did not answer within `timeout`.
@@ -25,20 +21,20 @@ pub async fn remote_end_offsets(
         return ends;
     }
     let image = shard.image();
-    let mut by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
     for name in partitions {
-        let Some(topic) = image.topic_by_name(&name.topic) else { continue };
-        if topic.partition(name.partition).is_none_or(|p| p.leader == shard.shared.identity.node_id)
-            || ends.insert(name.clone(), None).is_some()
-        {
-            continue;
-        }
-        let id = TopicIdPartition { topic_id: topic.id, partition: name.partition };
-        if let Some(leader) = remote_leader(shard, &id) {
-            by_leader.entry(leader).or_default().insert(name);
+        let leader = image.topic_by_name(&name.topic).and_then(|topic| Leader::in_topic(topic, name.partition));
+        if leader.is_some_and(|leader| leader.broker != shard.shared.identity.node_id) {
+            ends.insert(name, None);
         }
     }
-    let requests: Vec<_> = by_leader.iter().map(|(&leader, partitions)| (leader, request(partitions))).collect();
+    for leader in ends.keys().filter_map(|name| Leader::in_topic(image.topic_by_name(&name.topic)?, name.partition)) {
+        if let Some(broker) = remote_leader(shard, &leader.id) {
+            by_leader.entry(broker).or_default().push(leader.in_any_epoch());
+        }
+    }
+    let request = |partitions| list_offsets_request(partitions, OffsetSpec::HighWatermark, timeout);
+    let requests: Vec<_> = by_leader.iter().map(|(&broker, partitions)| (broker, request(partitions))).collect();
     let sent = requests
         .iter()
         .map(|(leader, request)| Box::pin(shard.cluster.send_to_broker(shard, *leader, request, timeout)));
@@ -51,11 +47,4 @@ pub async fn remote_end_offsets(
         }
     }
     ends
-}
-
-fn request(partitions: &BTreeSet<TopicPartition>) -> ListOffsetsRequest {
-    let latest = |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
-    let topics = by_topic(partitions)
-        .map(|(name, indexes)| ListOffsetsTopic { name, partitions: indexes.into_iter().map(latest).collect() });
-    ListOffsetsRequest { replica_id: CONSUMER, topics: topics.collect(), ..Default::default() }
 }

@@ -2,10 +2,11 @@
 
 use super::RemoteLogs;
 use super::metadata::Metadata;
-use super::metadata_topic::{Leader, RequestError, check};
+use super::metadata_topic::{LeaderClient, RequestError};
 use crate::partition::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
+use corelog_cluster::peer::leader::{Leader, check};
 use corelog_cluster::replication::FetchPosition;
 use corelog_log::format::epochs::Epochs;
 use corelog_log::format::snapshot;
@@ -47,7 +48,9 @@ async fn build_prefix(
     request: &PrefixRequest,
 ) -> Result<RemotePrefix, String> {
     let PrefixRequest { id, position, log_start, .. } = *request;
-    let leader = Leader { shard, topic: &request.name.topic, id, broker: request.leader, epoch: position.leader_epoch };
+    let topic = (*request.name.topic).into();
+    let leader =
+        LeaderClient { shard, leader: Leader { id, topic, broker: request.leader, epoch: position.leader_epoch } };
     let wanted = wanted_start(&leader, position).await.map_err(|error| format!("ListOffsets failed: {error}"))?;
     let shared = logs.clone();
     let catch_up =
@@ -71,7 +74,7 @@ async fn build_prefix(
 }
 
 /// The leader's first local offset. With KIP-1023 an empty replica leaves out all that is uploaded.
-async fn wanted_start(leader: &Leader<'_>, position: FetchPosition) -> Result<Offset, RequestError> {
+async fn wanted_start(leader: &LeaderClient<'_>, position: FetchPosition) -> Result<Offset, RequestError> {
     let node = leader.shard.shared.identity.node_id;
     if leader.shard.live().remote_log.follows_from_last_tiered
         && position.offset <= position.log_start
@@ -91,15 +94,17 @@ fn candidates(logs: &RemoteLogs, id: TopicIdPartition, wanted: Offset) -> Vec<(R
 }
 
 /// Whether the leader's record before `end` is of `epoch`. All earlier records are then the same too.
-async fn has_record(leader: &Leader<'_>, epoch: LeaderEpoch, end: Offset) -> Result<bool, RequestError> {
+async fn has_record(client: &LeaderClient<'_>, epoch: LeaderEpoch, end: Offset) -> Result<bool, RequestError> {
+    let leader = &client.leader;
     let partition = OffsetForLeaderPartition {
         partition: leader.id.partition,
         current_leader_epoch: leader.epoch.0,
         leader_epoch: epoch.0,
     };
-    let topics = vec![OffsetForLeaderTopic { topic: leader.topic.into(), partitions: vec![partition] }];
-    let replica_id = leader.shard.shared.identity.node_id.0;
-    let response = leader.send(&OffsetForLeaderEpochRequest { replica_id, topics }).await?;
+    let topics = vec![OffsetForLeaderTopic { topic: leader.topic.clone(), partitions: vec![partition] }];
+    let replica_id = client.shard.shared.identity.node_id.0;
+    let response = client.send(&OffsetForLeaderEpochRequest { replica_id, topics }).await?;
     let Some(answer) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return Ok(false) };
-    check(answer.error_code).map(|()| answer.leader_epoch == epoch.0 && answer.end_offset >= end.0)
+    check(answer.error_code)?;
+    Ok(answer.leader_epoch == epoch.0 && answer.end_offset >= end.0)
 }

@@ -3,7 +3,7 @@
 //! Nothing polls the topic in between: it is read before each scan, before an upload, and after each write.
 
 use super::RemoteLogs;
-use super::metadata_topic::{Leader, RequestError};
+use super::metadata_topic::{LeaderClient, RequestError};
 use crate::partition::{EARLIEST, LATEST};
 use crate::shard::Shard;
 use bytes::Bytes;
@@ -53,7 +53,7 @@ impl Metadata {
         let (source, mut batch) = (self.source_of(id).await?, BatchBuilder::new(Offset::ZERO));
         values.iter().for_each(|value| batch.append(self.shard.now().wall, None, Some(value), &[]));
         let before = self.position(source).next;
-        let append = async { Leader::of_metadata(&self.shard, source)?.append(batch.build()).await };
+        let append = async { LeaderClient::of_metadata(&self.shard, source)?.append(batch.build()).await };
         let base = append.await.map_err(|error| format!("cannot write to {TOPIC}-{}: {error}", source.partition))?;
         if base < before {
             self.read_again(source, base).await;
@@ -133,7 +133,7 @@ impl Metadata {
     }
 
     async fn list_offset(&self, source: TopicIdPartition, marker: i64) -> Result<Offset, String> {
-        let ask = async { Leader::of_metadata(&self.shard, source)?.list_offset(marker, BrokerId::NONE).await };
+        let ask = async { LeaderClient::of_metadata(&self.shard, source)?.list_offset(marker, BrokerId::NONE).await };
         ask.await.map_err(|error| unreadable(source, error))
     }
 
@@ -143,7 +143,7 @@ impl Metadata {
             if from >= end {
                 return Ok(());
             }
-            match async { Leader::of_metadata(&self.shard, source)?.fetch(from).await }.await {
+            match async { LeaderClient::of_metadata(&self.shard, source)?.fetch(from).await }.await {
                 Ok(batches) => self.apply(source, from, batches).await?,
                 Err(RequestError::Refused(ErrorCode::OffsetOutOfRange)) => self.skip_deleted(source, from).await?,
                 Err(error) => return Err(unreadable(source, error)),
@@ -172,7 +172,7 @@ impl Metadata {
             if logs.index().positions().get(source.partition as usize).is_none_or(|position| position.next < from) {
                 return Ok(0);
             }
-            let (records, next) = decode_batches(&batches).map_err(|error| unreadable(source, error))?;
+            let (records, next) = decode_batches(batches).map_err(|error| unreadable(source, error))?;
             for records in records.chunks(RECORDS_PER_LOCK) {
                 let mut index = logs.index_mut();
                 records.iter().for_each(|(offset, record)| index.apply(source, *offset, record));

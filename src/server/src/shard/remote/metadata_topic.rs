@@ -8,13 +8,15 @@ use bytes::Bytes;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC as TOPIC;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::peer::PeerError;
+use corelog_cluster::peer::leader::{
+    FetchOptions, Fetched, Leader, OffsetSpec, appended_at, check, fetch_request, list_offsets_request, listed_offset,
+    produce_request,
+};
 use corelog_config::RemoteLogConfig;
 use corelog_log::{AppendOrigin, Verification};
+use corelog_protocol::Request;
+use corelog_protocol::messages::ListOffsetsRequest;
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use corelog_protocol::{Records, Request};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -32,31 +34,28 @@ pub(super) enum RequestError {
     Disk(#[from] std::io::Error),
 }
 
+impl From<ErrorCode> for RequestError {
+    fn from(code: ErrorCode) -> Self {
+        Self::Refused(code)
+    }
+}
+
 const ABSENT: RequestError = RequestError::Refused(ErrorCode::NotLeaderOrFollower);
 
-pub(super) fn check(code: i16) -> Result<(), RequestError> {
-    if code == 0 { Ok(()) } else { Err(RequestError::Refused(ErrorCode::from_wire(code))) }
-}
-
-/// The leader of a partition, as this core knows it.
-pub(super) struct Leader<'a> {
+/// Requests from this core to the leader of a partition.
+pub(super) struct LeaderClient<'a> {
     pub shard: &'a Rc<Shard>,
-    pub topic: &'a str,
-    pub id: TopicIdPartition,
-    pub broker: BrokerId,
-    pub epoch: LeaderEpoch,
+    pub leader: Leader,
 }
 
-impl<'a> Leader<'a> {
+impl<'a> LeaderClient<'a> {
     pub(super) fn of_metadata(shard: &'a Rc<Shard>, id: TopicIdPartition) -> Result<Self, RequestError> {
-        let known = shard.with_image(|image| image.partition(&id).map(|it| (it.leader, it.leader_epoch)));
-        let led = known.filter(|(broker, _)| *broker != BrokerId::NONE);
-        let (broker, epoch) = led.ok_or(RequestError::Refused(ErrorCode::LeaderNotAvailable))?;
-        Ok(Self { shard, topic: TOPIC, id, broker, epoch })
+        let leader = shard.with_image(|image| Leader::of(image, &id)).filter(|it| it.broker != BrokerId::NONE);
+        Ok(Self { shard, leader: leader.ok_or(ErrorCode::LeaderNotAvailable)? })
     }
 
     fn is_local(&self) -> bool {
-        self.broker == self.shard.shared.identity.node_id
+        self.leader.broker == self.shard.shared.identity.node_id
     }
 
     fn timeout(&self) -> Duration {
@@ -66,7 +65,7 @@ impl<'a> Leader<'a> {
     pub(super) async fn send<R: Request>(&self, request: &R) -> Result<R::Response, RequestError> {
         self.shard
             .cluster
-            .send_to_broker(self.shard, self.broker, request, self.timeout())
+            .send_to_broker(self.shard, self.leader.broker, request, self.timeout())
             .await
             .map_err(RequestError::Peer)
     }
@@ -74,22 +73,14 @@ impl<'a> Leader<'a> {
     /// ListOffsets for a marker. A consumer's `replica_id` makes a new leader wait for its high watermark (KIP-207).
     pub(super) async fn list_offset(&self, timestamp: i64, replica_id: BrokerId) -> Result<Offset, RequestError> {
         if self.is_local() {
-            let ask = OffsetAsk { timestamp, current_leader_epoch: self.epoch, reader: Reader::Consumer };
-            let answer = on_owner(self.shard, self.id, move |_, it| async move { it.list_offset(ask).await });
+            let ask = OffsetAsk { timestamp, current_leader_epoch: self.leader.epoch, reader: Reader::Consumer };
+            let answer = on_owner(self.shard, self.leader.id, move |_, it| async move { it.list_offset(ask).await });
             let answer = answer.await.ok_or(ABSENT)?;
-            return check(answer.error.code()).map(|()| Offset(answer.offset));
+            return Ok(check(answer.error.code()).map(|()| Offset(answer.offset))?);
         }
-        let partition = ListOffsetsPartition {
-            partition_index: self.id.partition,
-            current_leader_epoch: self.epoch.0,
-            timestamp,
-            ..ListOffsetsPartition::default()
-        };
-        let topics = vec![ListOffsetsTopic { name: self.topic.into(), partitions: vec![partition] }];
-        let response =
-            self.send(&ListOffsetsRequest { replica_id: replica_id.0, topics, ..Default::default() }).await?;
-        let answer = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or(ABSENT)?;
-        check(answer.error_code).map(|()| Offset(answer.offset))
+        let partitions = std::slice::from_ref(&self.leader);
+        let request = list_offsets_request(partitions, OffsetSpec::Timestamp(timestamp), self.timeout());
+        Ok(listed_offset(&self.send(&ListOffsetsRequest { replica_id: replica_id.0, ..request }).await?)?)
     }
 
     /// Committed batches from `offset` on. It does not wait for any.
@@ -97,31 +88,19 @@ impl<'a> Leader<'a> {
         if self.is_local() {
             return self.read_locally(offset).await;
         }
-        let partition = FetchPartition {
-            partition: self.id.partition,
-            current_leader_epoch: self.epoch.0,
-            fetch_offset: offset.0,
-            partition_max_bytes: FETCH_BYTES as i32,
-            ..FetchPartition::default()
-        };
-        let topic =
-            FetchTopic { topic: self.topic.into(), topic_id: self.id.topic_id, partitions: vec![partition].into() };
-        let response = self.send(&FetchRequest { topics: vec![topic].into(), ..FetchRequest::default() }).await?;
-        check(response.error_code)?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ABSENT)?;
-        check(data.error_code)?;
-        Ok(if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() })
+        let request = fetch_request(&[(&self.leader, offset)], FetchOptions::of_bytes(FETCH_BYTES as i32));
+        Ok(Fetched::only(self.send(&request).await?)?.records)
     }
 
     async fn read_locally(&self, offset: Offset) -> Result<Bytes, RequestError> {
         let ask = ReadAsk {
             offset,
             max_bytes: FETCH_BYTES,
-            current_leader_epoch: self.epoch,
+            current_leader_epoch: self.leader.epoch,
             last_fetched_epoch: LeaderEpoch::UNKNOWN,
             reader: Reader::Consumer,
         };
-        let read = on_owner(self.shard, self.id, move |owner, partition| {
+        let read = on_owner(self.shard, self.leader.id, move |owner, partition| {
             let owner = owner.clone();
             async move {
                 let fetched = partition.read(ask, true).await;
@@ -136,23 +115,17 @@ impl<'a> Leader<'a> {
 
     /// Appends with `acks=all`, and returns the base offset. After an error the batch may still have been appended.
     pub(super) async fn append(&self, batch: Bytes) -> Result<Offset, RequestError> {
-        let (id, timeout) = (self.id, self.timeout());
+        let (id, timeout) = (self.leader.id, self.timeout());
         if self.is_local() {
             let append = on_owner(self.shard, id, move |owner, _| {
                 let terms = (AppendOrigin::Coordinator, Verification::Off);
                 owner.append_internal(&id, batch, terms, owner.now().mono.plus(timeout)).finish()
             });
             let outcome = append.await.ok_or(ABSENT)?;
-            return check(outcome.error.code()).map(|()| Offset(outcome.base_offset));
+            return Ok(check(outcome.error.code()).map(|()| Offset(outcome.base_offset))?);
         }
-        let partition_data = vec![PartitionProduceData { index: id.partition, records: Some(batch) }].into();
-        let topic_data =
-            vec![TopicProduceData { name: self.topic.into(), topic_id: id.topic_id, partition_data }].into();
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: timeout.as_millis() as i32, topic_data };
-        let response = self.send(&request).await?;
-        let answer = response.responses.first().and_then(|topic| topic.partition_responses.first()).ok_or(ABSENT)?;
-        check(answer.error_code).map(|()| Offset(answer.base_offset))
+        let request = produce_request(&[(self.leader.clone(), batch)], timeout);
+        Ok(appended_at(&self.send(&request).await?, &self.leader)?)
     }
 }
 

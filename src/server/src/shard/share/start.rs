@@ -4,6 +4,7 @@
 use super::persist::{mapped, persist};
 use super::queue::Queue;
 use super::{Shard, share_settings};
+use crate::partition::{EARLIEST, LATEST};
 use crate::partition::{OffsetAsk, Partition, Reader};
 use crate::shard::coordination::ask_share_coordinator;
 use crate::shard::remote::search_both_tiers;
@@ -14,8 +15,6 @@ use corelog_coordinator::share_partition::SharePartition;
 use corelog_ring::{clock, runtime};
 use std::rc::Rc;
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 /// Short, because the partition is held meanwhile. A download goes on into the cache for the next attempt.
 const REMOTE_SEARCH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 

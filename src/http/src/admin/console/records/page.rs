@@ -4,11 +4,12 @@ use super::decoder::{Decoder, Part, Schemas};
 use super::{DECOMPRESSED_BYTES_MAX, offset_of, timestamp_of};
 use crate::admin::console::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use bytes::Bytes;
+use corelog_base::Offset;
+use corelog_cluster::peer::leader::Fetched;
 use corelog_record::control::EndTxnMarker;
-use corelog_record::{BatchHeader, BatchView, Record, Records, batches};
+use corelog_record::{BatchError, BatchHeader, BatchView, FetchedBatch, Record, Records, UnreadableBatch};
 use serde_json::{Value, json};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::mem;
 use std::ops::Range;
 
@@ -17,17 +18,6 @@ const PREVIEW_BYTES: usize = 4096;
 const DECODED_BYTES_MAX: usize = 16 << 20;
 const HEADERS_MAX: usize = 64;
 const HEADER_BYTES_MAX: usize = 512;
-
-/// A partition's part of a fetch response.
-#[derive(Default)]
-pub struct Fetched {
-    /// The last one may be cut off.
-    pub batches: Bytes,
-    /// The first offset and the producer id of each aborted transaction.
-    pub aborted: BTreeSet<(i64, i64)>,
-    pub last_stable_offset: i64,
-    pub throttle_time_ms: i32,
-}
 
 pub struct Page {
     /// By offset.
@@ -68,44 +58,27 @@ impl Page {
 
     /// Takes the result of a fetch at the first remaining offset.
     pub fn add(&mut self, fetched: &Fetched, schemas: &Schemas) -> Result<()> {
-        if fetched.batches.is_empty() {
+        let from = self.remaining.start;
+        let (mut decoder, mut batches) = (schemas.decoder(), fetched.batches(Offset(from), DECOMPRESSED_BYTES_MAX));
+        if fetched.records.is_empty() {
             self.remaining.start = self.remaining.end;
-        } else if let Err(why) = BatchView::parse(&fetched.batches) {
-            let offset = self.remaining.start;
+        } else if let Err(why @ BatchError::Truncated { .. }) = BatchView::parse(&fetched.records) {
             return Err(Error::invalid(format!(
-                "Cannot show the batch at offset {offset}: {why}. Try corelog dump-log."
+                "Cannot show the batch at offset {from}: {why}. Try corelog dump-log."
             )));
         }
-        let (mut decoder, mut aborted, mut aborting) =
-            (schemas.decoder(), fetched.aborted.iter().peekable(), HashSet::new());
-        for batch in batches(&fetched.batches).map_while(std::result::Result::ok) {
-            if self.is_complete() {
-                break;
-            }
-            let (header, producer) = (batch.header(), batch.header().producer_id().0);
-            while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset().0) {
-                aborting.insert(*producer);
-            }
-            if header.is_control()
-                && batch.records().flatten().any(|it| EndTxnMarker::of(&it).is_some_and(|it| !it.commit))
-            {
-                aborting.remove(&producer);
-            }
-            if header.next_offset().0 <= self.remaining.start {
+        while !self.is_complete()
+            && let Some(batch) = batches.next()
+        {
+            if batches.position().0 <= self.remaining.start {
                 continue;
             }
-            let outcome =
-                (header.is_transactional() && !header.is_control()).then(|| match aborting.contains(&producer) {
-                    true => "aborted",
-                    false if header.base_offset().0 >= fetched.last_stable_offset => "pending",
-                    false => "committed",
-                });
-            let next = self.add_batch(&batch, outcome, &mut decoder).unwrap_or_else(|why| {
-                let offset = header.base_offset().0;
-                self.records.push((offset, unreadable(offset, &format!("Cannot show this batch: {why}"))));
+            let added = batch.and_then(|batch| self.add_batch(&batch, fetched.last_stable_offset, &mut decoder));
+            let next = added.unwrap_or_else(|UnreadableBatch { offset, cause }| {
+                self.records.push((offset.0, unreadable(offset.0, &format!("Cannot show this batch: {cause}"))));
                 // The attempt may have cost that much.
                 self.decompressed_bytes = DECOMPRESSED_BYTES_MAX;
-                header.next_offset().0
+                batches.position().0
             });
             let next = self.wanted.as_ref().and_then(|wanted| wanted.range(next..).next().copied()).unwrap_or(next);
             self.remaining.start = next.clamp(self.remaining.start, self.remaining.end);
@@ -116,15 +89,19 @@ impl Page {
     /// Returns the offset at which to go on.
     fn add_batch(
         &mut self,
-        batch: &BatchView<'_>,
-        outcome: Option<&str>,
+        batch: &FetchedBatch,
+        last_stable_offset: Offset,
         decoder: &mut Decoder<'_>,
-    ) -> std::result::Result<i64, Box<dyn std::error::Error>> {
-        batch.check_crc()?;
-        let (header, body) = (batch.header(), batch.unpacked(DECOMPRESSED_BYTES_MAX)?);
+    ) -> std::result::Result<i64, UnreadableBatch> {
+        let (header, body) = (&batch.header, batch.body()?);
+        let outcome = (header.is_transactional() && !header.is_control()).then(|| match batch.is_aborted {
+            true => "aborted",
+            false if header.base_offset() >= last_stable_offset => "pending",
+            false => "committed",
+        });
         self.decompressed_bytes += body.len();
         for record in Records::new(&body, header.count()) {
-            let record = record?;
+            let record = record.map_err(|error| batch.unreadable(error))?;
             let offset = offset_of(header, &record);
             if self.records.len() >= self.records_max || self.decoded_bytes >= DECODED_BYTES_MAX {
                 return Ok(offset);
@@ -144,11 +121,11 @@ pub fn unreadable(offset: i64, why: &str) -> Value {
 }
 
 /// The value or the key of the record at `offset`, which is in the first batch. It is decoded if `schemas` can.
-pub fn whole_part(fetched: &[u8], offset: i64, part: Part, schemas: &Schemas) -> Option<Vec<u8>> {
-    let batch = BatchView::parse_checked(fetched).ok()?;
-    let body = batch.unpacked(DECOMPRESSED_BYTES_MAX).ok()?;
-    let mut records = Records::new(&body, batch.header().count()).map_while(std::result::Result::ok);
-    let record = records.find(|record| offset_of(batch.header(), record) == offset)?;
+pub fn whole_part(fetched: &Fetched, offset: i64, part: Part, schemas: &Schemas) -> Option<Vec<u8>> {
+    let batch = fetched.batches(Offset(offset), DECOMPRESSED_BYTES_MAX).next()?.ok()?;
+    let body = batch.body().ok()?;
+    let mut records = Records::new(&body, batch.header.count()).map_while(std::result::Result::ok);
+    let record = records.find(|record| offset_of(&batch.header, record) == offset)?;
     Some(match schemas.decoder().decode(&record, part) {
         Some(Ok(decoded)) => decoded.json.into_bytes(),
         _ => part.of(&record).unwrap_or_default().to_vec(),

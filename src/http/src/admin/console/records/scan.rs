@@ -5,7 +5,9 @@
 
 use super::decoder::{Decoder, Schemas};
 use super::{DECOMPRESSED_BYTES_MAX, Filter, RECORDS_PER_PAGE, offset_of, timestamp_of};
-use corelog_record::{BatchError, BatchView, Compression, Records, batches};
+use bytes::Bytes;
+use corelog_base::Offset;
+use corelog_record::{Compression, FetchedBatch, FetchedBatches, Records, UnreadableBatch};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
@@ -73,7 +75,7 @@ impl Scan {
     /// Takes the result of [`Self::next_fetch`], and stops early once `is_late`. Returns why records were skipped.
     pub fn add(
         &mut self,
-        fetched: &[u8],
+        fetched: &Bytes,
         filter: &Filter,
         schemas: &Schemas,
         is_late: &dyn Fn() -> bool,
@@ -81,34 +83,37 @@ impl Scan {
         let mut window = self.window.take()?;
         let mut matcher = Matcher { filter, decoder: schemas.decoder(), is_late };
         let (fetched_at, mut bytes, mut problem) = (window.position, 0, None);
-        let mut covered = fetched_at..fetched_at;
-        for batch in batches(fetched).map_while(Result::ok) {
-            let header = batch.header();
-            covered = covered.start.min(header.base_offset().0)..header.next_offset().0;
-            bytes += batch.size();
-            if window.timestamp.is_none() {
-                // The first batch is read anyway, so the window begins with it.
-                window.start = header.base_offset().0.clamp(self.unread.start, window.start);
-                window.position = window.start;
-                window.timestamp = Some(header.max_timestamp().0);
-            }
-            let is_complete = self.add_batch(&batch, &mut window, &mut matcher).unwrap_or_else(|why| {
-                problem = Some(format!("the batch at offset {} is unreadable: {why}", header.base_offset().0));
+        let mut batches = FetchedBatches::new(fetched.clone(), Offset(fetched_at), DECOMPRESSED_BYTES_MAX);
+        let mut first_offset = fetched_at;
+        while let Some(batch) = batches.next() {
+            let was_slow = !batch.as_ref().is_ok_and(|it| it.header.compression() == Some(Compression::None));
+            let added = batch.and_then(|batch| {
+                first_offset = first_offset.min(batch.header.base_offset().0);
+                bytes += batch.size();
+                if window.timestamp.is_none() {
+                    // The first batch is read anyway, so the window begins with it.
+                    window.start = batch.header.base_offset().0.clamp(self.unread.start, window.start);
+                    window.position = if window.position > fetched_at { window.position } else { window.start };
+                    window.timestamp = Some(batch.header.max_timestamp().0);
+                }
+                self.add_batch(&batch, &mut window, &mut matcher)
+            });
+            let is_complete = added.unwrap_or_else(|UnreadableBatch { offset, cause }| {
+                problem = Some(format!("the batch at offset {offset} is unreadable: {cause}"));
                 true
             });
             if is_complete {
-                window.position = window.position.max(header.next_offset().0);
+                window.position = window.position.max(batches.position().0);
             }
-            let was_slow = header.compression() != Some(Compression::None);
             if !is_complete || window.position >= self.unread.end || (was_slow && is_late()) {
                 break;
             }
         }
-        if covered.end > fetched_at {
-            self.bytes_per_offset = bytes as f64 / covered.end.saturating_sub(covered.start) as f64;
-        } else {
-            let (next, why) = skip_unreadable(fetched, fetched_at);
-            (window.position, problem) = (next, Some(why));
+        if batches.position().0 <= fetched_at {
+            window.position = i64::MAX;
+            problem = Some(format!("its leader returned no readable batch at offset {fetched_at}"));
+        } else if bytes > 0 {
+            self.bytes_per_offset = bytes as f64 / batches.position().0.saturating_sub(first_offset) as f64;
         }
         if window.position < self.unread.end {
             self.window = Some(window)
@@ -121,21 +126,21 @@ impl Scan {
     /// False if time ran out inside the batch.
     fn add_batch(
         &mut self,
-        batch: &BatchView<'_>,
+        batch: &FetchedBatch,
         window: &mut Window,
         Matcher { filter, decoder, is_late }: &mut Matcher<'_>,
-    ) -> Result<bool, Box<dyn std::error::Error>> {
-        let header = batch.header();
+    ) -> Result<bool, UnreadableBatch> {
+        let header = &batch.header;
         if header.is_control() || header.max_timestamp().0 < *filter.times.start() {
             return Ok(true);
         }
-        let body = batch.unpacked(DECOMPRESSED_BYTES_MAX)?;
+        let body = batch.body()?;
         let (may_match, may_decode) = (filter.may_match_in(&body), filter.needs_decoding() && decoder.is_active());
         if !may_match && !may_decode {
             return Ok(true);
         }
         for record in Records::new(&body, header.count()) {
-            let record = record?;
+            let record = record.map_err(|error| batch.unreadable(error))?;
             let decodes = may_decode && decoder.applies(&record);
             if !may_match && !decodes {
                 continue;
@@ -180,23 +185,6 @@ impl Scan {
     fn remaining_offsets(&self) -> u64 {
         let read = self.window.as_ref().map_or(0, |window| window.position - window.start);
         (self.unread.end - self.unread.start - read).unsigned_abs()
-    }
-}
-
-/// For a fetch at `offset` without a usable batch: where to go on, and why.
-fn skip_unreadable(mut fetched: &[u8], offset: i64) -> (i64, String) {
-    let mut next = offset;
-    // Entries of the old formats begin with their last offset and their length.
-    while let (Err(BatchError::Magic(0 | 1)), Some((last, rest))) =
-        (BatchView::parse(fetched), fetched.split_first_chunk())
-    {
-        let Some((length, rest)) = rest.split_first_chunk() else { break };
-        next = next.max(i64::from_be_bytes(*last).saturating_add(1));
-        fetched = rest.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
-    }
-    match next > offset {
-        true => (next, "some records have a format from before Kafka 0.11".into()),
-        false => (i64::MAX, format!("its leader returned no readable batch at offset {offset}")),
     }
 }
 

@@ -249,20 +249,20 @@ impl Search {
     async fn read(&mut self, caller: &Caller<'_>, topic: &TopicImage, mut scan: Scan) -> Option<Scan> {
         let (partition, (offset, bytes)) = (scan.partition, scan.next_fetch());
         let fetch = async { Reader::new(caller, topic, partition)?.fetch(offset, bytes, false).await };
-        let fetched = match fetch.await {
+        let (fetched, throttle_time_ms) = match fetch.await {
             Ok(fetched) => fetched,
             Err(error) => return self.recover(caller, topic, scan, error).await,
         };
-        self.paused_until = clock::mono().plus_ms(fetched.throttle_time_ms.into());
-        if fetched.batches.is_empty() && fetched.throttle_time_ms > 0 {
+        self.paused_until = clock::mono().plus_ms(throttle_time_ms.into());
+        if fetched.records.is_empty() && throttle_time_ms > 0 {
             return Some(scan);
         }
         self.retries = 0;
-        self.bytes_read += fetched.batches.len() as u64;
+        self.bytes_read += fetched.records.len() as u64;
         let (filter, schemas) = (self.filter.clone(), self.schemas.clone());
         let job = move || {
             let deadline = clock::mono().plus(SLICE);
-            (scan.add(&fetched.batches, &filter, &schemas, &|| clock::mono() >= deadline), scan)
+            (scan.add(&fetched.records, &filter, &schemas, &|| clock::mono() >= deadline), scan)
         };
         let (problem, scan) = caller.compute(job).await;
         if let Some(why) = problem {

@@ -1,10 +1,10 @@
 use super::decoder::may_generate;
 use super::field::Condition;
-use super::page::Fetched;
 use super::scan::{Match, Merge, Step};
 use super::*;
 use bytes::Bytes;
 use corelog_base::{Offset, ProducerEpoch, ProducerId, TimestampMs};
+use corelog_cluster::peer::leader::Fetched;
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchBuilder, BatchView};
 use rand::rngs::StdRng;
@@ -43,7 +43,7 @@ fn search(logs: &[Vec<Bytes>], filter: &Filter) -> (Vec<Match>, usize) {
             Step::Read(mut scan) => {
                 let fetched = fetch(&logs[scan.partition as usize], scan.next_fetch());
                 bytes += fetched.len();
-                assert_eq!(scan.add(&fetched, filter, &Schemas::None, &|| true), None);
+                assert_eq!(scan.add(&fetched.into(), filter, &Schemas::None, &|| true), None);
                 merge.put(scan);
             }
         }
@@ -104,7 +104,7 @@ fn damaged_batches_end_no_search_and_never_make_it_loop() {
         for _ in 0..100 {
             if let Some(Step::Read(mut scan)) = merge.step() {
                 scan.next_fetch();
-                scan.add(&damaged, &text_filter(Some("needle")), &schemas, &|| true);
+                scan.add(&damaged.clone().into(), &text_filter(Some("needle")), &schemas, &|| true);
                 merge.put(scan);
             }
         }
@@ -190,8 +190,8 @@ fn records_have_the_outcome_of_their_own_transaction() {
     let abort = EndTxnMarker { commit: false, coordinator_epoch: 0 };
     let mut marker = BatchBuilder::marker(ProducerId(1), ProducerEpoch(0), abort, TimestampMs(1)).build().to_vec();
     marker[7] = 2;
-    let batches = [data(0, 1), data(1, 2), marker, data(3, 1), data(4, 3)].concat().into();
-    let fetched = Fetched { batches, aborted: [(0, 1)].into(), last_stable_offset: 4, throttle_time_ms: 0 };
+    let records = [data(0, 1), data(1, 2), marker, data(3, 1), data(4, 3)].concat().into();
+    let fetched = Fetched { records, aborted: vec![(0, 1)], last_stable_offset: Offset(4), ..Fetched::default() };
     let mut page = Page::of([0, 1, 3, 4].into());
     page.add(&fetched, &Schemas::None).unwrap();
     let outcomes = Vec::from_iter(page.records.iter().map(|(_, record)| record["outcome"].as_str().unwrap()));

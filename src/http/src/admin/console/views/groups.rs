@@ -144,7 +144,7 @@ fn missing(id: &str) -> Error {
 
 fn coordinator_of(caller: &Caller<'_>, id: &str) -> Result<BrokerId> {
     let topic = caller.image.topic_by_name(GROUP_METADATA_TOPIC).ok_or_else(|| missing(id))?;
-    leader_of(topic, java_hash::partition_for(id, topic.partition_count()))
+    leader_of(topic, java_hash::partition_for(id, topic.partition_count())).map(|leader| leader.broker)
 }
 
 /// Not filtered by the user's permissions.

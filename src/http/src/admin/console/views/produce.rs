@@ -31,7 +31,7 @@ pub(super) async fn send(caller: &Caller<'_>, form: &Form) -> Result<Value> {
     let topic_data = vec![TopicProduceData { name: (*topic.name).into(), topic_id: topic.id, partition_data }].into();
     let request =
         ProduceRequest { transactional_id: None, acks: ALL_REPLICAS, timeout_ms: CHANGE_TIMEOUT_MS, topic_data };
-    let response = caller.change(leader_of(&topic, index)?, &request).await?;
+    let response = caller.change(leader_of(&topic, index)?.broker, &request).await?;
     let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
     let result = result.ok_or(Error::unavailable("The leader's response was empty."))?;
     let [key_bytes, value_bytes] = [key, value].map(|bytes| bytes.map(|bytes| bytes.len()));

@@ -67,8 +67,8 @@ pub(super) async fn download(caller: &Caller<'_>, head: &Head) -> Result<Content
     if Arc::strong_count(&caller.console.downloads) > DOWNLOADS_MAX {
         return Err(Error::unavailable("Too many downloads are in progress. Try again in a moment."));
     }
-    let batches = reader.fetch_batches(offset).await?.batches;
-    let bytes = caller.compute(move || whole_part(&batches, offset, part, &schemas)).await.ok_or_else(missing)?;
+    let fetched = reader.fetch_batches(offset).await?;
+    let bytes = caller.compute(move || whole_part(&fetched, offset, part, &schemas)).await.ok_or_else(missing)?;
     let download = Download { bytes, _slot: caller.console.downloads.clone() };
     Ok(Content::Bytes("application/octet-stream", Bytes::from_owner(download)))
 }

@@ -77,7 +77,7 @@ pub(super) async fn delete_records(caller: &Caller<'_>, form: &Form) -> Result<(
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for partition_index in partitions {
         let partition = DeleteRecordsPartition { partition_index, offset };
-        by_leader.entry(leader_of(topic, partition_index)?).or_default().push(partition);
+        by_leader.entry(leader_of(topic, partition_index)?.broker).or_default().push(partition);
     }
     let deletions =
         by_leader.into_iter().map(|(leader, partitions)| Box::pin(delete_at(caller, leader, topic, partitions)));
