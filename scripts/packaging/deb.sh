@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the Debian package into target/debian/ and prints its path. Installs cargo-deb below target/ if it is missing.
-#   deb.sh [--binary FILE] [CARGO-DEB-OPTIONS...]     without --binary, builds with the profile "dist"
+#   deb.sh [--binary FILE] [CARGO-DEB-OPTIONS...]     without --binary, builds with the profile "release"
 set -euo pipefail
 binary=''
 if [ "${1:-}" = --binary ]; then binary=$(realpath -e "${2:?--binary needs a file}"); shift 2; fi
@@ -16,8 +16,8 @@ done
 [ -x "$tool/bin/cargo-deb" ] || CARGO_PROFILE_DEV_DEBUG=0 env -u CARGO_TARGET_DIR \
   cargo install --locked --debug --no-default-features --root "$tool" "cargo-deb@$cargo_deb" >&2
 if [ -z "$binary" ]; then
-  cargo build --locked --profile dist --bin corelog
-  binary=$target/dist/corelog
+  cargo build --locked --release --bin corelog
+  binary=$target/release/corelog
 fi
 
 # The assets in Cargo.toml name this directory.

@@ -6,8 +6,9 @@ ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /corelog
 COPY . .
-RUN cargo build --locked --profile dist --bin corelog \
- && scripts/packaging/stage.sh target/dist/corelog /staged
+RUN cargo build --locked --release --bin corelog \
+ && strip target/release/corelog \
+ && scripts/packaging/stage.sh target/release/corelog /staged
 
 FROM ${BASE_IMAGE} AS installed
 # For OAuth providers and for GSSAPI.
