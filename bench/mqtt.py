@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures corelog's MQTT listener beside Mosquitto with persistence, one after the other, on the loopback.
 
-It needs Debian's mosquitto, mosquitto-clients and kcat, and the Kafka jars that scripts/test.sh fetches. CPU is that of the
+It needs Debian's mosquitto, mosquitto-clients and kcat, and the Kafka jars that `scripts/test.sh clients` fetches. CPU is that of the
 server's processes. Latency is by the kernel's receive timestamps, so the speed of this script is not part of it.
 """
 

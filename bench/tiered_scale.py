@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """tiered_scale.py BINARY [PARTITIONS [SHARDS [IDLE_SECONDS]]]: start, memory and idle CPU with 1,000,000 remote segments.
 
-It needs the tools that scripts/test.sh installs. The segments exist only in the snapshot of their metadata.
+It needs the tools that `scripts/test.sh clients` installs. The segments exist only in the snapshot of their metadata.
 """
 
 import os

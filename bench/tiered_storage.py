@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """tiered_storage.py BINARY [MEGABYTES]: what tiered storage costs, and how fast one consumer reads from a distant store.
 
-It needs the tools that scripts/test.sh installs. With BROKER=apache-kafka it measures Kafka with Aiven's plugin and its
+It needs the tools that `scripts/test.sh clients` installs. With BROKER=apache-kafka it measures Kafka with Aiven's plugin and its
 cache, but not on MinIO: the plugin's S3 backend is not on Maven Central. The consumer and the stores stand for other
 machines, so they run only when a CPU is idle.
 """

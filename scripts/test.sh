@@ -1,30 +1,42 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds, and runs all tests. The last line is `N passed, N failed`.
-#   scripts/test.sh                        everything
+# Builds and runs the tests. The last lines count what passed, failed and was left out.
+#   scripts/test.sh                        the Rust tests, the simulations and the basic scenarios. Needs Rust, git, a C compiler
+#                                          and Python, and writes only to the checkout and Cargo's cache
+#   scripts/test.sh lint                   only rustfmt, clippy and mypy
+# These need further programs. They list what they would install and ask, unless the next argument is --yes:
+#   scripts/test.sh all                    everything
 #   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
 #   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
-#   scripts/test.sh lint                   only rustfmt, clippy and mypy
 #   scripts/test.sh packages [ARGS...]     only the .deb, the contents of the image, install.sh --home and promtool
 #   BROKER=apache-kafka scripts/test.sh clients    the same scenarios on Apache Kafka, to prove the scenarios
 # A suite that cannot run, and a test that is ignored or skipped, is a failure.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
-exec </dev/null
+usage() { sed -n '2,/^set /s/^# //p' scripts/test.sh; }
+only=${1:-basic}; [ $# -eq 0 ] || shift
+case $only in
+  basic | all | quick | clients | packages | lint) ;;
+  -h | --help) usage; exit ;;
+  *) usage >&2; exit 2 ;;
+esac
+may_install=${CI:-}; if [ "${1:-}" = --yes ]; then may_install=1; shift; fi
 export LC_ALL=C.UTF-8 CARGO_TERM_COLOR=never PYTHONDONTWRITEBYTECODE=1 DEBIAN_FRONTEND=noninteractive
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target
 tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$tools" "$logs"
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_LTO=off # builds sooner
-only=${1:-all}; [ $# -eq 0 ] || shift
+case $only in basic | all) export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 ;; esac # builds sooner
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
+# One file of scenarios per CPU, as far as each has 4 GiB for its JVMs.
+workers=${WORKERS:-$(awk -v cpus="$(nproc)" '/^MemTotal/ {n = int($2 / 2^22); n = n < cpus ? n : cpus; print n < 1 ? 1 : n}' /proc/meminfo)}
 
 say() { printf '== %4d s  %s\n' $((SECONDS - began)) "$*"; }
 # count SUITE PASSED FAILED
 count() { passed=$((passed + $2)) failed=$((failed + $3)); summary+=("$(printf '%-28s %4d passed, %d failed' "$1" "$2" "$3")"); }
-summary=()
+summary=() left_out=()
 finish() {
   printf '\n'; printf '%s\n' "${summary[@]}"; say "done"
+  [ ${#left_out[@]} -eq 0 ] || printf 'left out: %s\n' "${left_out[@]}"
   echo "$passed passed, $failed failed"
   [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]; exit
 }
@@ -36,7 +48,7 @@ step() {
 }
 has() { command -v "$1" >/dev/null; }
 
-packages() { # Debian packages of the commands that are missing
+missing_packages() { # Debian packages of the commands that are missing
   local want=()
   has kcat || want+=(kcat)
   has mosquitto_pub || want+=(mosquitto-clients)
@@ -58,14 +70,32 @@ packages() { # Debian packages of the commands that are missing
   /usr/bin/python3 -c 'import gssapi' 2>/dev/null || want+=(python3-gssapi) # and for kafka-python
   has npm || want+=(nodejs npm)
   python3 -c 'import ensurepip, venv' 2>/dev/null || want+=(python3-venv)
-  [ ${#want[@]} -eq 0 ] && return
+  echo "${want[*]}"
+}
+install_packages() {
+  [ $# -gt 0 ] || return 0
   local root=(); [ "$(id -u)" -eq 0 ] || root=(sudo)
-  "${root[@]}" apt-get update -q && "${root[@]}" apt-get install -y -q --no-install-recommends "${want[@]}"
+  "${root[@]}" apt-get update -q && "${root[@]}" apt-get install -y -q --no-install-recommends "$@"
+}
+refuse() { echo "test.sh: $*" >&2; exit 2; }
+# confirm PACKAGES: checks for what the script cannot install, and asks before anything is written outside the checkout
+confirm() {
+  has go || refuse "install Go 1.21 or newer first"
+  has micromamba || has mamba || has conda || refuse "install micromamba, mamba or conda first: MinIO comes from conda-forge"
+  [ -z "$1" ] || has apt-get || refuse "install what these Debian packages contain first: $1"
+  [ -n "$1" ] || [ ! -d "$tools/kafka" ] || return 0
+  echo "These tests install:"
+  [ -z "$1" ] || echo "- with apt-get, as root: $1"
+  echo "- into $tools: Apache Kafka, client libraries, MinIO, Prometheus and, for root, a minimal Debian."
+  echo "  Maven, Go, npm and conda keep their caches in your home directory."
+  [ -z "$may_install" ] || return 0
+  local answer=''; [ ! -t 0 ] || read -rp "Go on? [y/N] " answer
+  [[ $answer == [yY]* ]] || refuse "nothing was installed. To agree in advance: scripts/test.sh $only --yes"
 }
 python_packages() {
   [ -x "$tools/venv/bin/python" ] || python3 -m venv "$tools/venv" || return
   cmp -s tests/requirements.txt "$tools/venv/installed" && return
-  "$tools/venv/bin/python" -m pip install -q --disable-pip-version-check -r tests/requirements.txt && cp tests/requirements.txt "$tools/venv/installed"
+  "$tools/venv/bin/python" -m pip install -q --no-cache-dir --disable-pip-version-check -r tests/requirements.txt && cp tests/requirements.txt "$tools/venv/installed"
 }
 tiered_storage_plugin() { # for the Java brokers of mixed clusters
   cmp -s tests/tiered_storage/pom.xml "$tools/tiered-storage/pom.xml" && return
@@ -165,8 +195,7 @@ scenario_tools() {
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
   local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
-  # Two files at a time: scenarios wait for JVMs and for groups more than they compute.
-  (cd tests && CORELOG_CHECK_INVARIANTS=1 "$tools/venv/bin/python" -m pytest -n "${WORKERS:-2}" --dist loadfile --junitxml "$report" --durations=25 "$@") 2>&1 |
+  (cd tests && CORELOG_CHECK_INVARIANTS=1 LEFT_OUT=$logs/$suite.left-out "$tools/venv/bin/python" -m pytest -n "$workers" --dist loadfile --junitxml "$report" --durations=25 "$@") 2>&1 |
     tee "$logs/$suite.log"
   local counts; counts=$(python3 - "$report" <<'PY' || echo "0 1"
 import sys, xml.etree.ElementTree as tree
@@ -177,16 +206,46 @@ print(max(n["tests"] - bad, 0), bad if n["tests"] else 1)
 PY
   )
   count "$suite" "${counts% *}" "${counts#* }"
+  [ ! -f "$logs/$suite.left-out" ] || mapfile -t -O ${#left_out[@]} left_out <"$logs/$suite.left-out"
+}
+start_simulations() {
+  in_background simulation "$target/release/simulation" # tests/simulation/README.md
+  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
+  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
+  in_background simulation-counts "$target/release/simulation" --counts
+  in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
 }
 
+# Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
+workspace=(--workspace --exclude corelog-clients)
+# At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
+start_release_build() {
+  nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation \
+    >"$logs/release-build.log" 2>&1 & release=$!
+}
+
+case $only in basic | lint) ;; *) missing=$(missing_packages); confirm "$missing" ;; esac
+exec </dev/null
 if [ "$only" = lint ]; then step "python packages" python_packages; start_lint; collect rustfmt clippy mypy; finish; fi
-step "Debian packages" packages
+if [ "$only" = basic ]; then
+  python3 -c 'import ensurepip, tomllib' 2>/dev/null || refuse "install Python 3.11 or newer with venv first (Debian: python3-venv)"
+  (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
+  start_release_build
+  step "debug build" cargo test --no-run "${workspace[@]}"
+  rust_tests rust "${workspace[@]}"
+  step "release build" wait "$release"; step "python packages" wait "$python"
+  start_simulations
+  BASIC=1 scenarios clients "$@"
+  collect simulation{,-tiered,-power-cuts,-counts} quorum
+  left_out+=("the packages, the short campaign and the lint checks: scripts/test.sh all")
+  finish
+fi
+# shellcheck disable=SC2086 # a list of names
+step "Debian packages" install_packages $missing
 # What is fetched comes while the compiler works.
 (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
 (kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
 (object_stores) >"$logs/object-stores.log" 2>&1 & stores=$!
-# Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
-workspace=(--workspace --exclude corelog-clients)
 if [ "$only" = quick ]; then
   # With a test among the targets the features are those of cargo test, so the two share one build.
   step "debug build" cargo build "${workspace[@]}" --bin corelog --test structure
@@ -197,9 +256,7 @@ if [ "$only" = quick ]; then
   scenario_tools
   CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish
 fi
-# At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
-nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation \
-  >"$logs/release-build.log" 2>&1 & release=$!
+start_release_build
 if [ "$only" = packages ]; then
   step "release build" wait "$release"; step "python packages" wait "$python"
   start_packaging; collect packaging; scenarios packages packages "$@"; finish
@@ -213,12 +270,8 @@ step "release build" wait "$release"
 if [ "$only" = all ]; then
   short_campaign # measures, so nothing runs beside it
   short_campaign_counts
-  in_background simulation "$target/release/simulation" # tests/simulation/README.md
-  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
-  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
+  start_simulations
   in_background simulation-overflow "$target/debug/simulation" --from 1001 --seeds 16 # only this build has overflow checks
-  in_background simulation-counts "$target/release/simulation" --counts
-  in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
   in_background quorum-overflow "$target/debug/quorum-simulation" --seeds 30
   start_lint
   start_packaging

@@ -5,10 +5,12 @@ import random
 import shutil
 import threading
 import uuid
+from collections import Counter
+from pathlib import Path
 
 import pytest
 
-from harness import container, loopfs
+from harness import basic, container, loopfs
 from harness.broker import IS_CORELOG, Broker
 from harness.browser import Browser
 from harness.cluster import Cluster
@@ -19,23 +21,42 @@ FAILED = pytest.StashKey[bool]()
 
 
 def pytest_report_header():
-    missing = loopfs.why_not()
-    told = [f"NO LOOP MOUNTS HERE ({missing}): power cuts and full disks are not tested"] if missing else []
-    told += ["NOT ROOT: small containers are not tested"] if container.is_left_out() else []
-    told += [] if LONG else ["short form: LONG=1 adds the further variants of slow scenarios, and more data"]
-    return [f"broker under test: {BROKER}", *told]
+    return [f"broker under test: {BROKER}"]
 
 
+def _absent_markers():
+    """The markers of the scenarios that cannot run here, each with the reason."""
+    no_mounts = loopfs.why_not()
+    reasons = {
+        "long": not LONG and "are slow variants: LONG=1",
+        "corelog": not IS_CORELOG and "test what Apache Kafka does not have",
+        "karapace": not os.environ.get("KARAPACE") and "need Karapace: KARAPACE=COMMAND",
+        "loop_mount": no_mounts and f"need loop mounts ({no_mounts})",
+        "container": container.is_left_out() and "need root for containers",
+    }
+    return {marker: reason for marker, reason in reasons.items() if reason}
+
+
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    """On Apache Kafka, what only corelog has is not asked (and said so): deselected, not skipped. Likewise what needs
-    file systems of its own, where there can be none."""
-    absent = ([] if IS_CORELOG else ["corelog"]) + (["loop_mount"] if loopfs.why_not() else [])
-    absent += ["container"] if container.is_left_out() else []
-    absent += [] if LONG else ["long"]
-    absent += [] if os.environ.get("KARAPACE") else ["karapace"]
-    own = [item for item in items if any(item.get_closest_marker(name) for name in absent)]
-    config.hook.pytest_deselected(items=own)
-    items[:] = [item for item in items if item not in own]
+    """What cannot run is deselected and counted by reason in the file `LEFT_OUT`. A skipped scenario would be a failure."""
+    absent, only_basic = _absent_markers(), os.environ.get("BASIC") == "1"
+
+    def why_not(item):
+        if reason := next((reason for marker, reason in absent.items() if item.get_closest_marker(marker)), None):
+            return reason
+        return only_basic and not basic.covers(item) and "need Java, Go or other programs: scripts/test.sh all"
+
+    reasons = {item: reason for item in items if (reason := why_not(item))}
+    config.hook.pytest_deselected(items=list(reasons))
+    items[:] = [item for item in items if item not in reasons]
+    if "LEFT_OUT" in os.environ and os.environ.get("PYTEST_XDIST_WORKER", "gw0") == "gw0":
+        Path(os.environ["LEFT_OUT"]).write_text("".join(f"{count} scenario(s) that {reason}\n" for reason, count in Counter(reasons.values()).items()))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    basic.is_running = IS_CORELOG and basic.covers(item)
 
 
 @pytest.hookimpl(hookwrapper=True)

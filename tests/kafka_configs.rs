@@ -1,6 +1,6 @@
 //! What Apache Kafka 4.3.1's own configuration classes said to some 30 values of every key, in the properties file and as
 //! changes of a running broker, asked of corelog. What differs on purpose stands in `DIFFERENCES`, with the reason.
-//! Recorded with the jars that `scripts/test.sh` installs in JARS=target/test-tools/kafka:
+//! Recorded with the jars that `scripts/test.sh clients` installs in JARS=target/test-tools/kafka:
 //! `java -cp "$JARS/*" tests/vectors/ConfigAnswers.java tests/vectors/configs.tsv.gz tests/vectors/config_cases.txt`
 
 use corelog::base::{BrokerId, Uuid};

@@ -10,7 +10,7 @@ from harness.observe import ADMIN, audit_file, audit_lines, eventually, metric
 from harness.process import run
 from harness.wire import Connection, encode, messages
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 KEYS = {message.name.removesuffix("Request"): key for (kind, key), message in messages().items() if kind == "request"}
 SECRET = "never-in-the-file"
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}

@@ -15,7 +15,7 @@ from harness.broker import IS_CORELOG
 from harness.observe import eventually
 from harness.paths import BROKER, SCRATCH
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.timeout(900), pytest.mark.basic]
 TOPIC_DENIED, GROUP_DENIED = 29, 30
 
 

@@ -6,7 +6,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 from harness.cluster import CORELOG, wait_for
 from harness.wire import Connection
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
 OFFSETS = "__consumer_offsets"
 

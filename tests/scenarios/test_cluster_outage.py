@@ -12,7 +12,7 @@ from kafka import KafkaProducer
 from harness.cluster import CORELOG, wait_for
 from harness.observe import get, metric
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 NOT_ENOUGH_REPLICAS, NO_LEADER = 19, -1
 RECORDS = 4
 QUICK = {"broker_session_timeout_ms": 2000, "broker_heartbeat_interval_ms": 200}

@@ -33,7 +33,7 @@ def shell(tmp_path):
     env = {**os.environ, "CORELOG_BIN": str(CORELOG), "PATH": f"{tmp_path}:{os.environ['PATH']}", "TMPDIR": str(tmp_path)}
 
     def execute(script):
-        isolated = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        isolated = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
         done = run([*isolated, "bash", "-eo", "pipefail", "-c", "ip link set lo up\n" + script], timeout=150, check=False, cwd=ROOT, env=env)
         assert done.code == 0, f"{script}\n{done.out}\n{done.err}"
         return done.out.splitlines()

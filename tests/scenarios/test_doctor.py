@@ -9,7 +9,7 @@ from harness.console import ask, create_topics, produce
 from harness.paths import CORELOG
 from harness.process import free_port, run
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 
 def finding(broker, area, *lines):

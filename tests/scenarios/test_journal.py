@@ -20,7 +20,7 @@ from harness.tiered import Standalone
 from harness.wire import Connection
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 ROUNDS = int(os.environ.get("POWER_CUTS", 2))
 PARTITIONS = 1000 if "POWER_CUTS" in os.environ else 250

@@ -6,7 +6,7 @@ from harness.cluster import CORELOG, wait_for
 from harness.logs import begin_move, configure, delete_records, move, read
 from harness.tiered import Standalone
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 REPLICA_NOT_AVAILABLE = 9
 VALUES = [b"%d " % n + bytes(100_000) for n in range(120)]

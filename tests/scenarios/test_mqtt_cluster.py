@@ -15,7 +15,7 @@ from harness.mqtt_history import Publisher, Relay, Subscriber, anomalies
 from harness.process import free_port
 from harness.registry import fetch
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 FAULTS = int(os.environ.get("MQTT_FAULTS", 2))
 SESSIONS = "__mqtt_sessions"
 

@@ -11,6 +11,8 @@ import pytest
 from harness.observe import eventually
 from harness.wire import Connection
 
+pytestmark = pytest.mark.basic
+
 FIND_COORDINATOR, CREATE_TOPICS, INIT_PRODUCER_ID, LIST_TRANSACTIONS, CONSUMER_GROUP_HEARTBEAT = 10, 19, 22, 66, 68
 LOAD_IN_PROGRESS, INVALID_REGULAR_EXPRESSION = 14, 128
 RETRIABLE = (LOAD_IN_PROGRESS, 15, 16)

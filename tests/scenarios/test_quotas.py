@@ -13,6 +13,8 @@ from harness.broker import IS_CORELOG
 from harness.observe import ADMIN, eventually, metric
 from harness.wire import Connection, encode
 
+pytestmark = pytest.mark.basic
+
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, LIST_GROUPS, API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS = 0, 1, 2, 3, 16, 18, 19, 20
 CREATE_PARTITIONS, ALTER_CONFIGS, DESCRIBE_QUOTAS, ALTER_QUOTAS, SHARE_FETCH = 37, 44, 48, 49, 78
 THROTTLING_QUOTA_EXCEEDED = 89

@@ -16,7 +16,7 @@ from harness.paths import CORELOG
 from harness.process import free_port, run
 from harness.registry import REGISTRY, TOPIC, Registry, fetch, record, send
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 REQUIRED = {"name": "needed", "type": "int"}
 STRATEGY = "io.confluent.kafka.serializers.subject."
 INVALID_RECORD, SET, DELETE = 87, 0, 1

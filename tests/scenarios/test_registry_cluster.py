@@ -16,7 +16,7 @@ from harness.registry import REGISTRY, TOPIC, Registry, basic, record
 from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow
 from harness.wire import Connection
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 KILLS = int(os.environ.get("KILLS", 2))
 
 

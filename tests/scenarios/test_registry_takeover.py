@@ -13,7 +13,7 @@ from harness.process import run
 from harness.registry import REGISTRY, TOPIC, Registry, compacted, fetch, karapace, many_versions, record, send
 from harness.wire import Connection
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 RECORDED = ROOT / "tests/vectors/karapace_schemas.json"
 PROTO = 'syntax = "proto3"; package p; message M { string a = 1; }'
 SCHEMAS = [

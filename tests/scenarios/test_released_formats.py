@@ -16,7 +16,7 @@ from harness.observe import ADMIN
 from harness.paths import ROOT
 from harness.tiered import Standalone, health
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 ARCHIVE = ROOT / "tests/vectors/crashed-0.2.0.tar.xz"
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 JOURNALED = [b"synced %d" % n for n in range(20)]

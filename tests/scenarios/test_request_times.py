@@ -5,7 +5,7 @@ import pytest
 from harness.cluster import CORELOG, wait_for
 from harness.observe import metric
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 PHASES = ("requestqueue", "local", "remote", "responsequeue", "responsesend")
 

@@ -11,7 +11,7 @@ from harness.cluster import CORELOG, wait_for
 from harness.coordinators import NOT_AVAILABLE, NOT_COORDINATOR, NOT_LEADER, OFFSETS, SHARE_STATE, ask_leader, errors
 from harness.wire import Connection
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 STORAGE_ERROR = 56
 
 

@@ -15,6 +15,8 @@ from harness.sasl import (
     jaas, outcome, set_scram_password,
 )
 
+pytestmark = pytest.mark.basic
+
 FRAME_MAX, HOUR_MS = 2000, 3_600_000
 UNSUPPORTED_MECHANISM, ILLEGAL_STATE = 33, 34
 WRONG_PASSWORD = FAILED, "Authentication failed: Invalid username or password"

@@ -7,7 +7,7 @@ from harness.cluster import CORELOG, wait_for
 from harness.registry import REGISTRY, Registry
 from harness.tiered import QUICK, Standalone, Topic
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 INVALID_CONFIG, POLICY_VIOLATION, SET = 40, 44, 0
 METADATA = "__remote_log_metadata"
 

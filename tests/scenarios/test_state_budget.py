@@ -11,7 +11,7 @@ from differential.batches import batch
 from harness.observe import ADMIN, eventually, metric
 from harness.wire import Connection
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 PRODUCE, FETCH, COMMIT, FIND_COORDINATOR, CREATE_TOPICS, INIT_PRODUCER_ID, DELETE_GROUPS, GET_SUBSCRIPTIONS = 0, 1, 8, 10, 19, 22, 42, 71
 UNKNOWN_SERVER_ERROR, UNKNOWN_TOPIC, NOT_AVAILABLE, SESSION_NOT_FOUND, THROTTLED = -1, 3, 15, 70, 89

@@ -13,7 +13,7 @@ from harness.paths import CORELOG
 from harness.process import free_port, run
 from harness.tiered import QUICK, Standalone, Topic, health
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 VALUES = [b"%d " % n + bytes(1000) for n in range(10)]
 
 

@@ -14,7 +14,7 @@ from harness.observe import ADMIN, admin_port, eventually
 from harness.paths import CORELOG
 from harness.process import die_with_us, free_port, run
 
-pytestmark = pytest.mark.corelog
+pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 GROUP = 'red\x1b[31m "group"'
 
 
