@@ -12,7 +12,7 @@ from harness.console import THEN, Console, ask, begin_transaction, commit, creat
 from harness.observe import ADMIN, eventually
 from harness.process import free_port
 
-pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300), pytest.mark.basic]
+pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300)]
 MARKUP = "<img src=x>"
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}, {"name": "city", "type": "string"}]}
 #: About 32 s for the topic `hay`, unless the search stops.
