@@ -45,6 +45,8 @@ struct Prelude {
     /// The segment file the data goes to, if it is not open yet.
     open: Option<(PathBuf, OpenMode)>,
     indexes: Vec<IndexWrite>,
+    /// The entries for the job's abort markers.
+    txn_index: Option<IndexWrite>,
     snapshot: Option<(PathBuf, Vec<u8>)>,
     epochs: Option<String>,
     syncs_topic_id: bool,
@@ -156,14 +158,14 @@ impl Log {
             indexes = index_writes(active, dir, rolling);
         }
         let aborted: Vec<AbortedTxn> = job.batches().filter_map(|batch| batch.aborted.as_deref().copied()).collect();
-        if !aborted.is_empty() {
+        let txn_index = (!aborted.is_empty()).then(|| {
             let (base, entries) = job.roll.as_ref().map_or((active.base, active.txn_entries()), |roll| (roll.base, 0));
-            indexes.push(IndexWrite {
+            IndexWrite {
                 path: FileKind::TxnIndex.path(dir, base),
                 at: u64::from(entries) * txn_index::ENTRY_LEN as u64,
                 bytes: txn_index::encode(&aborted),
-            });
-        }
+            }
+        });
         let open = match &job.roll {
             Some(roll) => Some((FileKind::Log.path(dir, roll.base), OpenMode::Create)),
             None => {
@@ -177,10 +179,11 @@ impl Log {
         let unwritten = std::mem::take(&mut self.epochs_unwritten) | std::mem::take(&mut self.epoch_begun);
         let epochs = unwritten.then(|| self.epochs.encode());
         self.unsynced.epochs |= epochs.is_some();
-        let needed = open.is_some() || !indexes.is_empty() || snapshot.is_some() || epochs.is_some();
+        let needed =
+            open.is_some() || !indexes.is_empty() || txn_index.is_some() || snapshot.is_some() || epochs.is_some();
         let syncs_topic_id = self.unsynced.topic_id_first && job.position == 0;
         (needed || syncs_topic_id)
-            .then(|| Box::new(Prelude { dir: dir.clone(), open, indexes, snapshot, epochs, syncs_topic_id }))
+            .then(|| Box::new(Prelude { dir: dir.clone(), open, indexes, txn_index, snapshot, epochs, syncs_topic_id }))
     }
 
     /// Takes a job back. On success its batches are written and readable. On failure everything accepted behind them
@@ -311,11 +314,13 @@ impl WriteJob {
     /// Performs the job. Blocking steps (opening, rolling, index pages) run on the blocking pool. When the disk is
     /// full, the torn tail has been cut off before this returns.
     pub async fn run(&mut self) -> Result<(), WriteError> {
+        let txn_index =
+            self.prelude.as_ref().and_then(|it| it.txn_index.as_ref()).map(|it| Box::new((it.path.clone(), it.at)));
         let result = self.write().await;
         match result {
             Ok(()) => Ok(()),
             Err(error) if errno::is_disk_full(&error) || errno::is_out_of_descriptors(&error) => {
-                match Box::pin(self.cut_torn_tail()).await {
+                match Box::pin(self.cut_torn_tail(txn_index)).await {
                     Ok(()) => Err(WriteError::DiskFull(error)),
                     Err(again) => Err(WriteError::Failed(again)),
                 }
@@ -337,20 +342,36 @@ impl WriteJob {
         file.write_vectored(self.parts(), self.position).await
     }
 
-    async fn cut_torn_tail(&self) -> io::Result<()> {
+    /// `txn_index` is the transaction index that the job may have written to, and its length before.
+    async fn cut_torn_tail(&self, txn_index: Option<Box<(PathBuf, u64)>>) -> io::Result<()> {
         let (file, position) = (self.file.clone(), self.position);
         let begun = self.roll.as_ref().map(|roll| (roll.dir.clone(), roll.base));
-        runtime::blocking(move || match begun {
-            // What is accepted next may still go to the segment before: a file of a segment that never began would
-            // cut that one off at the next start.
-            Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
-                .iter()
-                .try_for_each(|kind| disk::delete_file(&kind.path(&dir, base), Reason::TornEnd)),
-            None => {
-                file.map_or(Ok(()), |file| disk::cut(&file, Path::new("the active segment"), position, Reason::TornEnd))
-            }
+        runtime::blocking(move || {
+            match begun {
+                // What is accepted next may still go to the segment before: a file of a segment that never began would
+                // cut that one off at the next start.
+                Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
+                    .iter()
+                    .try_for_each(|kind| disk::delete_file(&kind.path(&dir, base), Reason::TornEnd)),
+                None => file.map_or(Ok(()), |file| {
+                    disk::cut(&file, Path::new("the active segment"), position, Reason::TornEnd)
+                }),
+            }?;
+            txn_index.map_or(Ok(()), |index| cut_txn_index(&index.0, index.1))
         })
         .await
+    }
+}
+
+/// An entry without its marker would make the producer's later transactions look aborted. The file is opened only if it has
+/// grown, because the write may have failed for lack of descriptors.
+fn cut_txn_index(path: &Path, len: u64) -> io::Result<()> {
+    if len == 0 {
+        disk::delete_auxiliary(path)
+    } else if corelog_ring::fs::len(path)? > len {
+        disk::cut_auxiliary(&File::open(path, OpenMode::ReadWrite)?, path, len)
+    } else {
+        Ok(())
     }
 }
 
@@ -360,9 +381,7 @@ impl Prelude {
         if self.syncs_topic_id {
             corelog_ring::fs::sync_file(&self.dir.join(PARTITION_METADATA))?;
         }
-        for index in self.indexes {
-            write_index(&index)?;
-        }
+        self.indexes.iter().chain(&self.txn_index).try_for_each(write_index)?;
         if let Some((path, bytes)) = self.snapshot {
             write_snapshot(&path, &bytes)?;
         }

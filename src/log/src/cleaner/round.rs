@@ -323,7 +323,7 @@ impl Round {
     fn aborted_between(&mut self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, CleanError> {
         let indexed = match self.indexed.take() {
             Some(indexed) => indexed,
-            None => indexed_segments(&self.plan.dir).map_err(CleanError::Read)?,
+            None => indexed_segments(&self.plan).map_err(CleanError::Read)?,
         };
         let first = self.plan.closed.iter().rev().find(|s| s.base <= from).map_or(Offset::ZERO, |s| s.base);
         let mut found = Vec::new();
@@ -407,13 +407,14 @@ fn begin_group(plan: &RoundPlan, old: Vec<ClosedSegment>) -> Result<Group, Clean
     Ok(Group { old, at: 0, source: None, keep_legacy_tombstones: true, output })
 }
 
-/// The segments that have a transaction index with something in it.
-fn indexed_segments(dir: &Path) -> io::Result<Vec<Offset>> {
-    let mut bases: Vec<Offset> = fs::read_dir(dir)?
+/// The segments that have a transaction index with something in it. An index without a segment says nothing about this log.
+fn indexed_segments(plan: &RoundPlan) -> io::Result<Vec<Offset>> {
+    let is_segment = |base| base == plan.active_base || plan.closed.binary_search_by_key(&base, |it| it.base).is_ok();
+    let mut bases: Vec<Offset> = fs::read_dir(&plan.dir)?
         .into_iter()
         .filter(|entry| entry.len > 0)
         .filter_map(|entry| match FileKind::parse(&entry.name) {
-            Some((FileKind::TxnIndex, base)) => Some(base),
+            Some((FileKind::TxnIndex, base)) if is_segment(base) => Some(base),
             _ => None,
         })
         .collect();

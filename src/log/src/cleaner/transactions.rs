@@ -57,13 +57,14 @@ impl Transactions {
         self.waiting.extend(aborted.into_iter().map(key));
     }
 
-    /// Takes note of a data batch; true when its transaction is aborted, and its records may go.
+    /// Takes note of a data batch; true when its transaction is aborted, and its records may go. An index may name a marker
+    /// that the log lacks, so an aborted transaction ends at that offset in any case.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset().0);
         if !header.is_transactional() {
             return false;
         }
-        match self.aborted.get_mut(&header.producer_id().0) {
+        match self.aborted.get_mut(&header.producer_id().0).filter(|it| header.base_offset() < it.txn.last) {
             Some(ongoing) => {
                 ongoing.has_data = true;
                 true
@@ -103,7 +104,10 @@ impl Transactions {
                 last: Offset(last),
                 last_stable: Offset(last_stable),
             };
-            self.aborted.entry(producer).or_insert(Ongoing { txn, has_data: false });
+            let ongoing = self.aborted.entry(producer).or_insert(Ongoing { txn, has_data: false });
+            if ongoing.txn.last < txn.last {
+                *ongoing = Ongoing { txn, has_data: ongoing.has_data && ongoing.txn.first == txn.first };
+            }
         }
     }
 }
@@ -140,6 +144,17 @@ mod tests {
         t.add([aborted(1, 5, 9)]);
         assert_eq!(t.on_control(&header(9, 1, true), Marker::Abort), (false, Some(aborted(1, 5, 9))));
         assert_eq!(t.on_control(&header(10, 2, true), Marker::Commit), (false, None));
+    }
+
+    #[test]
+    fn an_entry_whose_marker_is_missing_aborts_no_later_transaction() {
+        let mut t = Transactions::default();
+        t.add([aborted(1, 5, 9), aborted(1, 12, 13)]);
+        assert!(t.on_data(&header(5, 1, true)));
+        assert!(!t.on_data(&header(10, 1, true)));
+        assert_eq!(t.on_control(&header(11, 1, true), Marker::Commit), (false, None));
+        assert!(t.on_data(&header(12, 1, true)));
+        assert_eq!(t.on_control(&header(13, 1, true), Marker::Abort), (false, Some(aborted(1, 12, 13))));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What read_committed consumers are told of aborted transactions.
 
 use crate::format::files::FileKind;
+use crate::format::txn_index::ENTRY_LEN;
 use crate::test_support::*;
 use crate::{AppendOrigin, Log, LogConfig, Recovery};
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
@@ -10,6 +11,11 @@ use corelog_ring::fault::{self, Op};
 
 /// A record and its abort marker.
 fn abort(log: &mut Log, producer: i64) {
+    accept_abort(log, producer);
+    write(log);
+}
+
+fn accept_abort(log: &mut Log, producer: i64) {
     let (id, epoch) = (ProducerId(producer), ProducerEpoch(0));
     let mut data = BatchBuilder::new(Offset(0)).producer(id, epoch, 0).transactional();
     data.append(now().wall, None, Some(b"value"), &[]);
@@ -17,7 +23,6 @@ fn abort(log: &mut Log, producer: i64) {
     for batch in [data, marker] {
         log.append_as_leader(batch.build(), AppendOrigin::Coordinator, LeaderEpoch(0), now()).unwrap();
     }
-    write(log);
 }
 
 /// The first offsets of the transactional batches in a fetch, and of the aborted transactions that come with it.
@@ -65,4 +70,25 @@ fn a_flush_after_an_abort_syncs_the_transaction_index() {
     abort(&mut log, 1);
     fault::inject(&FileKind::TxnIndex.path(log.dir(), Offset(0)), Op::Sync, libc::EIO, 1);
     assert!(wait(log.begin_flush().unwrap().run()).is_err(), "the index was not synced");
+}
+
+#[test]
+fn a_failed_write_leaves_no_entry_in_a_transaction_index() {
+    for (aborts_before, rolls) in [(0, false), (1, false), (1, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        (0..aborts_before).for_each(|producer| abort(&mut log, producer));
+        let base = if rolls { log.end_offset() } else { Offset(0) };
+        if rolls {
+            log.accept_roll(base, now().wall);
+        }
+        accept_abort(&mut log, 9);
+        fault::inject(&FileKind::Log.path(log.dir(), base), Op::Write, libc::ENOSPC, 1);
+        let mut job = log.take_write().unwrap();
+        let result = wait(job.run());
+        assert!(log.complete_write(job, result).failed.is_some());
+        let indexes = names(log.dir()).into_iter().filter(|name| name.ends_with(".txnindex"));
+        let bytes: usize = indexes.map(|name| std::fs::read(log.dir().join(name)).unwrap().len()).sum();
+        assert_eq!(bytes / ENTRY_LEN, aborts_before as usize, "rolls: {rolls}");
+    }
 }

@@ -324,3 +324,15 @@ fn a_segment_that_compaction_emptied_does_not_hold_up_retention() {
         assert!(expired.segments > 1, "after a restart {restart}: {expired:?}");
     }
 }
+
+#[test]
+fn a_transaction_index_without_a_segment_aborts_nothing() {
+    let (_dir, mut log) = empty_log();
+    append_coordinated(&mut log, transactional(7, 0, &[("a", "committed")]));
+    append_coordinated(&mut log, marker(7, true));
+    roll(&mut log);
+    let entry = AbortedTxn { producer: ProducerId(7), first: Offset(0), last: Offset(1), last_stable: Offset(2) };
+    std::fs::write(FileKind::TxnIndex.path(log.dir(), Offset(1)), txn_index::encode(&[entry])).unwrap();
+    clean(&mut log, None, NOW_MS);
+    assert_eq!(told(&mut log), ["0 a=committed", "2 tail=t"]);
+}
