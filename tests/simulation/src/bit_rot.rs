@@ -60,9 +60,10 @@ fn damage_segment(node: &Node, name: &str, path: &Path, replicas: &[&Node]) {
     let Some((_, place)) = batches.get(at) else { return };
     let lost = Vec::from_iter(batches[at..if flips { at + 1 } else { batches.len() }].iter().map(|(batch, _)| *batch));
     let others = || replicas.iter().filter(|other| other.id != node.id);
-    let elsewhere =
-        Vec::from_iter(others().flat_map(|other| replica_log::read(other.machine, name)).map(|(batch, _)| batch));
-    if !lost.iter().all(|batch| elsewhere.contains(batch)) {
+    // A producer's retry in another leader epoch has the same bytes, but is no copy: its replica will truncate it.
+    let elsewhere = Vec::from_iter(others().flat_map(|other| replica_log::read(other.machine, name)));
+    let stored = node.machine.with_disk(|| replica_log::read_segment(path));
+    if !stored.iter().filter(|(batch, _)| lost.contains(batch)).all(|batch| elsewhere.contains(batch)) {
         return;
     }
     tracing::info!("FAULT broker {} loses {lost:?} of {name}", node.id);
