@@ -273,6 +273,7 @@ impl LogDirs {
         let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
         log.cleaned = dir.cleaned(&wanted.name);
         if self.marks_damage.load(Ordering::Relaxed) {
+            log.can_be_repaired = true;
             log.is_contiguous_after_recovery_point = dir.has_recovery_point(&wanted.name);
             expected.hold_missing_segments(&path, &mut log.found, known.log_start)?;
         }

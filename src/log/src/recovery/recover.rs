@@ -36,6 +36,8 @@ pub struct UnrecoveredLog {
     pub(crate) cleaned: Option<Offset>,
     /// A member's log that has a recovery point. Its cleaner stays below that, so a later gap between segments is a lost end.
     pub(crate) is_contiguous_after_recovery_point: bool,
+    /// A member's log, whose holes a repair fills.
+    pub(crate) can_be_repaired: bool,
     created: bool,
 }
 
@@ -64,6 +66,7 @@ impl UnrecoveredLog {
             found,
             cleaned: None,
             is_contiguous_after_recovery_point: false,
+            can_be_repaired: false,
             created,
         })
     }

@@ -49,8 +49,12 @@ pub(super) fn load_segments(
     let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
     // `gap_after` counts the segments before the first gap that compaction does not explain.
     let (mut has_hole, mut gap_after) = (false, None);
+    // A compacted log without checkpoints may be new, or someone has deleted them. An unflushed gap in it is doubtful unless
+    // compaction has left traces. `last_gap_after` counts the segments before one that no batch follows.
+    let (mut has_doubtful_gap, mut last_gap_after) = (false, None);
     while let Some((base, found)) = loader.rest.pop_first() {
         if let Some(segment) = loader.trusted(base, &found, now)? {
+            last_gap_after = None;
             segments.push_back(segment);
             continue;
         }
@@ -63,18 +67,26 @@ pub(super) fn load_segments(
         }
         write_index_tails(&mut checked.segment, &log.dir)?;
         let has_gap = loader.next_base().is_some_and(|next| next > checked.segment.written.next);
+        last_gap_after = last_gap_after.filter(|_| checked.segment.written.size == 0);
         segments.push_back(checked.segment);
         // Compaction works from the start of a log, so its traces explain all earlier gaps.
         gap_after = gap_after.filter(|_| !checked.looks_compacted);
+        has_doubtful_gap &= !checked.looks_compacted;
         if has_gap && !recovery.is_unflushed(loader.next_base()) {
             has_hole |= checked.cut.is_some();
         } else if has_gap && (checked.cut.is_some() || loader.rules_out_compaction()) {
             break;
         } else if has_gap && !is_compacted && !checked.looks_compacted {
             gap_after.get_or_insert(segments.len());
+        } else if has_gap && log.cleaned < loader.next_base() {
+            has_doubtful_gap |= !checked.looks_compacted;
+            last_gap_after.get_or_insert(segments.len());
         }
     }
-    let later = segments.drain(gap_after.unwrap_or(segments.len())..).map(|segment| segment.base);
+    // Other replicas can tell whether records are missing there.
+    has_hole |= has_doubtful_gap && log.can_be_repaired;
+    // Compaction keeps the last offset. No follower could reach the end of a log that ends in a gap, and so none could join the ISR.
+    let later = segments.drain(gap_after.or(last_gap_after).unwrap_or(segments.len())..).map(|segment| segment.base);
     let later = Vec::from_iter(later.chain(loader.rest.keys().copied()));
     if let Some(last) = segments.back().filter(|_| !later.is_empty()) {
         tracing::warn!(

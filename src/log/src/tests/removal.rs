@@ -103,6 +103,20 @@ fn the_gaps_of_a_topic_that_is_no_longer_compacted_are_no_damage() {
 }
 
 #[test]
+fn a_compacted_log_does_not_end_in_a_gap_that_a_power_cut_has_left() {
+    let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+    let mut log = open(dir.path(), &config, CLEAN);
+    for _ in 0..2 {
+        append(&mut log, batch(1, 100, 0));
+        log.roll(now());
+        write(&mut log);
+    }
+    fs::write(FileKind::Log.path(log.dir(), Offset(1)), []).unwrap();
+    drop(log);
+    assert_eq!(open(dir.path(), &config, UNCLEAN).end_offset(), Offset(1));
+}
+
+#[test]
 fn a_member_ends_a_compacted_log_at_a_lost_end_and_not_at_a_gap_that_it_has_fetched() {
     let config = LogConfig { compact: true, segment_bytes: 2 * batch_len() as u32, ..LogConfig::default() };
     let wanted = Wanted { config: config.into(), ..wanted(0) };
@@ -132,6 +146,24 @@ fn a_member_ends_a_compacted_log_at_a_lost_end_and_not_at_a_gap_that_it_has_fetc
         after.mark_damaged_logs();
         assert_eq!(intact_in(after.open_or_create(&wanted, now()).unwrap().dir()), kept);
     }
+}
+
+#[test]
+fn a_member_has_a_gap_in_a_compacted_log_without_checkpoints_repaired() {
+    let wanted = Wanted { config: LogConfig { compact: true, ..LogConfig::default() }.into(), ..wanted(0) };
+    let dir = tempfile::tempdir().unwrap();
+    let before = dirs(&[dir.path()]);
+    let mut log = before.open_or_create(&wanted, now()).unwrap();
+    for _ in 0..2 {
+        log.roll(now());
+        append(&mut log, batch(1, 100, 0));
+    }
+    fs::write(FileKind::Log.path(log.dir(), Offset(0)), []).unwrap();
+    drop((log, before));
+    let after = dirs(&[dir.path()]);
+    after.mark_damaged_logs();
+    let log = after.open_or_create(&wanted, now()).unwrap();
+    assert_eq!((intact_in(log.dir()), log.is_damaged()), (vec![1], true));
 }
 
 #[test]
