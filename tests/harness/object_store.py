@@ -18,6 +18,8 @@ import time
 from email.utils import formatdate
 from urllib.parse import parse_qsl, quote, unquote
 
+import crc32c
+
 from .observe import eventually
 from .paths import TOOLS
 from .process import die_with_us, free_port, until_listens
@@ -114,18 +116,25 @@ class Bucket:
         status, _, body = self.server.request("GET", f"/{self.name}/{key}")
         return body if status == 200 else None
 
+    def configure(self, setting, xml):
+        digest = {"Content-MD5": base64.b64encode(hashlib.md5(xml.encode()).digest()).decode()}
+        assert self.server.request("PUT", f"/{self.name}?{setting}", xml.encode(), **digest)[0] == 200
+
     def put(self, key, body=b""):
         assert self.server.request("PUT", f"/{self.name}/{key}", body)[0] == 200
 
 
 class Proxy(http.server.ThreadingHTTPServer):
-    """Forwards to MinIO, unless `fault(method, target)` gives a status and an error code.
+    """Forwards to MinIO, unless `fault(method, target)` or `check_upload(headers)` gives a status and an error code.
     With `sign` it takes unsigned requests, and so stands in for the XML API of Google Cloud Storage."""
 
     request_queue_size = 256
 
     def __init__(self, minio, sign=False, tls=None):
         self.minio, self.sign, self.fault = minio, sign, lambda method, target: None
+        self.check_upload, self.authorization = lambda headers: None, None
+        #: with `sign`: the headers of each upload, and the CRC-32C of its body in base64
+        self.uploads = []
         super().__init__(("127.0.0.1", 0), _Forward)
         self.port = self.server_address[1]
         if tls:
@@ -145,7 +154,10 @@ class _Forward(http.server.BaseHTTPRequestHandler):
 
     def forward(self):
         proxy, body = self.server, self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if fault := proxy.fault(self.command, self.path):
+        proxy.authorization, is_upload = self.headers["Authorization"], self.command == "PUT" and body
+        if is_upload and proxy.sign:
+            proxy.uploads.append((self.headers, base64.b64encode(crc32c.crc32c(body).to_bytes(4, "big")).decode()))
+        if fault := proxy.fault(self.command, self.path) or (is_upload and proxy.check_upload(self.headers)):
             status, headers, body = fault[0], [], f"<Error><Code>{fault[1]}</Code><Echo>{self.headers}</Echo></Error>".encode()
         elif proxy.sign:
             ranged = {"Range": self.headers["Range"]} if "Range" in self.headers else {}

@@ -11,10 +11,10 @@ from .paths import TOOLS
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD = range(-1, -7, -1)
 OFFSET_OUT_OF_RANGE, KAFKA_STORAGE_ERROR = 1, 56
-#: of the record at offset 0; each later one is a second younger
-FIRST_TIMESTAMP = int(time.time() - 7200) * 1000
+#: of the record at offset 0; each later one is 20 s younger
+FIRST_TIMESTAMP = int(time.time() - 144_000) * 1000
 #: Kafka's segments have at least a MiB, so these roll by the time of their records: two batches of `write` fill one.
-TIERED = {"remote.storage.enable": "true", "segment.ms": 7000, "file.delete.delay.ms": 0}
+TIERED = {"remote.storage.enable": "true", "segment.ms": 140_000, "file.delete.delay.ms": 0}
 BATCH_RECORDS = 5
 QUICK = {
     "remote.log.manager.task.interval.ms": 100,
@@ -60,7 +60,7 @@ def value(offset):
 
 
 def timestamp(offset):
-    return FIRST_TIMESTAMP + 1000 * offset
+    return FIRST_TIMESTAMP + 20_000 * offset
 
 
 def health(node):

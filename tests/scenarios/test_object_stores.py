@@ -86,7 +86,7 @@ def until_only_the_active_segment_is_local(broker):
 
 
 def restore(broker, url, *words, check=True):
-    return run([CORELOG, "restore", *broker.command()[1:], "--from", url, *words], check=check, timeout=WITHIN)
+    return run([CORELOG, "restore", *broker.command()[1:], "--from", url, "--take-ownership", *words], check=check, timeout=WITHIN)
 
 
 def round_trip(broker, keys):
@@ -104,19 +104,56 @@ def test_s3_that_throttles_every_third_request(minio, make_broker):
     bucket, requests = minio.bucket(), itertools.count()
     with Proxy(minio) as proxy:
         proxy.fault = lambda *_: next(requests) % 3 == 0 and (503, "SlowDown")
-        checksums = {"rsm.config.storage.aws.checksum.check.enabled": "true"}
-        round_trip(make_broker(**QUICK, **SMALL_PARTS, **checksums, **bucket.properties(proxy.port)).start(), bucket.keys)
+        round_trip(make_broker(**QUICK, **SMALL_PARTS, **bucket.properties(proxy.port)).start(), bucket.keys)
 
 
-def test_the_requests_for_google_cloud_storage_on_a_stand_in(minio, make_broker):
-    bucket = minio.bucket()
+def test_the_requests_for_google_cloud_storage_on_a_stand_in(minio, make_broker, tmp_path):
+    bucket, credentials = minio.bucket(), tmp_path / "token.json"
+    credentials.write_text('{"access_token": "first"}')
     with Proxy(minio, sign=True) as proxy:
         store = {
             "corelog.remote.url": f"gs://{bucket.name}",
             "rsm.config.storage.gcs.endpoint.url": f"http://127.0.0.1:{proxy.port}",
-            "rsm.config.storage.gcs.credentials.default": "false",
+            "rsm.config.storage.gcs.credentials.path": credentials,
         }
         round_trip(make_broker(**QUICK, **SMALL_PARTS, **store).start(), bucket.keys)
+        assert proxy.uploads and all(headers["x-goog-hash"] == f"crc32c={checksum}" for headers, checksum in proxy.uploads)
+        credentials.write_text('{"access_token": "second"}')
+        eventually(lambda: proxy.authorization == "Bearer second", "the new token is used", WITHIN)
+
+
+@pytest.mark.parametrize("store_wants", ["a checksum", "no checksum"])
+def test_uploads_go_on_after_failures_where_deletions_are_denied(minio, make_broker, store_wants):
+    bucket, failures = minio.bucket(), itertools.count()
+
+    def fault(method, target):
+        if method == "DELETE":
+            return 403, "AccessDenied"
+        return method == "PUT" and "/t-" in target and next(failures) < 6 and (400, "ExpiredToken")
+
+    def check_upload(headers):
+        if ("x-amz-checksum-sha256" in headers) != (store_wants == "a checksum"):
+            return (400, "InvalidRequest") if store_wants == "a checksum" else (501, "NotImplemented")
+
+    with Proxy(minio) as proxy:
+        proxy.fault, proxy.check_upload = fault, check_upload
+        broker = make_broker(**QUICK, **bucket.properties(proxy.port)).start()
+        create_topic(broker, "t", **TIERED)
+        produce(broker, sent := values(3))
+        until_only_the_active_segment_is_local(broker)
+        assert consume(broker) == sent
+
+
+@pytest.mark.long
+def test_an_upload_that_gets_no_answer_is_sent_again(minio, make_broker):
+    bucket, uploads, done = minio.bucket(), itertools.count(), threading.Event()
+    with Proxy(minio) as proxy:
+        proxy.fault = lambda method, target: method == "PUT" and target.endswith(".log") and next(uploads) == 0 and done.wait(600) and None
+        broker = make_broker(**QUICK, **bucket.properties(proxy.port)).start()
+        create_topic(broker, "t", **{**TIERED, "segment_bytes": 2 << 20})
+        produce(broker, values(3))
+        until_only_the_active_segment_is_local(broker)
+        done.set()
 
 
 @pytest.mark.long
@@ -185,10 +222,10 @@ def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_br
 def test_a_refused_upload_is_reported_while_its_deletion_hangs(minio, make_broker):
     bucket, healed = minio.bucket(), threading.Event()
 
-    def refuse_writes_and_hold_deletions(method, _):
+    def refuse_writes_and_hold_deletions(method, target):
         if method == "DELETE":
             healed.wait(WITHIN)
-        return method != "GET" and not healed.is_set() and (403, "AccessDenied")
+        return method != "GET" and "/owner/" not in target and not healed.is_set() and (403, "AccessDenied")
 
     with Proxy(minio) as proxy:
         proxy.fault = refuse_writes_and_hold_deletions
@@ -201,10 +238,10 @@ def test_a_refused_upload_is_reported_while_its_deletion_hangs(minio, make_broke
         assert broker.log.read_text().count("each GiB takes 3072 writes") == 1
 
 
-def doctor(file, env=None):
+def doctor(file, env=None, rules=False):
     done = run([CORELOG, "doctor", "--json", "--config", file], check=False, timeout=WITHIN, env=env)
     assert SECRET not in done.out + done.err and KEY_ID not in done.out + done.err
-    [found] = [it for it in json.loads(done.out)["findings"] if it["area"] == "tiered storage"]
+    [found] = [it for it in json.loads(done.out)["findings"] if it["area"] == "tiered storage" and ("rules" in it["what"]) == rules]
     return f"{found['verdict']}: {found['now']}"
 
 
@@ -218,6 +255,11 @@ def test_doctor_tries_the_bucket_and_names_the_key(minio, tmp_path):
 
     with Proxy(minio) as proxy:
         assert finding().startswith("ok") and bucket.keys() == []
+        assert doctor(file, rules=True).startswith("ok")
+        rule = "<Rule><ID>tidy</ID><Status>Enabled</Status><Filter></Filter><Expiration><Days>30</Days></Expiration></Rule>"
+        bucket.configure("lifecycle", f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>")
+        bucket.configure("versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+        assert re.match('deviates: .*"tidy" deletes segments.*noncurrent', doctor(file, rules=True))
         for key, value, expected in [
             ("rsm.config.storage.aws.secret.access.key", "wrong-" + SECRET, "deviates: .*SignatureDoesNotMatch"),
             ("rsm.config.storage.aws.access.key.id", "wrong-" + KEY_ID, "deviates: .*InvalidAccessKeyId"),
@@ -283,7 +325,7 @@ def test_a_node_and_a_cluster_are_restored_from_the_bucket_alone(minio, make_bro
     tool(old, "delete-records", "--offset-json-file", tmp_path / "delete.json")
     commit(old, "ahead", len(sent))
     commit(old, "behind", 50)
-    written = lambda: b"".join(bucket.get(key) for key in bucket.keys(".json"))
+    written = lambda: b"".join(bucket.get(key) for key in bucket.keys() if "/catalog/" in key)
     eventually(lambda: all(text in written() for text in (b"ahead", b"behind", b'"0":7', b'"local"', b'records":["')), "the catalog", WITHIN)
     described = lambda node: re.search(r"TopicId: \S+\s+PartitionCount: 2.*retention.ms=123456789", tool(node, "topics", "--describe", "--topic", "t"))[0].split()[1]
     topic_id = described(old)
@@ -332,7 +374,7 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
         create_topic(old, "t", **TIERED)
         produce(old, values(megabytes))
         ends[cluster_id] = until_only_the_active_segment_is_local(old)
-        eventually(lambda: not catalog_ms or (tmp_path / f"corelog/catalog/{cluster_id}.json").exists(), "the catalog", WITHIN)
+        eventually(lambda: not catalog_ms or any(tmp_path.glob(f"corelog/catalog/v2/cluster.{cluster_id}.*")), "the catalog", WITHIN)
         old.kill()
     first, _, without_catalog = ends
     new = make_broker(**QUICK, corelog_remote_url=url, log_retention_ms=1)
@@ -343,9 +385,14 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
     assert consume(new) == values(2)[: ends[first]]
 
 
+def published(root, subject):
+    """The versions of a part of the catalog, without the files that are being written."""
+    return [file.read_bytes() for file in sorted(root.glob(f"corelog/catalog/v2/{subject}.*")) if "#" not in file.name]
+
+
 def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_path):
     properties, url = {**QUICK, **REGISTRY, "corelog.remote.url": tmp_path.as_uri()}, tmp_path.as_uri()
-    written = lambda pattern: b"".join(file.read_bytes() for file in tmp_path.glob(f"corelog/catalog/{pattern}"))
+    written = lambda subject: b"".join(published(tmp_path, subject))
     old = make_broker(**properties).start(until="ready")
     create_topic(old, "t", **TIERED)
     produce(old, values(2))
@@ -357,17 +404,18 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
     for offset, field in [(11, "first"), (22, "second")]:
         last_id = registry.register("t-value", record(field))
         commit(old, "readers", offset)
-        eventually(lambda: field.encode() in written("schemas/*.log") and b"[%d," % offset in written("*/*.json"), "the catalog", WITHIN)
-    eventually(lambda: b'"_schemas"' in written("*.json"), "the topics in the catalog", WITHIN)
+        eventually(lambda: field.encode() in written("schemas") and b"[%d," % offset in written("broker"), "the catalog", WITHIN)
+    eventually(lambda: b'"_schemas"' in written("cluster"), "the topics in the catalog", WITHIN)
     versions = registry.versions(deleted=True)
     old.kill()
     new = make_broker(**properties)
-    [copy] = tmp_path.glob("corelog/catalog/schemas/*.log")
+    copy = next(file for file in tmp_path.glob("corelog/catalog/v2/schemas.*") if b"second" in file.read_bytes())
     intact = copy.read_bytes()
     copy.write_bytes(intact[:-1])
-    assert "Skipped _schemas" in restore(new, url, "--dry-run").out
+    report = restore(new, url, "--dry-run").out
+    assert f"{copy.name} is damaged" in report and re.search("_schemas: [1-9][0-9]* record", report), "the version before it counts"
     copy.write_bytes(intact)
-    assert re.search("_schemas: [1-9][0-9]* record", restore(new, url).out)
+    restore(new, url)
     registry = Registry(new.start(until="ready"))
     assert registry.versions(deleted=True) == versions and registry.register("other", record("third")) == last_id + 1
     assert committed(new, "readers") == (22, "note")
@@ -376,7 +424,7 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
 @pytest.mark.parametrize("damage", ["flipped", "lost"])
 def test_damaged_schemas_do_not_replace_their_copy(make_broker, tmp_path, damage):
     broker = make_broker(**QUICK, **ADMIN, **REGISTRY, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
-    copied = lambda: b"".join(file.read_bytes() for file in tmp_path.glob("corelog/catalog/schemas/*.log"))
+    copied = lambda: b"".join(published(tmp_path, "schemas"))
     error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
     log = broker.data / "_schemas-0" / f"{0:020}.log"
     create_topic(broker, "t", **TIERED)
@@ -397,12 +445,13 @@ def test_damaged_schemas_do_not_replace_their_copy(make_broker, tmp_path, damage
 
 
 def test_a_catalog_that_cannot_be_written_is_reported(make_broker, tmp_path):
-    (tmp_path / "corelog").write_text("a file in the place of the directory")
+    (tmp_path / "corelog/catalog").mkdir(parents=True)
+    (tmp_path / "corelog/catalog/v2").write_text("a file in the place of the directory")
     broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start()
     error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
     create_topic(broker, "t", **TIERED)
     eventually(lambda: "cannot update the catalog" in error(), "the error", WITHIN)
-    (tmp_path / "corelog").unlink()
+    (tmp_path / "corelog/catalog/v2").unlink()
     eventually(lambda: not error(), "no error", WITHIN)
 
 

@@ -134,5 +134,8 @@ def test_remote_segments_outlive_metadata_that_lacks_their_topic(make_broker, tm
     broker.start()
     (stray,) = wait_for(lambda: health(broker)["remote_storage"]["stray_topics"], "the topic is listed", 60)
     assert stray["topic"] == "newer" and objects and topic.objects(bucket) == objects
+    for flags in (["--remote"], [f"--drop-remote={stray['topic_id']}", "--dry-run"]):
+        assert f"{stray['topic_id']} 3 newer" in " ".join(stray_logs(broker, "--override", f"corelog.remote.url=file://{bucket}", *flags).out.split())
+    assert not list(broker.data.glob("corelog-remote-delete.*"))
     stray_logs(broker, f"--drop-remote={stray['topic_id']}")
     wait_for(lambda: not topic.objects(bucket), "the objects are deleted", 60)

@@ -105,7 +105,7 @@ def test_list_offsets_covers_both_tiers(node):
 
 
 def test_a_share_group_reads_the_remote_tier(node, history):
-    change = {"Name": "share.auto.offset.reset", "Value": "by_duration:P1D"}
+    change = {"Name": "share.auto.offset.reset", "Value": "by_duration:P2D"}
     assert node.ask(44, 1, Resources=[{"ResourceType": 32, "ResourceName": "workers", "Configs": [change]}])["Responses"][0]["ErrorCode"] == 0
     assert sorted(offset for _, _, offset, _, _ in share("rest", node.broker, "history", "workers", 60)) == list(range(60))
 
@@ -258,16 +258,18 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     assert topic.list_offset(EARLIEST)["Offset"] == 0
 
 
-def test_lost_metadata_is_reported_and_gives_up_no_record(make_broker, tmp_path):
+def test_lost_metadata_is_rebuilt_from_the_manifests_and_gives_up_no_record(make_broker, tmp_path):
     node = Standalone(make_broker(**QUICK, **ADMIN, corelog_remote_url=f"file://{tmp_path}").start())
     topic = Topic(node, "t").write(20).wait_until_remote()
     node.broker.stop()
     for directory in node.broker.data.glob("__remote_log_metadata-*"):
         shutil.rmtree(directory)
+    next(tmp_path.glob("t-*/0/00000000000000000000-*.rsm-manifest")).unlink()
     node.broker.start()
-    wait_for(lambda: "from offset 0 to 20" in str(health(node.broker).get("remote_storage")), lambda: f"the gap is named: {health(node.broker)}")
+    topic.check_records(10)
+    wait_for(lambda: "from offset 0 to 10" in str(health(node.broker).get("remote_storage")), lambda: f"the gap is named: {health(node.broker)}")
     assert (topic.list_offset(EARLIEST)["Offset"], topic.fetch(0, wait_ms=30000)["ErrorCode"]) == (0, KAFKA_STORAGE_ERROR)
-    assert topic.segment_starts(tmp_path) == [0, 10]
+    assert len(topic.objects(tmp_path)) == 5
 
 
 def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
@@ -277,6 +279,8 @@ def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
     wait_for(lambda: health(broker)["remote_storage"]["ready"], "the metadata topic is read")
     metadata_id, topic_id = (node.metadata(name)["Topics"][0]["TopicId"].bytes for name in ("__remote_log_metadata", "large"))
     broker.stop()
+    for partition in broker.data.glob("large-*"):
+        (partition / f"{100_000:020}.log").touch()
     # As docs/internals/STORAGE_FORMAT.md describes it.
     segment = struct.Struct(">16sqqqIiiBB")
     segments = b"".join(segment.pack(n.to_bytes(16, "big"), n * 10, n * 10 + 10, 0, 1 << 30, 1, 0, 1, 1) for n in range(10_000))
@@ -289,6 +293,7 @@ def test_a_million_remote_segments_fit_into_300_mb(make_broker, tmp_path):
         peak_kib = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
     print(f"{broker.resident_mib():.0f} MiB resident, {peak_kib >> 10} MiB at most\n{broker.tail(3)}")
     assert peak_kib * 1024 < 300e6
+    assert metric(broker, "corelog_remote_storage_requests_total", operation="list") == 0
 
 
 @pytest.mark.long
@@ -308,4 +313,4 @@ def test_a_store_that_hangs_holds_up_neither_local_reads_nor_a_stop(make_broker,
         minio.resume()
         local.wait_until_remote().check_records()
         remote.check_records()
-        wait_for(lambda: len(bucket.keys()) == 15, lambda: f"only finished segments are left: {bucket.keys()}")
+        wait_for(lambda: len(bucket.keys()) == 16, lambda: f"only finished segments are left: {bucket.keys()}")

@@ -32,7 +32,10 @@ pub const MODULES: &[(&str, &[&str])] = &[
     ("security", &["*", "quota", "audit", "transport"]),
     ("cluster", &["peer", "raft", "replication", "controller", "health"]),
     ("coordinator", &["share_partition", "*"]),
-    ("remote_storage", &["*", "format", "store", "cache", "upload", "read", "manager", "tests"]),
+    (
+        "remote_storage",
+        &["*", "format", "store", "cache", "upload", "read", "manager", "catalog", "ownership", "tests"],
+    ),
     ("server", &["partition", "telemetry", "shard", "router", "api", "network", "monitor", "local", "node"]),
     (
         "mqtt",
@@ -62,6 +65,8 @@ pub const MODULES: &[(&str, &[&str])] = &[
         "cli",
         &[
             "arguments",
+            "time",
+            "remote_ownership",
             "doctor",
             "client",
             "registry_client",

@@ -185,6 +185,11 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "segments wait for their upload: check the object store, the copy quota and open transactions"}
+      - alert: TieredRecordsOverdue
+        expr: corelog_remote_storage_copy_overdue_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "records older than segment.ms are not in the object store, so a restore would lose them: see /health"}
       - alert: VoterNotFetching
         expr: max by (job) (corelog_cluster_warning{problem="voter_not_fetching"}) == 1
         for: 5m

@@ -8,10 +8,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corelog_base::ErrorCode;
 use corelog_cluster::peer::leader::OffsetSpec;
-use corelog_log_dirs::tiered::is_tiered;
+use corelog_log_dirs::tiered;
 use corelog_metadata::{MetadataImage, MetadataRecord, ResourceType, TopicImage};
 use corelog_remote_storage::RemoteStorage;
-use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, TopicEntry};
+use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Series, Stored, Subject, TopicEntry};
 use corelog_ring::runtime;
 use corelog_server::local::{LocalNode, NodeClient, SharedServices};
 use groups::Groups;
@@ -31,8 +31,9 @@ pub fn start(node: &LocalNode) {
     let config = &node.shared().config;
     let interval = Duration::from_millis(config.settings.number("corelog.remote.catalog.interval.ms"));
     if config.remote_log.is_some() && !node.is_controller() && !interval.is_zero() {
-        let (image, cluster, log_starts, groups, schemas) = Default::default();
-        let writer = Writer { node: node.clone(), image, cluster, log_starts, groups, schemas };
+        let (image, cluster, cluster_series, log_starts, broker_series, groups, schemas) = Default::default();
+        let writer =
+            Writer { node: node.clone(), image, cluster, cluster_series, log_starts, broker_series, groups, schemas };
         runtime::spawn_background(writer.run(interval)).detach();
     }
 }
@@ -42,8 +43,10 @@ struct Writer {
     node: LocalNode,
     image: Option<Arc<MetadataImage>>,
     cluster: Option<Arc<ClusterCatalog>>,
+    cluster_series: Option<Series>,
     /// `None` while this broker's object has to be written.
     log_starts: Option<Vec<Listed>>,
+    broker_series: Option<Series>,
     groups: Groups,
     schemas: Schemas,
 }
@@ -57,7 +60,9 @@ impl Writer {
                 return;
             }
             let Some(storage) = self.node.remote_storage().filter(|_| self.node.is_ready()) else { continue };
-            let Err(error) = self.write(&storage).await else {
+            // Health tells why a broker is not the owner.
+            let Some(generation) = self.node.remote_generation() else { continue };
+            let Err(error) = self.write(&storage, generation).await else {
                 failures = 0;
                 self.node.set_catalog_error(None);
                 continue;
@@ -72,73 +77,84 @@ impl Writer {
     }
 
     /// An object that fails does not hold up the others.
-    async fn write(&mut self, storage: &RemoteStorage) -> Result<()> {
-        let (cluster, image) = (self.write_cluster(storage).await, self.node.image());
-        if tiered_topics(&image).next().is_none() {
+    async fn write(&mut self, storage: &RemoteStorage, generation: u32) -> Result<()> {
+        let (cluster, image) = (self.write_cluster(storage, generation).await, self.node.image());
+        if tiered::topics(&image).next().is_none() {
             return cluster;
         }
         let client = NodeClient::new(&self.node, "corelog-catalog");
         let leader = LedPartitions { client: &client, image: &image, id: self.node.shared().identity.node_id };
-        cluster.and(self.write_broker(&leader, storage).await).and(self.schemas.write(&leader, storage).await)
+        let broker = self.write_broker(&leader, storage, generation).await;
+        cluster.and(broker).and(self.schemas.write(&leader, storage, (generation, self.node.now().wall)).await)
     }
 
     /// The live corelog broker with the lowest id does this.
-    async fn write_cluster(&mut self, storage: &RemoteStorage) -> Result<()> {
+    async fn write_cluster(&mut self, storage: &RemoteStorage, generation: u32) -> Result<()> {
         let (image, identity, now) = (self.node.image(), &self.node.shared().identity, self.node.now().wall);
         // Only corelog reports its log ends.
         let candidates = image.live_brokers().filter(|it| it.id == identity.node_id || it.reports_log_ends());
         if candidates.map(|broker| broker.id).min() != Some(identity.node_id) {
-            (self.image, self.cluster) = (None, None);
+            (self.image, self.cluster, self.cluster_series) = (None, None, None);
             return Ok(());
         }
         // A cluster that was started on the bucket by mistake must not become the newest one in it.
-        let is_due = self.cluster.is_some() || tiered_topics(&image).next().is_some();
+        let is_due = self.cluster.is_some() || tiered::topics(&image).next().is_some();
         if !is_due || self.image.as_ref().is_some_and(|written| written.shares_content_with(&image)) {
             return Ok(());
         }
         let (source, shared, written) = (image.clone(), self.node.shared().clone(), self.cluster.clone());
         let (catalog, changed) = runtime::blocking_in_background(move || {
             let catalog = describe_cluster(&source, &shared);
-            let changed = (written.as_deref() != Some(&catalog)).then(|| catalog::encode(&catalog, now.0));
+            let changed = (written.as_deref() != Some(&catalog)).then(|| catalog::encode(&catalog));
             (Arc::new(catalog), changed)
         })
         .await;
         if let Some(content) = changed {
             // A write that fails may have taken effect.
             (self.image, self.cluster) = (None, Some(Arc::default()));
-            storage.put_object(&catalog::cluster_object(&catalog.cluster_id), content).await?;
+            let subject = Subject::Cluster { cluster: catalog::escaped(&catalog.cluster_id), generation };
+            let series = self.cluster_series.get_or_insert_with(|| Series::new(subject));
+            series.write(storage, Stored { generation, written_at_ms: now.0, content }).await?;
         }
         (self.image, self.cluster) = (Some(image), Some(catalog));
         Ok(())
     }
 
-    /// A restore takes the highest log start offset that any broker has written.
-    async fn write_broker(&mut self, leader: &LedPartitions<'_>, storage: &RemoteStorage) -> Result<()> {
-        let mut log_starts = leader.list(tiered_topics(leader.image), OffsetSpec::LogStart).await?;
-        log_starts.retain(|start| start.error == ErrorCode::None && start.offset > 0);
+    /// A restore takes each log start offset from the latest leader epoch.
+    async fn write_broker(
+        &mut self,
+        leader: &LedPartitions<'_>,
+        storage: &RemoteStorage,
+        generation: u32,
+    ) -> Result<()> {
+        let mut log_starts = leader.list(tiered::topics(leader.image), OffsetSpec::LogStart).await?;
+        for start in &mut log_starts {
+            start.leader_epoch = leader.image.partition(&start.id).map_or(0, |partition| partition.leader_epoch.0);
+        }
+        log_starts.retain(|start| start.error == ErrorCode::None && (start.offset > 0 || start.leader_epoch > 0));
         if !self.groups.update(leader).await? && self.log_starts.as_ref() == Some(&log_starts) {
             return Ok(());
         }
         self.log_starts = None;
-        let (groups, now) = (self.groups.clone(), self.node.now().wall);
+        let (groups, shared) = (self.groups.clone(), self.node.shared());
         let (content, log_starts) = runtime::blocking_in_background(move || {
             let mut catalog = BrokerCatalog { groups: groups.all(), ..Default::default() };
-            for Listed { id, offset, .. } in &log_starts {
+            for Listed { id, offset, leader_epoch, .. } in &log_starts {
                 catalog.log_starts.entry(id.topic_id.to_string()).or_default().insert(id.partition, *offset);
+                catalog.leader_epochs.entry(id.topic_id.to_string()).or_default().insert(id.partition, *leader_epoch);
             }
-            (catalog::encode(&catalog, now.0), log_starts)
+            (catalog::encode(&catalog), log_starts)
         })
         .await;
-        let name = catalog::broker_object(&self.node.shared().identity.cluster_id, leader.id.0);
-        storage.put_object(&name, content).await?;
+        let directory_ids = shared.log_dirs.dirs().iter().filter_map(|dir| dir.meta().directory_id);
+        let disks = directory_ids.fold(0, |sum, id| sum ^ u128::from_be_bytes(id.0) as u32);
+        let cluster = catalog::escaped(&shared.identity.cluster_id);
+        let subject = Subject::Broker { cluster, generation, broker: leader.id.0, disks };
+        let series = self.broker_series.get_or_insert_with(|| Series::new(subject));
+        series.write(storage, Stored { generation, written_at_ms: self.node.now().wall.0, content }).await?;
         self.log_starts = Some(log_starts);
         Ok(())
     }
-}
-
-fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
-    let names = image.configured(ResourceType::Topic).filter(|name| is_tiered(image, name));
-    names.filter_map(|name| Some(&**image.topic_by_name(name)?))
 }
 
 /// It leaves out credentials, and the brokers' configuration that may hold secrets.

@@ -39,7 +39,7 @@ pub struct Tail {
     pub max_time: TimeEntry,
     /// The largest timestamp of the first batch: what a roll by time counts from.
     pub first_timestamp: TimestampMs,
-    /// When the segment was created or opened, for rolls by time without timestamps.
+    /// When the segment was created, or last written before it was opened. For rolls by time without timestamps, or by the clock.
     pub created: TimestampMs,
 }
 

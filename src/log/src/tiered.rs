@@ -1,18 +1,20 @@
 //! A log whose older records are in the remote tier (KIP-405). The log start offset and the leader epochs cover both tiers.
 //!
 //! ```text
-//! log start <= local log start <= tiered end <= written
+//! log start <= local log start <= verified end <= tiered end <= written
 //! ```
 
 use crate::core::Log;
 use crate::format::epochs::{EpochStart, Epochs};
-use corelog_base::Offset;
+use corelog_base::{Offset, TimestampMs};
 
 /// How far the log is uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TieredOffsets {
     /// All local records before this offset are in the remote tier too.
     pub end: Offset,
+    /// This broker has read the remote segments before this offset from its own store.
+    pub verified_end: Offset,
     /// The last offset that was uploaded. Deletion does not lower it.
     pub highest: Option<Offset>,
 }
@@ -51,7 +53,7 @@ impl Log {
         self.tiered.as_deref().map(|known| TieredOffsets { end: known.end.max(self.start), ..*known })
     }
 
-    /// Notes that finished remote segments hold all local records before `end`, so that retention may delete those.
+    /// Notes that finished remote segments hold all local records before `end`.
     pub fn set_tiered_end(&mut self, end: Offset) {
         if self.config.tiered.is_none() {
             return;
@@ -59,7 +61,36 @@ impl Log {
         let end = end.min(self.written_offset());
         let highest =
             if end > self.start { Some(end.plus(-1)) } else { self.tiered.as_ref().and_then(|it| it.highest) };
-        self.tiered = Some(Box::new(TieredOffsets { end, highest }));
+        let verified_end = self.tiered.as_ref().map_or(Offset::ZERO, |it| it.verified_end.min(end));
+        self.tiered = Some(Box::new(TieredOffsets { end, verified_end, highest }));
+    }
+
+    /// Lets retention delete the local records before `end`.
+    pub fn set_verified_end(&mut self, end: Offset) {
+        if let Some(known) = &mut self.tiered {
+            known.verified_end = end.min(known.end);
+        }
+    }
+
+    /// Call this periodically: the age of an active segment counts from the last call that found it empty.
+    pub fn reset_age_if_empty(&mut self, now: TimestampMs) {
+        if self.active().written.size == 0 {
+            self.active_mut().written.created = now;
+        }
+    }
+
+    /// Since when records have waited for their upload, by this broker's clock. The records' own timestamps may be anything.
+    pub fn not_uploaded_since(&self) -> Option<TimestampMs> {
+        let uploaded = self.tiered_offsets().filter(|known| self.is_copied() && known.end < self.written_offset())?;
+        Some(self.segments[self.segment_index(uploaded.end)].written.created)
+    }
+
+    /// True where the active segment has to be rolled although nothing is appended, so that it can be uploaded. While other
+    /// segments wait, that would only make more of them.
+    pub fn is_due_for_upload(&self, now: TimestampMs) -> bool {
+        let is_old = |since: TimestampMs| now.0.saturating_sub(since.0) > self.config.segment_ms;
+        self.not_uploaded_since().is_some_and(is_old)
+            && self.segment_index(self.uploaded_end()) + 1 == self.segments.len()
     }
 
     /// Puts `earlier` before the leader epochs. An epoch file that a power cut took is rebuilt from the local segments alone.
@@ -87,9 +118,9 @@ impl Log {
         (segments, self.bytes_not_tiered() - u64::from(self.active().written.size))
     }
 
-    /// True where an uploaded segment has to be flushed before retention may delete it.
-    pub fn awaits_flush_to_delete(&self) -> bool {
-        self.is_copied() && self.segments_safe_to_delete() < self.segment_index(self.uploaded_end())
+    /// True where a closed segment has to be flushed before it may be uploaded or deleted.
+    pub fn awaits_flush_for_tiering(&self) -> bool {
+        self.is_copied() && self.segments.iter().rev().skip(1).any(|segment| !segment.synced)
     }
 
     /// True where a segment has to be uploaded before it may be deleted.
@@ -101,9 +132,14 @@ impl Log {
         self.tiered_offsets().map_or(self.start, |known| known.end)
     }
 
-    /// The oldest segments that are uploaded or before the log start offset. They must be flushed too, since that makes
-    /// the next segment's file durable: a log without any segment would start again at its log start offset.
-    pub(super) fn segments_safe_to_delete(&self) -> usize {
-        self.segments.range(..self.segment_index(self.uploaded_end())).take_while(|segment| segment.synced).count()
+    /// The first local offset whose remote segment this broker has not read back.
+    pub fn verified_end(&self) -> Offset {
+        self.tiered.as_ref().map_or(Offset::ZERO, |known| known.verified_end).max(self.local_start_offset())
+    }
+
+    /// The oldest segments before `end` that are flushed, which makes the next segment's file durable too. A log without
+    /// any segment would start again at its log start offset.
+    pub(super) fn flushed_segments_before(&self, end: Offset) -> usize {
+        self.segments.range(..self.segment_index(end)).take_while(|segment| segment.synced).count()
     }
 }

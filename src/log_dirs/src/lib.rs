@@ -15,6 +15,7 @@ mod other_controllers;
 pub mod pasted;
 mod permissions;
 pub mod recover_quorum;
+pub mod remote_owner;
 mod role;
 pub mod scram;
 pub mod takeover;

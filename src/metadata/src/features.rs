@@ -28,6 +28,8 @@ pub const METADATA_VERSION_CORDONING: i16 = 30;
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 /// Declared by a broker that takes part in unclean recovery. It is never finalized, so every controller accepts it.
 pub const LOG_END_REPORTS: &str = "corelog.log.end.reports";
+/// Its highest level is one more than the generation in which a broker may change the object store. It is never finalized.
+pub const REMOTE_GENERATION: &str = "corelog.remote.generation";
 /// The feature under which the voters are kept in the log (KIP-853). Its level is in control records, not in the image.
 pub const KRAFT_VERSION: &str = "kraft.version";
 

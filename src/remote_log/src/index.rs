@@ -2,6 +2,7 @@
 
 use crate::{MetadataRecord, PartitionSegments, Segment, metadata_partition};
 use corelog_base::{Offset, TopicIdPartition, Uuid};
+use corelog_remote_storage::RemoteSegment;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -110,6 +111,11 @@ impl RemoteIndex {
     /// Forgets where deletions ended in the partitions that have no segments and whose topic does not `exist`.
     pub fn forget_deleted(&mut self, exists: impl Fn(&Uuid) -> bool) {
         self.partitions.retain(|id, known| !known.segments.is_empty() || exists(&id.topic_id));
+    }
+
+    /// The last finished segment of each partition, also before the index is ready.
+    pub fn last_segments(&self) -> impl Iterator<Item = RemoteSegment> {
+        self.partitions.values().filter_map(|known| Some(known.locate(known.iter().rfind(|it| it.is_finished())?)))
     }
 
     /// Segments in any state.

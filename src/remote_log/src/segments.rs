@@ -107,6 +107,17 @@ impl PartitionSegments {
         self.segments.get(self.position(id)?)
     }
 
+    /// Retention or DeleteRecords has passed this offset.
+    pub fn deleted_end(&self) -> Offset {
+        self.deleted_end
+    }
+
+    /// The segment with this id, which starts at `start`.
+    pub fn get_at(&self, start: Offset, id: Uuid) -> Option<&Segment> {
+        let earlier = self.segments.range(..self.count_up_to(start)).rev();
+        earlier.take_while(|segment| segment.start == start).find(|segment| segment.id == id)
+    }
+
     /// All, by start offset.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Segment> + ExactSizeIterator {
         self.segments.iter()

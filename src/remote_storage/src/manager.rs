@@ -6,9 +6,10 @@ use crate::executor::{Executor, Pending, Threads};
 use crate::format::encryption::KeyRing;
 use crate::format::names;
 use crate::read::{Batches, Downloads, ReadRequest, Reads, TimestampMatch};
+use crate::rules::BucketRules;
 use crate::segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
 use crate::stats::StorageStats;
-use crate::store::Store;
+use crate::store::{Store, Version};
 use crate::upload::Uploads;
 use bytes::Bytes;
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
@@ -23,6 +24,7 @@ use tokio::sync::Semaphore;
 const PENDING_READS_MAX: usize = 1024;
 /// The largest object of the catalog.
 pub const OBJECT_BYTES_MAX: usize = 64 << 20;
+const HEADER_BYTES_MAX: usize = 1024;
 /// At 50 ms a request, this feeds a consumer with more than a gigabyte a second.
 const READ_AHEAD_BYTES: usize = 64 << 20;
 /// Somebody is waiting at a terminal.
@@ -37,6 +39,7 @@ pub struct RemoteStorage(Arc<Parts>);
 
 struct Parts {
     location: String,
+    key_fingerprints: BTreeMap<String, String>,
     store: Arc<Store>,
     uploads: Arc<Uploads>,
     reads: Arc<Reads>,
@@ -73,6 +76,7 @@ impl RemoteStorage {
         let downloads = Downloads::new(store.clone(), keys.clone(), cache_bytes);
         Ok(Self(Arc::new(Parts {
             location: config.location(),
+            key_fingerprints: keys.fingerprints(),
             uploads: Arc::new(Uploads::new(store.clone(), keys, config.upload.clone(), share / 2)),
             reads: Arc::new(Reads::new(downloads, config.cache.read_ahead_bytes.unwrap_or(READ_AHEAD_BYTES))),
             read_turns: Arc::new(Semaphore::new(PENDING_READS_MAX)),
@@ -92,7 +96,10 @@ impl RemoteStorage {
         }));
     }
 
-    fn spawn<T: Send + 'static>(&self, operation: impl Future<Output = Result<T>> + Send + 'static) -> Pending<T> {
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        operation: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Pending<T> {
         let (store, (sender, pending)) = (self.0.store.clone(), Pending::channel());
         self.0.store.executor.spawn(Box::pin(async move {
             let result = operation.await;
@@ -170,6 +177,12 @@ impl RemoteStorage {
         })
     }
 
+    /// Succeeds if this broker can read the segment from the store now.
+    pub fn verify_segment(&self, segment: RemoteSegment) -> Pending<()> {
+        let reads = self.0.reads.clone();
+        self.spawn(async move { reads.downloads.verify(&segment).await })
+    }
+
     /// The segments of a partition that have any object, by start offset.
     pub fn list_segments(&self, topic: &str, partition: TopicIdPartition) -> Pending<Vec<ListedSegment>> {
         let (store, topic) = (self.0.store.clone(), Arc::<str>::from(topic));
@@ -218,7 +231,7 @@ impl RemoteStorage {
     pub fn put_object(&self, name: &str, content: Bytes) -> Pending<()> {
         let (store, key, name) = (self.0.store.clone(), self.own_key(name), name.to_owned());
         self.spawn(async move {
-            if content.len() > OBJECT_BYTES_MAX {
+            if content.len() > OBJECT_BYTES_MAX + HEADER_BYTES_MAX {
                 return Err(StorageError::new(ErrorKind::Local, format!("The object {name} is larger than 64 MiB")));
             }
             store.put(&key, content.into()).await
@@ -227,7 +240,23 @@ impl RemoteStorage {
 
     pub fn get_object(&self, name: &str) -> Pending<Option<Bytes>> {
         let (store, key) = (self.0.store.clone(), self.own_key(name));
-        self.spawn(async move { found(store.get(&key, OBJECT_BYTES_MAX as u64).await) })
+        self.spawn(async move { found(store.get(&key, (OBJECT_BYTES_MAX + HEADER_BYTES_MAX) as u64).await) })
+    }
+
+    pub(crate) fn get_object_with_version(&self, name: &str) -> Pending<Option<(Bytes, Version)>> {
+        let (store, key) = (self.0.store.clone(), self.own_key(name));
+        self.spawn(async move { found(store.get_with_version(&key, OBJECT_BYTES_MAX as u64).await) })
+    }
+
+    /// False if the object is no longer at `expected`.
+    pub(crate) fn put_object_if(&self, name: &str, content: Bytes, expected: Option<Version>) -> Pending<bool> {
+        let (store, key) = (self.0.store.clone(), self.own_key(name));
+        self.spawn(async move { store.put_if(&key, content, expected).await })
+    }
+
+    /// For messages.
+    pub fn object_url(&self, name: &str) -> String {
+        self.0.store.url(&self.own_key(name))
     }
 
     /// The objects directly in `directory`, sorted, as names for [`Self::get_object`].
@@ -239,9 +268,29 @@ impl RemoteStorage {
         })
     }
 
-    pub fn delete_object(&self, name: &str) -> Pending<()> {
-        let (store, key) = (self.0.store.clone(), self.own_key(name));
-        self.spawn(async move { store.delete(&key).await })
+    pub fn bucket_rules(&self) -> Pending<BucketRules> {
+        let store = self.0.store.clone();
+        self.spawn(async move {
+            Ok(BucketRules {
+                lifecycle: store.bucket_setting("lifecycle").await?,
+                versioning: store.bucket_setting("versioning").await?,
+                object_lock: store.bucket_setting("object-lock").await?,
+                key_prefix: store.key_prefix.clone(),
+            })
+        })
+    }
+
+    pub(crate) fn key_fingerprints(&self) -> &BTreeMap<String, String> {
+        &self.0.key_fingerprints
+    }
+
+    /// Works on any thread.
+    pub(crate) fn sleep(&self, duration: Duration) -> Pending<()> {
+        let executor = self.0.store.executor.clone();
+        self.spawn(async move {
+            executor.sleep(duration).await;
+            Ok(())
+        })
     }
 
     /// Writes a small object, reads a range of it, lists it and deletes it.

@@ -6,6 +6,8 @@ use crate::situation::Situation;
 #[derive(Clone, Copy, Debug)]
 pub struct Features {
     pub tiering: bool,
+    /// Another cluster takes the store.
+    pub rival: bool,
     /// A compacted topic.
     pub table: bool,
     /// A topic with large batches, aborted transactions and retention, which is read from its start again and again.
@@ -21,9 +23,10 @@ pub struct Features {
 
 impl Features {
     pub fn choose(situation: Situation) -> Self {
-        let backlog = one_in(4);
+        let (backlog, tiering) = (one_in(4), situation == Situation::Tiered || one_in(12));
         Self {
-            tiering: situation == Situation::Tiered || one_in(12),
+            tiering,
+            rival: tiering && one_in(3),
             table: situation == Situation::Compaction || one_in(5),
             backlog,
             share_group: backlog && one_in(3),

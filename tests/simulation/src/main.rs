@@ -19,6 +19,7 @@ mod outage;
 mod preservation;
 mod random;
 mod replica_log;
+mod rival;
 mod scenario;
 mod situation;
 mod tiered;

@@ -22,7 +22,7 @@ pub const PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// `min.insync.replicas` of a cluster.
 pub const MIN_ISR: usize = 2;
-const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
+pub const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 
 // Mail to a shard must be `Send`, so it cannot carry these.
 thread_local! {

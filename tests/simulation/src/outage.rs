@@ -23,7 +23,7 @@ pub async fn stop(node: &Node, crash: Option<Crash>) {
 }
 
 /// Machines that are `on_battery` are killed in place of a power cut.
-async fn stop_all(cluster: &Cluster, on_battery: impl Fn(&Node) -> bool) {
+pub async fn stop_all(cluster: &Cluster, on_battery: impl Fn(&Node) -> bool) {
     let all = [None, Some(Crash::Kill), Some(Crash::PowerCut)];
     let ways = pick(&[&all[..1], &all[1..2], &all[2..], &all[2..], &all]);
     // A broker that is stopped cleanly leaves the ISR, also if the others have already crashed.

@@ -5,7 +5,7 @@ use crate::features::Features;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::{backlog, moves, reconfiguration, table};
-use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, tiered, workload};
+use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, rival, tiered, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -48,6 +48,8 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     let _varying = runtime::spawn(load::vary(cluster.clone()));
     let _disturbing = cluster.store.clone().map(|store| runtime::spawn(tiered::disturb(cluster.clone(), store)));
+    let uploads = Rc::new(tiered::Uploads::default());
+    let _watching = cluster.store.clone().map(|store| runtime::spawn(uploads.clone().watch(cluster.clone(), store)));
     let mut clients = workload::start(&cluster, situation);
     let was_staged = step("staging the situation", situation.stage(&cluster)).await || situation == Situation::Reformat;
     // Throttles and slow targets would make the outcome of a situation uncertain.
@@ -58,7 +60,13 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     clients
         .extend(features.backups.then(|| ("taking backups", runtime::spawn(backup::take_repeatedly(cluster.clone())))));
     let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };
+    let taking = features.rival.then(|| runtime::spawn(rival::take_over(cluster.clone())));
     step("stopping a node", faults::inject(&cluster, situation, duration)).await;
+    if let Some(taking) = taking
+        && let Some(taken) = step("taking the store", taking).await
+    {
+        step("giving the store back", rival::give_back(&cluster, taken)).await;
+    }
     tracing::info!("the faults are over");
     cluster.healed.set(true);
     let _supervising = runtime::spawn(supervise(cluster.clone()));
@@ -83,6 +91,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     drop(preserving);
     preservation::check(&cluster);
     if let Some(store) = &cluster.store {
+        uploads.check_no_offset_is_reused(&cluster, store);
         step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
         eventually(|| tiered::is_empty(store)).await;
     }

@@ -3,14 +3,18 @@
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::{millis, one_in, pause, pick};
-use crate::replica_log::Batch;
-use crate::workload::TOPIC;
+use crate::replica_log::{self, Batch};
+use crate::workload::{PARTITIONS, TOPIC, partition_name};
+use corelog::base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog::record;
 use corelog::remote_storage::{Faults, MemoryStore};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
+pub const URL: &str = "memory://bucket/tier";
 pub const SETTINGS: &[(&str, &[&str])] = &[
-    ("corelog.remote.url", &["memory://bucket/tier"]),
+    ("corelog.remote.url", &[URL]),
     ("corelog.remote.catalog.interval.ms", &["0"]),
     ("rsm.config.chunk.size", &["256", "65536"]),
     ("rlmm.config.remote.log.metadata.topic.num.partitions", &["1", "2"]),
@@ -39,18 +43,89 @@ pub async fn disturb(cluster: Rc<Cluster>, store: MemoryStore) {
     store.set_faults(Faults::default());
 }
 
+#[derive(Debug)]
+pub struct StoredBatch {
+    pub batch: Batch,
+    pub timestamp_ms: i64,
+    leader_epoch: i32,
+    /// The key of its segment, without a suffix.
+    segment: String,
+}
+
+/// The completely uploaded segments of `partition`.
+fn segments(store: &MemoryStore, partition: usize) -> impl Iterator<Item = String> {
+    let is_of_partition =
+        move |key: &String| key.contains(&format!("/{TOPIC}-")) && key.contains(&format!("/{partition}/"));
+    store
+        .keys()
+        .into_iter()
+        .filter(is_of_partition)
+        .filter_map(|key| key.strip_suffix(".rsm-manifest").map(String::from))
+}
+
+pub fn stored_batches(store: &MemoryStore, partition: usize) -> Vec<StoredBatch> {
+    let mut stored = Vec::new();
+    for segment in segments(store, partition) {
+        let log = store.get(&format!("{segment}.log")).unwrap_or_default();
+        stored.extend(record::batches(&log).map_while(Result::ok).map(|view| StoredBatch {
+            batch: Batch::of(&view),
+            timestamp_ms: view.header().max_timestamp().0,
+            leader_epoch: view.header().leader_epoch().0,
+            segment: segment.clone(),
+        }));
+    }
+    stored
+}
+
 /// Whether a completely uploaded segment of `partition` has `batch`.
 pub fn is_stored(store: &MemoryStore, partition: usize, batch: Batch) -> bool {
-    let is_of_partition = |key: &str| key.contains(&format!("/{TOPIC}-")) && key.contains(&format!("/{partition}/"));
-    let keys = store.keys();
-    let segments = keys.iter().filter(|key| is_of_partition(key)).filter_map(|key| key.strip_suffix(".rsm-manifest"));
-    let mut logs = segments.filter_map(|segment| store.get(&format!("{segment}.log")));
+    let mut logs = segments(store, partition).filter_map(|segment| store.get(&format!("{segment}.log")));
     logs.any(|log| record::batches(&log).map_while(Result::ok).any(|stored| Batch::of(&stored) == batch))
+}
+
+/// The leader epoch in which each segment was first seen in the store.
+#[derive(Default)]
+pub struct Uploads(RefCell<BTreeMap<String, i32>>);
+
+impl Uploads {
+    pub async fn watch(self: Rc<Self>, cluster: Rc<Cluster>, store: MemoryStore) {
+        while !cluster.healed.get() {
+            pause(20..60).await;
+            for partition in 0..PARTITIONS {
+                let Some(epoch) = cluster.metadata().partition(TOPIC, partition).map(|it| it.leader_epoch.0) else {
+                    continue;
+                };
+                segments(&store, partition).for_each(|segment| _ = self.0.borrow_mut().entry(segment).or_insert(epoch));
+            }
+        }
+    }
+
+    /// No election, however unclean, gives the offset of an uploaded batch to another. A deposed leader's late upload does not
+    /// count, nor one whose record `__remote_log_metadata` may have lost.
+    pub fn check_no_offset_is_reused(&self, cluster: &Cluster, store: &MemoryStore) {
+        let is_recorded = |index| {
+            cluster.metadata().partition(REMOTE_LOG_METADATA_TOPIC, index).is_none()
+                || cluster.is_durable(REMOTE_LOG_METADATA_TOPIC, index)
+        };
+        for partition in (0..PARTITIONS).filter(|_| !cluster.features.rival && (0..2).all(is_recorded)) {
+            let (name, stored) = (partition_name(partition), stored_batches(store, partition));
+            let mut all =
+                Vec::from_iter(cluster.brokers().iter().flat_map(|node| replica_log::read(node.machine, &name)));
+            all.extend(stored.iter().map(|it| (it.batch, it.leader_epoch)));
+            for uploaded in stored.iter().filter(|it| self.0.borrow().get(&it.segment) == Some(&it.leader_epoch)) {
+                let overlaps = |other: &Batch| {
+                    other.offset < uploaded.batch.end_offset && uploaded.batch.offset < other.end_offset
+                };
+                let later = all.iter().find(|(other, epoch)| *epoch > uploaded.leader_epoch && overlaps(other));
+                assert!(later.is_none(), "{name}: {later:?} has the offsets of {uploaded:?}");
+            }
+        }
+    }
 }
 
 /// After the topic's deletion.
 pub fn is_empty(store: &MemoryStore) -> Result<(), String> {
-    match store.keys().first() {
+    match store.keys().iter().find(|key| !key.contains("/corelog/owner/")) {
         Some(key) => Err(format!("{key} is still in the store")),
         None => {
             count("stores emptied");

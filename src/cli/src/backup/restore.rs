@@ -3,10 +3,12 @@
 use super::manifest::Manifest;
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
+use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store};
 use clap::Args;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_log_dirs::all_dirs;
+use corelog_log_dirs::{all_dirs, read_meta, remote_owner};
 use corelog_ring::copy::{self, DirLock};
 use corelog_ring::fs;
 use std::io::{self, Write};
@@ -27,10 +29,18 @@ pub struct RestoreArguments {
     /// Allow restoring a broker or controller of a cluster (see docs/operate/BACKUP.md)
     #[arg(long)]
     pub cluster_node: bool,
+    /// What the node may do with the object store.
+    #[command(flatten)]
+    pub ownership: OwnershipArguments,
 }
 
 /// Restores a backup into the absent or empty directories of `config`. The verification reports to `out`.
-pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Write) -> Result<String, String> {
+pub fn restore(
+    config: &Config,
+    arguments: &RestoreArguments,
+    out: &mut dyn Write,
+    progress: &mut dyn Write,
+) -> Result<String, String> {
     let (backup, dirs) = (arguments.dir.as_ref().ok_or("No backup was named")?, all_dirs(config));
     let manifest = Manifest::read(backup)?;
     check_node(config, &manifest, arguments.cluster_node)?;
@@ -40,8 +50,14 @@ pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Writ
     }
     let lock = |dir: &Path| fs::create_dir_all(dir).and_then(|()| DirLock::acquire(dir)).map_err(cannot("create", dir));
     let locks = dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
+    let tells_of_tiering = |path: &String| path == remote_owner::FILE || path.starts_with(REMOTE_LOG_METADATA_TOPIC);
+    let is_tiered =
+        config.remote_log.is_some() || manifest.dirs.iter().flat_map(|files| files.keys()).any(tells_of_tiering);
     // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
     for meta_properties in [false, true] {
+        if meta_properties && is_tiered {
+            mark_as_copy(config, true, None)?;
+        }
         for (index, files) in manifest.dirs.iter().enumerate().rev() {
             let (from, to) = (log_dir_in(backup, index), &dirs[index]);
             let present = super::list_files(&from, |_| true)?;
@@ -54,7 +70,14 @@ pub fn restore(config: &Config, arguments: &RestoreArguments, out: &mut dyn Writ
             locks[index].sync_file_system().map_err(cannot("flush", to))?;
         }
     }
-    Ok(format!("Restored node {} as of {}. Start it without formatting.", manifest.node_id, manifest.time.utc()))
+    let restored =
+        format!("Restored node {} as of {}. Start it without formatting.", manifest.node_id, manifest.time.utc());
+    if !is_tiered {
+        return Ok(restored);
+    }
+    let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
+    let node = Restored { config, storage: open_store(config), source: Some(&cluster_id), may_be_behind: true };
+    Ok(format!("{restored} {}", node.settle(arguments.ownership, progress)?).trim_end().to_owned())
 }
 
 fn check_node(config: &Config, manifest: &Manifest, cluster_node: bool) -> Result<(), String> {

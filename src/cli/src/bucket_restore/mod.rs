@@ -4,17 +4,21 @@
 //! broker writes the logs that it leads. Its followers then copy them as any new replica does.
 
 mod bucket;
+mod catalog;
+mod logs;
 mod partition;
 mod plan;
 mod report;
 mod write;
 
+use crate::remote_ownership::{OwnershipArguments, Restored};
 use clap::Args;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY, block_on};
 use corelog_ring::clock;
 use plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 
 /// The flags of `restore` that belong to `--from`.
 #[derive(Debug, Args)]
@@ -31,16 +35,33 @@ pub struct BucketArguments {
     /// With --from: the id of the cluster to restore, if several have used the bucket
     #[arg(long, value_name = "ID", conflicts_with = "dir", allow_hyphen_values = true)]
     pub source_cluster: Option<String>,
-    /// With --from: also restore topics that are newer than the catalog; never use it if another cluster shares the prefix
+    /// With --from: also restore the topics that have segments and are not tiered in the catalog; never use it if another cluster shares the prefix
     #[arg(long, conflicts_with = "dir")]
     pub include_unlisted: bool,
+    /// With --from: use the catalog as it was before this time, such as "2027-01-20 08:15:00 UTC"
+    #[arg(long, value_name = "TIME", conflicts_with = "dir", value_parser = parse_time)]
+    pub catalog_before: Option<i64>,
     /// With --from: only print what would be restored
     #[arg(long, conflicts_with = "dir")]
     pub dry_run: bool,
 }
 
-/// Gives the report. It writes nothing to the bucket.
-pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -> Result<String, String> {
+/// As the report prints it, or in ISO 8601.
+fn parse_time(text: &str) -> Result<i64, String> {
+    let text = text.trim().trim_end_matches(" UTC").replace(' ', "T");
+    let with_ms = || Some(format!("{}.000{}", text.get(..19)?, text.get(19..)?));
+    let time = crate::time::datetime(&text).or_else(|| crate::time::datetime(&with_ms()?));
+    time.ok_or_else(|| "expected a time such as \"2027-01-20 08:15:00 UTC\"".into())
+}
+
+/// Gives the report. In the bucket it changes only the owner.
+pub(crate) fn restore(
+    config: &Config,
+    url: &str,
+    arguments: &BucketArguments,
+    ownership: OwnershipArguments,
+    progress: &mut dyn Write,
+) -> Result<String, String> {
     let brokers = brokers(config, &arguments.brokers)?;
     if arguments.replication_factor.is_some_and(|factor| usize::from(factor) > brokers.len()) {
         return Err(format!("--replication-factor cannot exceed the {} broker(s)", brokers.len()));
@@ -50,7 +71,8 @@ pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -
         write::check_unused(config)?;
     }
     let storage = block_on(RemoteStorage::start(store)).map_err(|error| error.to_string())?;
-    let content = bucket::read(&storage, arguments.source_cluster.as_deref())?;
+    let content =
+        bucket::read(&storage, arguments.source_cluster.as_deref(), arguments.catalog_before.unwrap_or(i64::MAX))?;
     let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted)?;
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
@@ -59,7 +81,10 @@ pub(crate) fn restore(config: &Config, url: &str, arguments: &BucketArguments) -
         "Nothing was written.".to_owned()
     } else {
         let cluster_id = write::write(config, &plan)?;
-        report::next_steps(config, url, &cluster_id)
+        let source = plan.source.as_ref().map(|(id, _)| &**id);
+        let owner =
+            Restored { config, storage: Ok(storage), source, may_be_behind: false }.settle(ownership, progress)?;
+        format!("{} {owner}", report::next_steps(config, url, &cluster_id)).trim_end().to_owned()
     };
     Ok(format!("{}\n{outcome}", report::describe(&plan, clock::now().wall)))
 }

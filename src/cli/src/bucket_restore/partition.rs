@@ -3,7 +3,8 @@
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use corelog_log::format::epochs::Epochs;
 use corelog_log::format::snapshot;
-use corelog_remote_storage::SegmentMetadata;
+use corelog_remote_storage::{ErrorKind, SegmentMetadata, StorageError};
+use std::ops::Range;
 
 /// The remote part of a restored log.
 pub(super) struct RemoteLog {
@@ -12,7 +13,10 @@ pub(super) struct RemoteLog {
     pub end: Offset,
     /// By start offset.
     pub segments: Vec<SegmentMetadata>,
-    /// Segments before a missing one. The new cluster does not learn of them, so it does not delete them.
+    /// Offsets whose segments are missing or damaged. The segment before each is recorded as if it reached to its end, so readers
+    /// pass it like a gap of compaction, also in Apache Kafka.
+    pub holes: Vec<Range<Offset>>,
+    /// Segments of another history before a missing one. The new cluster does not learn of them, so it does not delete them.
     pub segments_before_gap: usize,
     pub epochs: Epochs,
     /// The highest epoch in any segment.
@@ -34,41 +38,59 @@ fn epoch_at(segment: &SegmentMetadata, offset: Offset) -> Option<LeaderEpoch> {
     segment.leader_epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
 }
 
+/// The state at the end of a segment.
+pub(super) struct LastIndexes {
+    epochs: Epochs,
+    producer_snapshot: Vec<u8>,
+}
+
+impl LastIndexes {
+    pub fn decode(history: &[u8], producer_snapshot: &[u8]) -> Result<Self, StorageError> {
+        let epochs = Epochs::decode(&String::from_utf8_lossy(history))
+            .filter(|_| snapshot::entries(producer_snapshot).is_some());
+        let malformed = || StorageError::new(ErrorKind::Corrupt, "its epoch history or producer snapshot is malformed");
+        Ok(Self { epochs: epochs.ok_or_else(malformed)?, producer_snapshot: producer_snapshot.to_vec() })
+    }
+}
+
 impl RemoteLog {
-    /// `history` and `producer_snapshot` are the indexes of the [`last_segment`]. `log_start` is from the catalog.
+    /// A log without records whose next offset is `start`.
+    pub fn empty(start: Offset, epoch_max: LeaderEpoch) -> Self {
+        Self { start, end: start, epoch_max, ..Self::new(Vec::new(), None, &[], start) }
+    }
+
+    /// `indexes` are those of the [`last_segment`], and `damaged` the segments after it. `log_start` is from the catalog.
     pub fn new(
         mut segments: Vec<SegmentMetadata>,
-        history: &[u8],
-        producer_snapshot: Vec<u8>,
+        indexes: Option<LastIndexes>,
+        damaged: &[SegmentMetadata],
         log_start: Offset,
-    ) -> Result<Self, String> {
-        let last = last_segment(&segments).ok_or("a partition has no segments")?;
-        let damaged = |what: &str| format!("The {what} of {} cannot be read", last.segment);
-        let end = last.end_offset.plus(1);
-        let mut epochs = Epochs::decode(&String::from_utf8_lossy(history)).ok_or_else(|| damaged("epoch history"))?;
-        epochs.truncate_from_end(end);
-        let producers = snapshot::entries(&producer_snapshot).ok_or_else(|| damaged("producer snapshot"))?;
+    ) -> Self {
+        let LastIndexes { mut epochs, producer_snapshot } = indexes.unwrap_or_else(|| LastIndexes {
+            epochs: Epochs::default(),
+            producer_snapshot: snapshot::encode(&Default::default()),
+        });
+        let end_of = |segments| last_segment(segments).map(|last| last.end_offset.plus(1));
+        let intact_end = end_of(&segments).unwrap_or(log_start);
+        // The offsets of damaged segments, and those that were deleted before their upload, are not used again.
+        let end = end_of(damaged).map_or(intact_end, |end| end.max(intact_end)).max(log_start);
+        epochs.truncate_from_end(intact_end);
         // The history begins at the log start of its time, and the catalog may be older or newer.
         let log_start = log_start.max(epochs.entries().first().map_or(Offset::ZERO, |first| first.start));
 
         segments.sort_by_key(|segment| (segment.segment.start_offset, segment.end_offset, segment.segment.id));
-        let mut covered_from = end;
-        for segment in segments.iter().rev() {
-            let before = covered_from.plus(-1);
-            let agrees = epochs.epoch_at(before).is_none_or(|epoch| epoch_at(segment, before) == Some(epoch));
-            if agrees && (segment.segment.start_offset..=segment.end_offset).contains(&before) {
-                covered_from = segment.segment.start_offset;
-            }
-        }
-        let start = covered_from.max(log_start).min(end);
-        let count = segments.len();
+        let (covered_from, holes) = close_holes(&mut segments, &epochs, log_start..end);
+        let (start, count) = (covered_from.max(log_start).min(end), segments.len());
         segments.retain(|segment| segment.end_offset >= covered_from || segment.end_offset < log_start);
         epochs.truncate_from_start(start);
+        let producers = snapshot::entries(&producer_snapshot).unwrap_or_default();
         let open = producers.iter().filter(|(_, producer)| producer.txn_first_offset.is_some());
-        let all_epochs = segments.iter().flat_map(|segment| &segment.leader_epochs).map(|(epoch, _)| *epoch);
-        Ok(Self {
+        let all_epochs =
+            segments.iter().chain(damaged).flat_map(|segment| &segment.leader_epochs).map(|(epoch, _)| *epoch);
+        Self {
             start,
             end,
+            holes,
             segments_before_gap: count - segments.len(),
             epoch_max: all_epochs.chain(epochs.latest().map(|latest| latest.epoch)).max().unwrap_or_default(),
             producer_id_max: producers.iter().map(|(id, _)| id.0).max().unwrap_or(0),
@@ -78,7 +100,36 @@ impl RemoteLog {
             segments,
             epochs,
             producer_snapshot,
-        })
+        }
+    }
+}
+
+/// Walks back from the end of `offsets` through the segments that agree with `epochs`, and extends the one before each hole
+/// over it. Returns the first offset that it has reached, and the holes.
+fn close_holes(
+    segments: &mut [SegmentMetadata],
+    epochs: &Epochs,
+    offsets: Range<Offset>,
+) -> (Offset, Vec<Range<Offset>>) {
+    let agrees =
+        |segment: &SegmentMetadata, at| epochs.epoch_at(at).is_none_or(|epoch| epoch_at(segment, at) == Some(epoch));
+    let (mut covered_from, mut holes) = (offsets.end, Vec::new());
+    loop {
+        for segment in segments.iter().rev() {
+            let before = covered_from.plus(-1);
+            if (segment.segment.start_offset..=segment.end_offset).contains(&before) && agrees(segment, before) {
+                covered_from = segment.segment.start_offset;
+            }
+        }
+        let earlier = segments
+            .iter_mut()
+            .filter(|it| (offsets.start..covered_from).contains(&it.end_offset) && agrees(it, it.end_offset));
+        let Some(segment) = earlier.max_by_key(|segment| segment.end_offset) else { return (covered_from, holes) };
+        let hole = segment.end_offset.plus(1)..covered_from;
+        let later_epochs = epochs.entries().iter().filter(|entry| hole.contains(&entry.start));
+        segment.leader_epochs.extend(later_epochs.map(|entry| (entry.epoch, entry.start)));
+        (segment.end_offset, covered_from) = (covered_from.plus(-1), segment.segment.start_offset);
+        holes.insert(0, hole);
     }
 }
 
@@ -103,11 +154,16 @@ mod tests {
         }
     }
 
-    fn restored(segments: &[(i64, i64, i32)], history: &str, log_start: i64) -> (i64, i64, usize) {
+    fn log(segments: &[(i64, i64, i32)], damaged: &[SegmentMetadata], history: &str, log_start: i64) -> RemoteLog {
         let segments = segments.iter().map(|(start, end, epoch)| segment(*start, *end, *epoch)).collect();
-        let log =
-            RemoteLog::new(segments, history.as_bytes(), snapshot::encode(&Default::default()), Offset(log_start));
-        log.map(|log| (log.start.0, log.end.0, log.segments_before_gap)).unwrap()
+        let indexes = LastIndexes::decode(history.as_bytes(), &snapshot::encode(&Default::default())).unwrap();
+        RemoteLog::new(segments, Some(indexes), damaged, Offset(log_start))
+    }
+
+    fn restored(segments: &[(i64, i64, i32)], history: &str, log_start: i64) -> (i64, i64, usize) {
+        let log = log(segments, &[], history, log_start);
+        assert_eq!(log.holes, []);
+        (log.start.0, log.end.0, log.segments_before_gap)
     }
 
     #[test]
@@ -116,12 +172,21 @@ mod tests {
         assert_eq!(restored(&segments, "0\n1\n0 0\n", 0), (0, 30, 0));
         assert_eq!(restored(&segments, "0\n1\n0 0\n", 12), (12, 30, 0));
         assert_eq!(restored(&segments, "0\n1\n0 7\n", 0), (7, 30, 0));
-        assert_eq!(restored(&segments, "0\n1\n0 0\n", 45), (30, 30, 0));
+        assert_eq!(restored(&segments, "0\n1\n0 0\n", 45), (45, 45, 0));
     }
 
     #[test]
-    fn the_log_starts_after_a_missing_segment() {
-        assert_eq!(restored(&[(0, 9, 0), (20, 29, 0), (30, 39, 0)], "0\n1\n0 0\n", 0), (20, 40, 1));
+    fn a_missing_or_damaged_segment_costs_only_its_own_offsets() {
+        let log = log(&[(0, 9, 0), (20, 29, 2), (30, 39, 2)], &[segment(40, 49, 3)], "0\n3\n0 0\n1 12\n2 17\n", 0);
+        assert_eq!((log.start.0, log.end.0, log.epoch_max.0), (0, 50, 3));
+        assert_eq!(log.holes, [Offset(10)..Offset(20), Offset(40)..Offset(50)]);
+        assert_eq!(Vec::from_iter(log.segments.iter().map(|it| it.end_offset.0)), [19, 29, 49]);
+        assert_eq!(epoch_at(&log.segments[0], Offset(15)), Some(LeaderEpoch(1)));
+    }
+
+    #[test]
+    fn a_segment_of_an_abandoned_history_does_not_close_a_hole() {
+        assert_eq!(restored(&[(0, 14, 0), (20, 29, 1)], "0\n2\n0 0\n1 10\n", 0), (20, 30, 1));
     }
 
     #[test]

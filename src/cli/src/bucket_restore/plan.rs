@@ -1,7 +1,7 @@
 //! The new cluster: its topics, where their replicas are, and the offsets of its groups.
 
-use super::bucket::{Content, Record, TopicSegments, for_each};
-use super::partition::{RemoteLog, last_segment};
+use super::bucket::{Content, Record, TopicSegments};
+use super::partition::RemoteLog;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, REMOTE_LOG_METADATA_TOPIC, is_internal, validate_topic_name};
@@ -10,8 +10,8 @@ use corelog_config::Config;
 use corelog_config::value::is_true;
 use corelog_log_dirs::tiered;
 use corelog_metadata::MetadataRecord;
+use corelog_remote_storage::RemoteStorage;
 use corelog_remote_storage::catalog::{BrokerCatalog, Configs, TopicEntry};
-use corelog_remote_storage::{IndexType, RemoteStorage};
 use std::collections::BTreeMap;
 
 /// Producers may have got their ids after the catalog was written.
@@ -105,6 +105,7 @@ impl Plan {
         let adopts_unlisted = include_unlisted || plan.source.is_none();
         let chosen = plan.choose_topics(content.topics, |id| adopts_unlisted && !content.topics_of_others.contains(id));
         plan.add_logs(storage, chosen, &content.brokers)?;
+        plan.note_incomplete(&content.incomplete);
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);
         let logs = plan.topics.values().flat_map(|topic| topic.logs.values());
@@ -130,16 +131,14 @@ impl Plan {
             let known = self.topics.get(&name).filter(|topic| topic.id == id);
             let partitions = segments.keys().max().map_or(1, |index| index.saturating_add(1));
             let is_free = !chosen.contains_key(&name) && !is_internal(&name) && partitions <= PARTITIONS_MAX;
-            let is_in_use = is_newer || known.is_some_and(Topic::is_tiered);
-            if !is_free || !is_in_use {
-                self.notes
-                    .push(format!("Skipped the segments of {name} with id {id}: it was deleted, or is not tiered."));
+            if !is_free {
+                self.notes.push(format!("Skipped the segments of {name} with id {id}: a later topic has that name."));
                 continue;
             }
-            if known.is_none() && !may_adopt(&id) {
+            if !known.is_some_and(|topic| topic.is_tiered() || is_newer) && !may_adopt(&id) {
                 self.notes.push(format!(
-                    "Skipped the segments of {name} with id {id}, which is not in the catalog. Unless it is another \
-                     cluster's, --include-unlisted restores it."
+                    "Skipped the segments of {name} with id {id}, which is not a tiered topic in the catalog. Unless it is \
+                     another cluster's, --include-unlisted restores it."
                 ));
                 continue;
             }
@@ -159,29 +158,6 @@ impl Plan {
             chosen.insert(name, segments);
         }
         chosen
-    }
-
-    fn add_logs(
-        &mut self,
-        storage: &RemoteStorage,
-        chosen: BTreeMap<String, TopicSegments>,
-        catalog: &BrokerCatalog,
-    ) -> Result<(), String> {
-        let partitions: Vec<_> = chosen.into_values().flat_map(BTreeMap::into_values).collect();
-        let last: Vec<_> = partitions.iter().filter_map(|all| Some(last_segment(all)?.segment.clone())).collect();
-        let histories = for_each(&last, |segment| storage.read_index(segment.clone(), IndexType::LeaderEpoch));
-        let snapshots = for_each(&last, |segment| storage.read_index(segment.clone(), IndexType::ProducerSnapshot));
-        for ((segments, last), (history, snapshot)) in partitions.into_iter().zip(&last).zip(histories.zip(snapshots)) {
-            let (history, snapshot) = history.and_then(|it| Ok((it, snapshot?))).map_err(|error| error.to_string())?;
-            let (starts, index) =
-                (catalog.log_starts.get(&last.partition.topic_id.to_string()), last.partition.partition);
-            let log_start = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
-            let log = RemoteLog::new(segments, &history, snapshot.into(), log_start)?;
-            if let Some(topic) = self.topics.get_mut(&*last.topic) {
-                topic.logs.insert(index, log);
-            }
-        }
-        Ok(())
     }
 
     /// An offset beyond the restored end is lowered to it. Otherwise its group would skip the next new records.

@@ -33,6 +33,9 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
                 true => format!("{name}-{index}: offsets {} to {}", log.start, log.end.plus(-1)),
                 false => format!("{name}-{index}: empty at offset {}, because its records were deleted", log.end),
             };
+            for hole in &log.holes {
+                line += &format!("; offsets {} to {} are lost, and consumers skip them", hole.start, hole.end.plus(-1));
+            }
             if log.segments_before_gap > 0 {
                 line += &format!("; {} older segment(s) left out, because one is missing", log.segments_before_gap);
             }
@@ -62,5 +65,5 @@ pub(super) fn next_steps(config: &Config, url: &str, cluster_id: &str) -> String
     if config.remote_log.is_none() {
         text += &format!(" Start it with {URL_KEY}={url}.");
     }
-    text + " The new cluster owns the bucket: the old one must never run again, or each deletes the other's segments."
+    text
 }

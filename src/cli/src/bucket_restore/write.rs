@@ -3,6 +3,7 @@
 use super::bucket::Record;
 use super::partition::RemoteLog;
 use super::plan::{CommittedOffset, Plan};
+use crate::remote_ownership::mark_as_copy;
 use corelog_base::java_hash::partition_for;
 use corelog_base::topic::SCHEMAS_TOPIC;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, REMOTE_LOG_METADATA_TOPIC};
@@ -23,7 +24,7 @@ use corelog_protocol::messages::{
 use corelog_protocol::{EncodeError, encode_to_bytes};
 use corelog_record::BatchBuilder;
 use corelog_record::control::EndTxnMarker;
-use corelog_remote_log::{SegmentState, encode_segment, encode_update, metadata_partition};
+use corelog_remote_log::{RESTORE_EPOCH_STEP, SegmentState, encode_segment, encode_update, metadata_partition};
 use corelog_ring::copy::{DirLock, copy_owner};
 use corelog_ring::{clock, fs};
 use std::collections::BTreeMap;
@@ -93,6 +94,7 @@ fn try_write(config: &Config, plan: &Plan) -> Outcome<String> {
         fs::sync_dir(dir)?;
     }
     write_logs(config, plan, now)?;
+    mark_as_copy(config, false, plan.source.as_ref().map(|(id, _)| id.clone()))?;
     let formatted = store::read_bootstrap_checkpoint(first)?;
     let mut bootstrap = formatted.unwrap_or_else(|| Release::LATEST.bootstrap_records(&[]));
     bootstrap.extend(metadata_records(plan));
@@ -123,7 +125,7 @@ fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {
 
 /// The epoch in which the restore writes, and the partition's first in the new cluster.
 fn restore_epoch(log: Option<&RemoteLog>) -> LeaderEpoch {
-    LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(1)))
+    LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(RESTORE_EPOCH_STEP)))
 }
 
 fn metadata_records(plan: &Plan) -> Vec<MetadataRecord> {

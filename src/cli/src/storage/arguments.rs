@@ -29,6 +29,8 @@ pub enum StorageCommand {
     MetadataInfo(ConfigFile),
     /// Make this stopped controller the only voter, after a majority of voters is lost for good
     RecoverQuorum(RecoverQuorumArguments),
+    /// Make this stopped broker's cluster the owner of the object store; any other copy of it then only reads
+    TakeOwnership(ConfigFile),
 }
 
 /// What `recover-quorum` takes.

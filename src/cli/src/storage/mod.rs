@@ -8,6 +8,7 @@ pub use arguments::{
     FeatureDependenciesArguments, FormatArguments, StorageArguments, StorageCommand, VersionMappingArguments,
 };
 
+use crate::remote_ownership::take_ownership;
 use corelog_base::{Now, TimestampMs, Uuid, file_text};
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_config::{Config, ConfigError, Role};
@@ -59,6 +60,10 @@ pub fn run(command: &StorageCommand, load: &dyn Fn(&Path) -> Result<Config, Conf
                 recover_quorum(&config, arguments.execute, Now { wall: now, mono: clock::mono() })
                     .map_err(|error| error.to_string())
             })
+            .map(|text| (text, true)),
+        StorageCommand::TakeOwnership(file) => load(&file.config)
+            .map_err(|e| e.to_string())
+            .and_then(|config| take_ownership(&config))
             .map(|text| (text, true)),
         StorageCommand::Format(arguments) => load(&arguments.config)
             .map_err(|e| e.to_string())

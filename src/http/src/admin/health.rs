@@ -149,6 +149,8 @@ fn remote_json(facts: &RemoteFacts) -> serde_json::Value {
         "ready": facts.is_ready,
         "copy_lag_bytes": facts.total.sizes.copy_lag_bytes,
         "copy_lag_segments": facts.total.sizes.copy_lag_segments,
+        "copy_lag_ms": facts.total.sizes.copy_lag_ms,
+        "read_only": facts.is_read_only,
         "failing_partitions": facts.failing_partitions,
         "stray_topics": Vec::from_iter(strays),
         "error": facts.error,

@@ -60,7 +60,8 @@ impl Log {
         self.upload_index(last_stable).is_some()
     }
 
-    /// The first closed segment that is not uploaded, if it ends at `last_stable` or before.
+    /// The first closed segment that is not uploaded, if it ends at `last_stable` or before. It must be flushed, or a power
+    /// cut could leave the log shorter than the remote tier.
     pub fn next_upload(&self, last_stable: Offset) -> Option<UploadSource> {
         let index = self.upload_index(last_stable)?;
         let (segment, next) = (&self.segments[index], self.segments[index + 1].base);
@@ -82,7 +83,10 @@ impl Log {
     fn upload_index(&self, last_stable: Offset) -> Option<usize> {
         let is_usable = self.is_copied() && !self.is_offline() && !self.is_replacing();
         let index = self.segment_index(self.tiered_offsets().filter(|_| is_usable)?.end);
-        self.segments.get(index + 1).filter(|next| next.base <= last_stable).map(|_| index)
+        self.segments
+            .get(index + 1)
+            .filter(|next| next.base <= last_stable && self.segments[index].synced)
+            .map(|_| index)
     }
 }
 

@@ -36,7 +36,9 @@ pub(crate) fn load_active(
     found: &FoundSegment,
     now: TimestampMs,
 ) -> io::Result<Option<Segment>> {
-    let mut segment = Segment::new(base, now);
+    // A restart must not make the segment young again, or a quiet tiered log would never be uploaded.
+    let created = TimestampMs(found.mtime_ms).min(now);
+    let mut segment = Segment::new(base, created);
     if found.size == 0 {
         return Ok(Some(segment));
     }
@@ -130,7 +132,8 @@ pub(crate) fn check_segment(
     let mut order =
         Order { next: base, base, jumped: None, compaction_traces: 0, latest: None, raised_at: None, epochs };
     let mut scanner = Scanner::new(file.clone(), 0, size, true);
-    let mut segment = Segment::new(base, now);
+    let created = TimestampMs(fs::mtime_ms(&FileKind::Log.path(dir, base))?).min(now);
+    let mut segment = Segment::new(base, created);
     let (mut why, mut markers, mut has_transactions) = (None, false, false);
     while let Some(scanned) = scanner.next()? {
         let judged = scanned.and_then(|batch| {
@@ -159,7 +162,7 @@ pub(crate) fn check_segment(
         _ => None,
     };
     if let Some((position, _)) = culprit {
-        segment = walk(&file, Segment::new(base, now), position, config.index_interval_bytes)?;
+        segment = walk(&file, Segment::new(base, created), position, config.index_interval_bytes)?;
     }
     segment.finish_time_index();
     if markers {

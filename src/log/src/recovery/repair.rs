@@ -105,9 +105,11 @@ impl Log {
         EarlierSegments(self.segments.range(..self.segment_index(repair.segment.base)).cloned().collect())
     }
 
-    /// How many segments have to go for the remote tier to serve that with `base`, if it has them all.
-    pub fn uploaded_through(&self, base: Offset) -> Option<usize> {
-        Some(self.segment_index(base) + 1).filter(|count| self.is_copied() && *count <= self.segments_safe_to_delete())
+    /// How many segments have to go for the remote tier to serve that with `base`, and where they end, if it has them all.
+    pub fn uploaded_through(&self, base: Offset) -> Option<(usize, Offset)> {
+        let count = self.segment_index(base) + 1;
+        (self.is_copied() && count <= self.flushed_segments_before(self.uploaded_end()))
+            .then(|| (count, self.segments[count].base))
     }
 }
 

@@ -11,6 +11,7 @@ use corelog_base::{Now, Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -138,6 +139,19 @@ impl Log {
 
     /// The oldest segments that may go, at most up to the high watermark. `None`: nothing to do.
     pub fn expired(&self, high_watermark: Offset, now: Now) -> Option<Expired> {
+        self.expired_before(self.verified_end(), high_watermark, now)
+    }
+
+    /// The uploaded records that would go if their remote segments were verified.
+    pub fn expired_unverified(&self, high_watermark: Offset, now: Now) -> Option<Range<Offset>> {
+        let from = self.verified_end();
+        let is_unverified = self.is_copied() && from < self.uploaded_end();
+        let expired = is_unverified.then(|| self.expired_before(self.uploaded_end(), high_watermark, now))??;
+        Some(from..self.segments[expired.segments].base).filter(|offsets| !offsets.is_empty())
+    }
+
+    /// A log that is uploaded keeps its records from `kept_from` on.
+    fn expired_before(&self, kept_from: Offset, high_watermark: Offset, now: Now) -> Option<Expired> {
         let mut found = None;
         let mut segments = 0;
         for why in [Breach::StartOffset, Breach::Size, Breach::Time] {
@@ -151,7 +165,7 @@ impl Log {
             return found.map(|why| Expired { segments, all, why });
         }
         // An expired active segment is rolled so that it can be uploaded, but not while others wait for their upload.
-        let safe = self.segments_safe_to_delete();
+        let safe = self.flushed_segments_before(kept_from);
         let (segments, all) = (segments.min(safe), all && safe + 1 == self.segments.len());
         found.filter(|_| segments > 0 || all).map(|why| Expired { segments, all, why })
     }
@@ -210,7 +224,7 @@ impl Log {
     pub fn removal_reason(&self, breach: Breach) -> Reason {
         match breach {
             Breach::StartOffset => Reason::BelowLogStart(self.start),
-            Breach::Size | Breach::Time if self.is_copied() => Reason::Uploaded(self.uploaded_end()),
+            Breach::Size | Breach::Time if self.is_copied() => Reason::Uploaded(self.verified_end()),
             Breach::Size | Breach::Time => Reason::Retention(self.start),
         }
     }

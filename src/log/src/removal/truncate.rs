@@ -48,7 +48,7 @@ impl TruncationJob {
         match &self.truncation {
             Truncation::To(offset) => drop(self.log.remove_from(*offset, self.disposal)?),
             Truncation::StartAt(offset) => self.log.remove_all(*offset, self.disposal)?,
-            Truncation::StartAfter(prefix) => self.log.restart_after(prefix)?,
+            Truncation::StartAfter(prefix) => self.log.restart_after(prefix, self.disposal)?,
         }
         fs::sync_dir(&self.log.dir)
     }
@@ -171,10 +171,10 @@ impl Log {
 
     /// Deletes everything and begins anew, empty, after the records in the remote tier. Blocking and durable: the segment
     /// is created last, so that after a crash the log either has the state of `prefix` or ends before it.
-    pub fn restart_after(&mut self, prefix: &RemotePrefix) -> io::Result<()> {
+    pub fn restart_after(&mut self, prefix: &RemotePrefix, disposal: Disposal) -> io::Result<()> {
         let producers = snapshot::decode(&prefix.producer_snapshot)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the producer snapshot is malformed"))?;
-        self.remove_all_segments(prefix.end, Disposal::Delete(Reason::Uploaded(prefix.end)))?;
+        self.remove_all_segments(prefix.end, disposal)?;
         self.delete_snapshots_after(Offset(-1))?;
         fs::sync_dir(&self.dir)?;
         (self.start, self.flushed) = (prefix.log_start.min(prefix.end), prefix.end);

@@ -41,6 +41,7 @@ fn with_two_remote_segments(dir: &Path) -> Log {
     let mut log = filled(dir);
     flush(&mut log);
     log.set_tiered_end(Offset(2));
+    log.set_verified_end(Offset(2));
     assert_eq!(enforce_retention(&mut log), 2);
     log
 }
@@ -50,16 +51,40 @@ fn starts(log: &Log) -> (i64, i64) {
 }
 
 #[test]
-fn retention_deletes_only_segments_that_are_uploaded_and_flushed() {
+fn retention_deletes_only_segments_that_are_uploaded_flushed_and_verified() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = filled(dir.path());
     assert_eq!(enforce_retention(&mut log), 0);
     log.set_tiered_end(Offset(3));
-    assert!(enforce_retention(&mut log) == 0 && log.awaits_flush_to_delete());
+    log.set_verified_end(Offset(1));
+    assert!(enforce_retention(&mut log) == 0 && log.awaits_flush_for_tiering() && !log.has_upload(Offset(4)));
     flush(&mut log);
-    assert_eq!(enforce_retention(&mut log), 3);
+    assert_eq!(enforce_retention(&mut log), 1);
+    assert_eq!(log.expired_unverified(Offset(4), LATER), Some(Offset(1)..Offset(3)));
+    log.set_verified_end(Offset(9));
+    assert_eq!((enforce_retention(&mut log), log.expired_unverified(Offset(4), LATER)), (2, None));
     assert_eq!((starts(&log), log.copy_lag().0), ((0, 3), 1));
     assert!(log.is_remote(Offset(2)) && read(&mut log, 2, 1000, 4, true).is_err());
+}
+
+#[test]
+fn a_quiet_log_is_due_for_upload_by_the_clock_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &config(), CLEAN);
+    let (start, limit) = (now().wall.0, config().segment_ms);
+    let is_due = |log: &mut Log, after: i64| {
+        log.set_tiered_end(Offset(0));
+        log.reset_age_if_empty(TimestampMs(start + after));
+        log.is_due_for_upload(TimestampMs(start + after))
+    };
+    assert!(!is_due(&mut log, 2 * limit), "it is empty");
+    append(&mut log, batch(1, 10, 0));
+    assert!(!is_due(&mut log, 3 * limit) && is_due(&mut log, 3 * limit + 1));
+    let segment = FileKind::Log.path(log.dir(), Offset(0));
+    log.close().unwrap();
+    corelog_ring::fs::set_mtime_ms(&segment, start - limit).unwrap();
+    let mut log = open(dir.path(), &config(), CLEAN);
+    assert!(!is_due(&mut log, 0) && is_due(&mut log, 1));
 }
 
 #[test]
@@ -91,6 +116,7 @@ fn a_truncation_below_the_local_segments_does_not_raise_the_log_start_offset() {
 fn a_lost_producer_snapshot_is_rebuilt_for_the_upload() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = filled(dir.path());
+    flush(&mut log);
     log.set_tiered_end(Offset(1));
     assert!(log.next_upload(Offset(1)).is_none(), "the segment is not stable");
     let source = log.next_upload(Offset(2)).unwrap();
@@ -117,17 +143,13 @@ fn an_upload_shows_that_a_segment_is_missing_behind_it() {
 fn a_log_that_starts_after_the_remote_records_knows_their_producers_and_epochs() {
     let (source, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = filled(source.path());
+    flush(&mut leader);
     leader.set_tiered_end(Offset(2));
     let upload = leader.next_upload(Offset(4)).unwrap();
     let producer_snapshot = upload.read().unwrap().producer_snapshot;
     let mut log = filled(dir.path());
-    log.restart_after(&RemotePrefix {
-        log_start: Offset(0),
-        end: upload.next,
-        epochs: upload.epochs,
-        producer_snapshot,
-    })
-    .unwrap();
+    let prefix = RemotePrefix { log_start: Offset(0), end: upload.next, epochs: upload.epochs, producer_snapshot };
+    log.restart_after(&prefix, crate::removal::Disposal::Delete(Reason::Uploaded(prefix.end))).unwrap();
     for log in [log, open(dir.path(), &config(), UNCLEAN)] {
         assert_eq!((starts(&log), log.end_offset()), ((0, 3), Offset(3)));
         assert_eq!(log.epoch_at(Offset(0)), leader.epoch_at(Offset(0)));

@@ -143,6 +143,12 @@ impl PartitionRegistration {
         next
     }
 
+    /// The same leader in a later epoch. Only a whole record can skip epochs.
+    #[must_use]
+    pub fn in_leader_epoch(&self, leader_epoch: LeaderEpoch) -> Self {
+        Self { leader_epoch, partition_epoch: PartitionEpoch(self.partition_epoch.0.saturating_add(1)), ..self.clone() }
+    }
+
     /// The record that makes this registration, in what `metadata_version` can say.
     pub fn record(&self, topic_id: Uuid, partition: i32, metadata_version: i16) -> PartitionRecord {
         let elr = |ids: &[BrokerId]| (metadata_version >= 23 && !ids.is_empty()).then(|| raw(ids));

@@ -45,7 +45,8 @@ pub(crate) struct S3Config {
     pub credentials_file: Option<PathBuf>,
     pub anonymous: bool,
     pub check_certificate: bool,
-    pub store_checksums: bool,
+    /// Unset, they are sent unless the store refuses them.
+    pub store_checksums: Option<bool>,
 }
 
 #[derive(Clone)]
@@ -165,7 +166,7 @@ impl StoreConfig {
             credentials_file: keys.text(FILE).map(PathBuf::from),
             anonymous: provider.ends_with(".AnonymousCredentialsProvider"),
             check_certificate: keys.flag("storage.aws.certificate.check.enabled").unwrap_or(true),
-            store_checksums: keys.flag("storage.aws.checksum.check.enabled").unwrap_or(false),
+            store_checksums: keys.flag("storage.aws.checksum.check.enabled"),
         };
         if s3.access_key_id.is_some() != s3.secret_access_key.is_some() {
             keys.refuse(ID, &format!("and {} must be set together", keys.name(SECRET)));

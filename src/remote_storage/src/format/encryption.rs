@@ -4,11 +4,12 @@ use super::Damage;
 use crate::config::{EncryptionConfig, KeyPairFiles};
 use crate::error::{ErrorKind, StorageError};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corelog_ring::process::random_bytes;
 use rsa::pkcs1::{DecodeRsaPrivateKey, DecodeRsaPublicKey};
-use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
+use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePublicKey};
 use rsa::{PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
 use sha3::Sha3_512;
@@ -76,6 +77,15 @@ impl KeyRing {
         let load = |files: &KeyPairFiles| Ok((files.id.clone(), load_pair(files, &config.pairs_key)?));
         let pairs = config.pairs.iter().map(load).collect::<Result<_, String>>()?;
         Ok(Self { active: config.active.clone(), pairs, pairs_key: config.pairs_key.clone() })
+    }
+
+    /// The SHA-256 of each public key in base64, by the id of its pair.
+    pub fn fingerprints(&self) -> BTreeMap<String, String> {
+        let fingerprint = |(id, pair): (&String, &PrivateKey)| {
+            let der = pair.to_public_key().to_public_key_der().ok()?;
+            Some((id.clone(), STANDARD.encode(digest(&SHA256, der.as_bytes()))))
+        };
+        self.pairs.iter().filter_map(fingerprint).collect()
     }
 
     /// A key for a new segment, or `None` if encryption is off.

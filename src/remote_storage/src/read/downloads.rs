@@ -148,6 +148,15 @@ impl Downloads {
         self.find_segment(segment).value().await?.ok_or_else(StorageError::stopped)
     }
 
+    /// Reads the manifest, its key and the start of the records from the store, whatever the cache has.
+    pub async fn verify(&self, segment: &RemoteSegment) -> Result<()> {
+        let open = self.load_segment(segment).await?;
+        if open.chunks.segment_bytes > 0 {
+            self.store.get_range(&open.key.object(LOG), 0..1).await?;
+        }
+        Ok(())
+    }
+
     async fn load_segment(&self, segment: &RemoteSegment) -> Result<OpenSegment> {
         let Manifest { mut chunks, indexes, is_compressed, key, metadata, checksums } = self.manifest(segment).await?;
         let keys = self.keys.clone();

@@ -2,9 +2,10 @@
 
 use super::client::{Client, http_options, is_header_value, parse_endpoint, retries};
 use super::explain::Explainer;
+use super::transport::{Checksums, Connector};
 use crate::config::{AzureConfig, StoreConfig, is_host_label};
 use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub(super) fn connect(config: &StoreConfig, azure: &AzureConfig, explainer: Arc<Explainer>) -> Result<Client, String> {
     let names = &config.names;
@@ -36,8 +37,12 @@ pub(super) fn connect(config: &StoreConfig, azure: &AzureConfig, explainer: Arc<
     };
     let endpoint = parse_endpoint(&endpoint, &names.endpoint)?;
     let account = account.or_else(|| Some(endpoint.domain()?.split('.').next()?.to_owned()));
+    let account = account.filter(|account| is_host_label(account)).ok_or_else(no_account)?;
+    let credentials = Arc::new(OnceLock::new());
+    let checksums = Checksums::Azure { account: account.clone(), credentials: credentials.clone() };
     let store = builder
-        .with_account(account.filter(|account| is_host_label(account)).ok_or_else(no_account)?)
+        .with_account(account)
+        .with_http_connector(Connector::new(config, checksums))
         .with_endpoint(endpoint.as_str().trim_end_matches('/').to_owned())
         .with_container_name(&config.bucket)
         .with_retry(retries())
@@ -46,6 +51,7 @@ pub(super) fn connect(config: &StoreConfig, azure: &AzureConfig, explainer: Arc<
         .map_err(|error| {
             format!("Cannot use Azure Blob Storage: {}. Check {}", explainer.cause(&error), names.credentials)
         })?;
+    credentials.get_or_init(|| store.credentials().clone());
     Ok(Client::new(store, explainer))
 }
 

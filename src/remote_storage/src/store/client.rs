@@ -2,8 +2,8 @@
 
 use super::directory::{Directory, blocking};
 use super::explain::Explainer;
-use super::s3::UploadLister;
-use super::{Action, Listing};
+use super::s3::BucketRequests;
+use super::{Action, Listing, Version};
 use crate::config::{StoreConfig, is_host_label};
 use crate::error::{Result, StorageError};
 use crate::yielding::in_steps;
@@ -15,24 +15,31 @@ use object_store::path::Path;
 use object_store::signer::Url;
 use object_store::{
     Attributes, BackoffConfig, ClientOptions, GetOptions, GetResultPayload, MultipartUpload, ObjectStore,
-    ObjectStoreExt, PutPayload, RetryConfig,
+    ObjectStoreExt, PutMode, PutOptions, PutPayload, RetryConfig,
 };
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A download may be slow, but one that stalls holds up consumers. Their next fetch starts a new one.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// S3 closes a connection that has been idle for 20 s.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// What a kind of store needs beyond the common interface.
 pub(super) enum Extension {
     None,
-    S3(UploadLister),
+    S3(BucketRequests),
     Directory(Directory),
 }
 
 pub(super) struct Client {
-    pub objects: Arc<dyn ObjectStore>,
+    objects: Arc<dyn ObjectStore>,
+    /// Takes over once the store has refused a checksum header, as some with S3's interface do.
+    pub without_checksums: Option<Arc<dyn ObjectStore>>,
+    refuses_checksums: AtomicBool,
     /// Of new objects.
     pub attributes: Attributes,
     pub extension: Extension,
@@ -41,7 +48,23 @@ pub(super) struct Client {
 
 impl Client {
     pub fn new(objects: impl ObjectStore, explainer: Arc<Explainer>) -> Self {
-        Self { objects: Arc::new(objects), attributes: Attributes::new(), extension: Extension::None, explainer }
+        let (without_checksums, refuses_checksums, attributes) = Default::default();
+        let (objects, extension) = (Arc::new(objects), Extension::None);
+        Self { objects, without_checksums, refuses_checksums, attributes, extension, explainer }
+    }
+
+    fn writer(&self) -> &dyn ObjectStore {
+        let plain = self.without_checksums.as_deref().filter(|_| self.refuses_checksums.load(Ordering::Relaxed));
+        plain.unwrap_or(&*self.objects)
+    }
+
+    fn explain(&self, action: Action, key: &str, error: &object_store::Error) -> StorageError {
+        let text = error.to_string().to_ascii_lowercase();
+        let is_unsupported = ["unsupported", "not supported", "notimplemented"].iter().any(|word| text.contains(word));
+        if is_unsupported && action == Action::Write {
+            self.refuses_checksums.store(true, Ordering::Relaxed);
+        }
+        self.explainer.explain(action, key, error)
     }
 
     pub async fn explained<T>(
@@ -53,7 +76,7 @@ impl Client {
         if let Extension::Directory(directory) = &self.extension {
             directory.check_exists().await?;
         }
-        request.await.map_err(|error| self.explainer.explain(action, key, &error))
+        request.await.map_err(|error| self.explain(action, key, &error))
     }
 
     pub fn path(&self, key: &str) -> Result<Path> {
@@ -61,7 +84,7 @@ impl Client {
         path.ok_or_else(|| StorageError::corrupt(format!("{:?} is not a valid key", self.explainer.url(key))))
     }
 
-    pub async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
+    pub async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<(Bytes, Version)> {
         let (path, options) = (self.path(key)?, GetOptions::new().with_range(range));
         let request = async {
             let response = unless_stalled(self.objects.get_opts(&path, options)).await?;
@@ -69,10 +92,12 @@ impl Client {
             if len > bytes_max {
                 return Ok(None);
             }
+            let version = Version { e_tag: response.meta.e_tag, version: response.meta.version };
             let mut body = match response.payload {
                 GetResultPayload::Stream(body) => body,
                 GetResultPayload::File(file, _) => {
-                    return blocking(move || bulk::read(&file, response.range).map(Some)).await;
+                    return blocking(move || bulk::read(&file, response.range).map(|bytes| Some((bytes, version))))
+                        .await;
                 }
             };
             let mut bytes = Vec::with_capacity(len as usize);
@@ -82,7 +107,7 @@ impl Client {
                 }
                 in_steps(&piece).for_each(|step| bytes.extend_from_slice(step));
             }
-            Ok(Some(bytes.into()))
+            Ok(Some((bytes.into(), version)))
         };
         let too_large =
             || StorageError::corrupt(format!("{} has more than {bytes_max} bytes", self.explainer.url(key)));
@@ -91,12 +116,42 @@ impl Client {
 
     pub async fn put(&self, key: &str, payload: PutPayload) -> Result<()> {
         let (path, options) = (self.path(key)?, self.attributes.clone().into());
-        self.explained(Action::Write, key, self.objects.put_opts(&path, payload, options)).await.map(drop)
+        self.explained(Action::Write, key, self.writer().put_opts(&path, payload, options)).await.map(drop)
+    }
+
+    pub async fn put_if(&self, key: &str, payload: PutPayload, expected: Option<Version>) -> Result<bool> {
+        use object_store::Error::{AlreadyExists, Precondition};
+        let (path, mode) = (self.path(key)?, expected.map_or(PutMode::Create, PutMode::Update));
+        let options = PutOptions { mode, ..self.attributes.clone().into() };
+        let request = async {
+            match self.writer().put_opts(&path, payload.clone(), options).await {
+                Ok(_) => Ok(Some(true)),
+                Err(AlreadyExists { .. } | Precondition { .. }) => Ok(Some(false)),
+                Err(error) if self.lacks_conditional_writes(&error) => Ok(None),
+                Err(error) => Err(error),
+            }
+        };
+        match self.explained(Action::Write, key, Box::pin(request)).await? {
+            Some(is_written) => Ok(is_written),
+            None => self.put(key, payload).await.map(|()| true),
+        }
+    }
+
+    /// An outage must not count: the write that follows could undo another one.
+    fn lacks_conditional_writes(&self, error: &object_store::Error) -> bool {
+        let cause = self.explainer.cause(error);
+        matches!(self.extension, Extension::Directory(_))
+            || ["400 ", "501 ", "ETag required", "Version required"].iter().any(|start| cause.starts_with(start))
+    }
+
+    pub async fn bucket_setting(&self, name: &str) -> Result<Option<String>> {
+        let Extension::S3(requests) = &self.extension else { return Ok(None) };
+        self.explained(Action::List, "", Box::pin(requests.get(&[(name, "")]))).await
     }
 
     pub async fn begin_upload(&self, key: &str) -> Result<Box<dyn MultipartUpload>> {
         let (path, options) = (self.path(key)?, self.attributes.clone().into());
-        self.explained(Action::Write, key, self.objects.put_multipart_opts(&path, options)).await
+        self.explained(Action::Write, key, self.writer().put_multipart_opts(&path, options)).await
     }
 
     pub async fn delete(&self, key: &str) -> Result<()> {
@@ -115,8 +170,8 @@ impl Client {
     }
 
     pub async fn abort_uploads(&self, key: &str) -> Result<()> {
-        let Extension::S3(lister) = &self.extension else { return Ok(()) };
-        self.explained(Action::Delete, key, Box::pin(lister.abort_all(&self.path(key)?))).await
+        let Extension::S3(requests) = &self.extension else { return Ok(()) };
+        self.explained(Action::Delete, key, Box::pin(requests.abort_all(&self.path(key)?))).await
     }
 
     /// The library asks for one page after another.
@@ -151,8 +206,7 @@ pub(super) fn http_options(config: &StoreConfig, endpoint: Option<&Url>) -> Clie
     ClientOptions::new()
         .with_timeout(config.attempt_timeout.unwrap_or(super::REQUEST_TIMEOUT))
         .with_allow_http(endpoint.is_some_and(|endpoint| endpoint.scheme() == "http"))
-        // S3 closes a connection that has been idle for 20 s.
-        .with_pool_idle_timeout(Duration::from_secs(15))
+        .with_pool_idle_timeout(IDLE_TIMEOUT)
 }
 
 /// The library panics on an address that it cannot put into a request, so only plain ones pass.

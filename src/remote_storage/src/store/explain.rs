@@ -73,6 +73,11 @@ impl Explainer {
             } else if has(&["configured region", "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion"])
             {
                 (ErrorKind::Misconfigured, format!("Set {prefix}storage.s3.region to the bucket's region"))
+            } else if has(&["BadDigest", "Md5Mismatch", "SHA256Mismatch"]) {
+                (ErrorKind::Unavailable, "The bytes were changed on their way: check the network".to_owned())
+            } else if has(&["400 "]) && text.contains("object lock") {
+                let key = format!("{prefix}storage.aws.checksum.check.enabled");
+                (ErrorKind::Misconfigured, format!("Object Lock demands a checksum: do not set {key} to false"))
             } else if has(&["RequestTimeTooSkewed"]) {
                 (ErrorKind::Misconfigured, "Correct this machine's clock".to_owned())
             } else if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })

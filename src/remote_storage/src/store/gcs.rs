@@ -1,15 +1,23 @@
 //! Google Cloud Storage, through its XML API.
 
-use super::client::{Client, http_options, parse_endpoint, retries};
+use super::client::{Client, http_options, is_header_value, parse_endpoint, retries};
+use super::credentials_file::CredentialsFile;
 use super::explain::Explainer;
+use super::transport::{Checksums, Connector};
 use crate::config::{GcsConfig, StoreConfig};
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 use std::sync::Arc;
 
 pub(super) fn connect(config: &StoreConfig, gcs: &GcsConfig, explainer: Arc<Explainer>) -> Result<Client, String> {
     let builder = match (&gcs.credentials_json, &gcs.credentials_path) {
-        (Some(json), _) => GoogleCloudStorageBuilder::new().with_service_account_key(json),
-        (None, Some(path)) => GoogleCloudStorageBuilder::new().with_application_credentials(path),
+        (Some(json), _) => match access_token(json.as_bytes()) {
+            Ok(token) => GoogleCloudStorageBuilder::new().with_bearer_token(token.bearer),
+            Err(_) => GoogleCloudStorageBuilder::new().with_service_account_key(json),
+        },
+        (None, Some(path)) => match CredentialsFile::open(path.into(), access_token) {
+            Ok(file) => GoogleCloudStorageBuilder::new().with_credentials(Arc::new(file)),
+            Err(_) => GoogleCloudStorageBuilder::new().with_application_credentials(path),
+        },
         // Unlike `with_skip_signature`, this keeps every kind of request from looking for credentials.
         (None, None) if gcs.anonymous => {
             GoogleCloudStorageBuilder::new().with_bearer_token("").with_skip_signature(true)
@@ -20,6 +28,7 @@ pub(super) fn connect(config: &StoreConfig, gcs: &GcsConfig, explainer: Arc<Expl
     let mut builder = builder
         .with_bucket_name(&config.bucket)
         .with_retry(retries())
+        .with_http_connector(Connector::new(config, Checksums::Google))
         .with_client_options(http_options(config, endpoint.as_ref()));
     if let Some(endpoint) = endpoint {
         builder = builder.with_base_url(endpoint.as_str().trim_end_matches('/'));
@@ -31,4 +40,12 @@ pub(super) fn connect(config: &StoreConfig, gcs: &GcsConfig, explainer: Arc<Expl
         format!("Cannot use the credentials for Google Cloud Storage: {cause}. Check {}", config.names.credentials)
     })?;
     Ok(Client::new(store, explainer))
+}
+
+/// The plugin's `{"access_token": "..."}`.
+fn access_token(json: &[u8]) -> Result<GcpCredential, String> {
+    let text = corelog_base::file_text::decode(json).map_err(|error| error.to_string())?;
+    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let token = json["access_token"].as_str().filter(|token| is_header_value(token));
+    token.map(|token| GcpCredential { bearer: token.to_owned() }).ok_or_else(|| "it has no valid access_token".into())
 }

@@ -1,6 +1,6 @@
 //! A store in memory that fails on demand. It takes time and randomness from the ring, so a simulation replays.
 
-use super::Listing;
+use super::{Listing, Version};
 use crate::error::{ErrorKind, Result, StorageError};
 use crate::executor::lock;
 use bytes::Bytes;
@@ -78,17 +78,18 @@ impl MemoryStore {
         Ok(())
     }
 
-    pub(super) async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+    pub(super) async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<(Bytes, Version)> {
         self.arrive().await?;
         let object =
             self.get(key).ok_or_else(|| StorageError::new(ErrorKind::NotFound, format!("{key} does not exist")))?;
-        let Some(range) = range else { return Ok(object) };
+        let version = version_of(&object);
+        let Some(range) = range else { return Ok((object, version)) };
         let [start, end] = [range.start, range.end].map(|position| (position as usize).min(object.len()));
         let mut bytes = object[start..end].to_vec();
         if !bytes.is_empty() && one_in(self.faults().corrupt_one_in) {
             bytes[random((end - start) as u64) as usize] ^= 1 << random(8);
         }
-        Ok(bytes.into())
+        Ok((bytes.into(), version))
     }
 
     /// Deletes the object if there is no content.
@@ -103,6 +104,15 @@ impl MemoryStore {
         result
     }
 
+    pub(super) async fn write_if(&self, key: &str, content: Bytes, expected: Option<Version>) -> Result<bool> {
+        let result = self.arrive().await;
+        let is_expected = self.get(key).as_deref().map(version_of) == expected;
+        if is_expected && (result.is_ok() || !self.faults().down && one_in(2)) {
+            self.insert(key, content);
+        }
+        result.map(|()| is_expected)
+    }
+
     pub(super) async fn list(&self, directory: &str) -> Result<Listing> {
         self.arrive().await?;
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
@@ -115,6 +125,10 @@ impl MemoryStore {
         }
         Ok(listing)
     }
+}
+
+fn version_of(object: &[u8]) -> Version {
+    Version { e_tag: Some(crc32c::crc32c(object).to_string()), version: None }
 }
 
 fn random(bound: u64) -> u64 {

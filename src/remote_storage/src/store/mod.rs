@@ -3,14 +3,17 @@
 mod aws_credentials;
 mod azure;
 mod client;
+mod credentials_file;
 mod directory;
 mod explain;
 mod gcs;
 mod memory;
 mod s3;
 mod signing;
+mod transport;
 
 pub use memory::{Faults, MemoryStore};
+pub(crate) use object_store::UpdateVersion as Version;
 
 use crate::config::{Backend, StoreConfig};
 use crate::error::{ErrorKind, Result, StorageError, found};
@@ -118,24 +121,49 @@ impl Store {
 
     /// A whole object of at most `bytes_max`.
     pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Bytes> {
+        Ok(self.read(key, None, bytes_max).await?.0)
+    }
+
+    /// As [`Self::get`], with what [`Self::put_if`] needs to replace the object.
+    pub async fn get_with_version(&self, key: &str, bytes_max: u64) -> Result<(Bytes, Version)> {
         self.read(key, None, bytes_max).await
     }
 
     /// Exactly the bytes of `range`, which is not empty.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         let len = range.end - range.start;
-        let bytes = self.read(key, Some(range), len).await?;
+        let (bytes, _) = self.read(key, Some(range), len).await?;
         if bytes.len() as u64 == len { Ok(bytes) } else { Err(self.damaged(key, "it is shorter than it was written")) }
     }
 
-    async fn read(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
+    async fn read(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<(Bytes, Version)> {
         let request = match &self.connection {
             Connection::Client(client) => client.get(key, range, bytes_max).boxed(),
             Connection::Memory(memory) => memory.read(key, range).boxed(),
         };
-        let bytes = self.request(Action::Read, key, request).await?;
+        let (bytes, version) = self.request(Action::Read, key, request).await?;
         self.counters.update(|stats| stats.downloaded_bytes += bytes.len() as u64);
-        Ok(bytes)
+        Ok((bytes, version))
+    }
+
+    /// Writes a small object if it is at `expected`, or does not exist for `None`. False if the condition failed. A store without
+    /// conditional writes takes the object in any case.
+    pub async fn put_if(&self, key: &str, content: Bytes, expected: Option<Version>) -> Result<bool> {
+        let request = match &self.connection {
+            Connection::Client(client) => client.put_if(key, content.into(), expected).boxed(),
+            Connection::Memory(memory) => memory.write_if(key, content, expected).boxed(),
+        };
+        self.request(Action::Write, key, request).await
+    }
+
+    /// The XML of a setting of the bucket, such as `lifecycle`. It is empty if there is none, and `None` if the store does not tell.
+    pub async fn bucket_setting(&self, name: &str) -> Result<Option<String>> {
+        let Connection::Client(client) = &self.connection else { return Ok(None) };
+        self.request(Action::List, "", client.bucket_setting(name).boxed()).await
+    }
+
+    pub fn url(&self, key: &str) -> String {
+        self.explainer.url(key)
     }
 
     pub async fn put(&self, key: &str, payload: PutPayload) -> Result<()> {

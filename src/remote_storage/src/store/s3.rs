@@ -1,9 +1,10 @@
 //! Amazon S3, and stores with the same interface.
 
-use super::aws_credentials::CredentialsFile;
+use super::aws_credentials;
 use super::client::{Client, Extension, http_options, is_header_value, parse_endpoint, retries};
 use super::explain::{Explainer, xml_values};
 use super::signing::Hashes;
+use super::transport::{Checksums, Connector};
 use crate::config::{S3Config, StoreConfig, is_host_label};
 use futures_util::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, Checksum};
@@ -43,9 +44,6 @@ pub(super) fn connect(config: &StoreConfig, s3: &S3Config, explainer: Arc<Explai
         .with_virtual_hosted_style_request(bucket_host.is_some())
         // DeleteObjects is missing from some stores, and a plain DELETE is free on AWS.
         .with_config(Key::DisableBulkDelete, "true");
-    if s3.store_checksums {
-        builder = builder.with_checksum_algorithm(Checksum::SHA256);
-    }
     // A machine without CA certificates can still use a store without TLS.
     let needs_no_tls = endpoint.scheme() == "http" && builder.get_config_value(&Key::WebIdentityTokenFile).is_none();
     let options = http_options(config, Some(&endpoint))
@@ -55,10 +53,22 @@ pub(super) fn connect(config: &StoreConfig, s3: &S3Config, explainer: Arc<Explai
     let http = ReqwestConnector::default().connect(&options).map_err(refusal)?;
     // The library signs a URL even for anonymous access, and would go looking for credentials.
     let is_signed = builder.get_config_value(&Key::SkipSignature).is_none_or(|skips| skips == "false");
-    let store = builder.with_client_options(options).build().map_err(refusal)?;
-    let mut client = Client::new(store.clone(), explainer);
+    let connector = Connector::new(config, Checksums::ByLibrary).with_tls(s3.check_certificate, !needs_no_tls);
+    let builder = builder.with_client_options(options).with_http_connector(connector);
+    let store = builder.clone().build().map_err(refusal)?;
+    let mut client = match s3.store_checksums {
+        Some(false) => Client::new(store.clone(), explainer),
+        _ => {
+            let builder =
+                builder.with_credentials(store.credentials().clone()).with_checksum_algorithm(Checksum::SHA256);
+            Client::new(builder.build().map_err(refusal)?, explainer)
+        }
+    };
+    if s3.store_checksums.is_none() {
+        client.without_checksums = Some(Arc::new(store.clone()));
+    }
     if is_signed {
-        client.extension = Extension::S3(UploadLister { store, http });
+        client.extension = Extension::S3(BucketRequests { store, http });
     }
     if let Some(class) = s3.storage_class.clone() {
         client.attributes.insert(Attribute::StorageClass, class.into());
@@ -84,7 +94,7 @@ fn with_credentials(builder: AmazonS3Builder, config: &StoreConfig, s3: &S3Confi
     let (key_id, secret_key, token) = match (&s3.access_key_id, &s3.credentials_file) {
         (Some(_), _) => (s3.access_key_id.clone(), s3.secret_access_key.clone(), s3.session_token.clone()),
         (None, Some(path)) => {
-            let file = CredentialsFile::properties(path.clone());
+            let file = aws_credentials::from_properties(path.clone());
             let file = file.map_err(|problem| format!("Cannot use {}: {problem}", config.names.credentials))?;
             return Ok(builder.with_credentials(Arc::new(file)));
         }
@@ -101,21 +111,23 @@ fn with_credentials(builder: AmazonS3Builder, config: &StoreConfig, s3: &S3Confi
         let credential = AwsCredential { key_id, secret_key, token };
         return Ok(builder.with_credentials(Arc::new(StaticCredentialProvider::new(credential))));
     }
-    Ok(match variable(Key::WebIdentityTokenFile).is_none().then(CredentialsFile::profile).flatten() {
+    Ok(match variable(Key::WebIdentityTokenFile).is_none().then(aws_credentials::from_profile).flatten() {
         Some(profile) => builder.with_credentials(Arc::new(profile)),
         None => builder,
     })
 }
 
-/// ListMultipartUploads, which the library lacks. The parts of an unfinished upload are invisible, but are billed.
-pub(super) struct UploadLister {
+/// The requests about the bucket that the library lacks.
+pub(super) struct BucketRequests {
     store: AmazonS3,
     http: HttpClient,
 }
 
-impl UploadLister {
+impl BucketRequests {
+    /// The parts of an unfinished upload are invisible, but are billed. A key has at most a few uploads, so the first page is all.
+    /// A store that lacks the request, or a policy that forbids it, must not keep segments from being deleted.
     pub async fn abort_all(&self, path: &Path) -> object_store::Result<()> {
-        let listing = self.list(path).await?;
+        let listing = self.get(&[("uploads", ""), ("prefix", path.as_ref())]).await?.unwrap_or_default();
         for id in xml_values(&listing, "UploadId") {
             match self.store.abort_multipart(path, &id.to_owned()).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. } | object_store::Error::PermissionDenied { .. }) => {}
@@ -125,19 +137,21 @@ impl UploadLister {
         Ok(())
     }
 
-    /// A key has at most a few uploads, so the first page is all.
-    async fn list(&self, path: &Path) -> object_store::Result<String> {
+    /// The answer to a GET of the bucket. It is empty for a setting that does not exist, and `None` after a refusal.
+    pub async fn get(&self, query: &[(&str, &str)]) -> object_store::Result<Option<String>> {
         let failed = |source| object_store::Error::Generic { store: "S3", source };
-        let query = SignedUrlOptions::default().with_query([("uploads", ""), ("prefix", path.as_ref())]);
+        let query = SignedUrlOptions::default().with_query(query.iter().copied());
         let url = self.store.signed_url_opts(Method::GET, &Path::default(), Duration::from_secs(900), &query).await?;
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.uri_mut() = url.as_str().parse().map_err(|_| failed("invalid URL".into()))?;
         let response = self.http.execute(request).await.map_err(|error| failed(error.into()))?;
         match response.status().as_u16() {
             200 => {}
-            status @ (429 | 500 | 502..) => return Err(failed(format!("{status} for ListMultipartUploads").into())),
-            // A store that lacks the request, or a policy that forbids it, must not keep segments from being deleted.
-            _ => return Ok(String::new()),
+            status @ (429 | 500 | 502..) => {
+                return Err(failed(format!("{status} for a request about the bucket").into()));
+            }
+            404 => return Ok(Some(String::new())),
+            _ => return Ok(None),
         }
         let (mut body, mut listing) = (response.into_body().bytes_stream(), Vec::new());
         while listing.len() < LISTING_BYTES_MAX
@@ -145,6 +159,6 @@ impl UploadLister {
         {
             listing.extend(bytes);
         }
-        Ok(String::from_utf8_lossy(&listing).into_owned())
+        Ok(Some(String::from_utf8_lossy(&listing).into_owned()))
     }
 }

@@ -104,12 +104,3 @@ fn batches_are_checked_wherever_the_pieces_end() {
         assert!(check(&flipped, piece_bytes).is_err());
     }
 }
-
-#[test]
-fn a_catalog_of_a_later_version_is_refused() {
-    let content = catalog::BrokerCatalog { log_starts: [("id".into(), [(3, 4)].into())].into(), ..Default::default() };
-    assert_eq!(catalog::decode::<catalog::BrokerCatalog>("x", &catalog::encode(&content, 1)).unwrap().content, content);
-    let error = catalog::decode::<catalog::BrokerCatalog>("x", br#"{"version":2}"#).unwrap_err();
-    assert!(error.to_string().contains("newer corelog"), "{error}");
-    assert_eq!(catalog::cluster_object("../a"), "catalog/=2e=2e=2fa.json");
-}

@@ -1,7 +1,9 @@
 //! Tests through the public interface, on the store in memory and on a directory.
 
+mod catalog;
 mod config;
 mod format;
+mod ownership;
 mod reads;
 mod uploads;
 

@@ -93,6 +93,11 @@ impl LocalNode {
         self.shard.shared.remote_logs.get().map(|logs| logs.storage.clone())
     }
 
+    /// The generation in which this broker may change the object store, if its last check found that it may.
+    pub fn remote_generation(&self) -> Option<u32> {
+        self.shard.shared.remote_logs.get()?.ownership.owned_generation()
+    }
+
     /// Shows in health why the catalog in the object store is out of date, until it is called with `None`.
     pub fn set_catalog_error(&self, error: Option<String>) {
         if let Some(logs) = self.shard.shared.remote_logs.get() {

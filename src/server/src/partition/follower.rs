@@ -147,7 +147,10 @@ impl Partition {
     /// Until [`Self::end_truncation`] the partition neither fetches nor changes its role.
     pub fn begin_truncation(&self) {
         let mut state = self.state.borrow_mut();
-        (state.truncating, state.role) = (true, Role::Follower(None));
+        state.truncating = true;
+        if !state.awaits_remote_tier {
+            state.role = Role::Follower(None);
+        }
         state.truncations += 1;
     }
 

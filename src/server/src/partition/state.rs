@@ -6,12 +6,12 @@ use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_cluster::replication::{Isr, LogCopy};
 use corelog_log::{FirstSequence, Log};
-use corelog_metadata::{CleanSince, PartitionRegistration};
+use corelog_metadata::{CleanSince, LeaderRecoveryState, PartitionRegistration};
 use std::sync::Arc;
 
 /// What this replica is in the current leader epoch.
 pub enum Role {
-    /// The partition has no leader.
+    /// The partition has no leader, or this replica [waits](State::awaits_remote_tier) before it leads.
     None,
     Leader(Isr),
     /// With the leader's offsets, once it has answered.
@@ -40,6 +40,10 @@ pub struct State<A = Acks> {
     pub deferred: Option<Arc<PartitionRegistration>>,
     /// The active segment may hold batches that the leader had compacted.
     pub has_gaps: bool,
+    /// It was elected, and serves nobody until its log has been compared with the remote tier.
+    pub awaits_remote_tier: bool,
+    /// The log may be from a backup, and has met neither a leader nor the remote tier since.
+    pub is_restored: bool,
     /// As the registration says.
     is_in_isr: bool,
     /// The last leader epoch in which this replica was in the ISR, or the leader found no divergence.
@@ -64,6 +68,8 @@ impl<A> State<A> {
             truncations: self.truncations,
             deferred: self.deferred,
             has_gaps: self.has_gaps,
+            awaits_remote_tier: self.awaits_remote_tier,
+            is_restored: self.is_restored,
             is_in_isr: self.is_in_isr,
             matched_in: self.matched_in,
             copy: self.copy,
@@ -89,6 +95,8 @@ impl State {
             truncations: 0,
             deferred: None,
             has_gaps: false,
+            awaits_remote_tier: false,
+            is_restored: false,
             is_in_isr: false,
             matched_in: LeaderEpoch(0),
             copy: LogCopy::default(),
@@ -108,7 +116,7 @@ impl State {
         }
         if current.is_none_or(|c| (c.leader, c.leader_epoch) != (registration.leader, registration.leader_epoch)) {
             if matches!(self.role, Role::Follower(Some(_))) {
-                self.matched_in = self.leader_epoch();
+                (self.matched_in, self.is_restored) = (self.leader_epoch(), false);
             }
             self.begin_leader_epoch(&registration, node, now);
         } else if let Role::Leader(isr) = &mut self.role {
@@ -130,12 +138,34 @@ impl State {
     }
 
     fn begin_leader_epoch(&mut self, registration: &PartitionRegistration, node: BrokerId, now: Instant) {
-        if registration.leader != node {
-            self.log.end_leader_epoch();
-            self.acks.fail_all(ErrorCode::NotLeaderOrFollower);
-            self.role = if registration.leader == BrokerId::NONE { Role::None } else { Role::Follower(None) };
-            return;
+        self.awaits_remote_tier = registration.leader == node && self.may_be_behind_remote_tier(registration);
+        if registration.leader == node && !self.awaits_remote_tier {
+            return self.lead(registration, now);
         }
+        self.log.end_leader_epoch();
+        self.acks.fail_all(ErrorCode::NotLeaderOrFollower);
+        self.role =
+            if [BrokerId::NONE, node].contains(&registration.leader) { Role::None } else { Role::Follower(None) };
+    }
+
+    /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored.
+    fn may_be_behind_remote_tier(&self, registration: &PartitionRegistration) -> bool {
+        let may_be_emptied = self.log.end_offset() == Offset::ZERO && registration.leader_epoch.0 > 0;
+        let is_unclean = registration.recovery == LeaderRecoveryState::Recovering;
+        self.log.config().tiered.is_some()
+            && self.isr().is_none()
+            && (self.awaits_remote_tier || self.is_restored || may_be_emptied || is_unclean)
+    }
+
+    /// The log has been compared with the remote tier.
+    pub fn resume(&mut self, now: Instant) {
+        if let Some(registration) = self.registration.clone().filter(|_| self.awaits_remote_tier && !self.truncating) {
+            (self.awaits_remote_tier, self.is_restored) = (false, false);
+            self.lead(&registration, now);
+        }
+    }
+
+    fn lead(&mut self, registration: &PartitionRegistration, now: Instant) {
         if self.isr().is_none() {
             self.elected_at = now;
         }
@@ -250,6 +280,7 @@ impl State {
         require(range.contains(&self.last_stable_offset()), "the last stable offset is in the log")?;
         let Some(isr) = self.isr() else { return Ok(()) };
         require(!self.truncating, "a leader does not truncate")?;
+        require(!self.awaits_remote_tier, "a leader does not wait for the remote tier")?;
         require(self.log.latest_epoch() <= Some(self.leader_epoch()), "a leader's log has no later epoch")?;
         isr.invariants(self.log.end_offset())
     }

@@ -1,12 +1,45 @@
 //! What tiered storage asks of a partition.
 
 use super::Partition;
-use corelog_base::Offset;
+use corelog_base::{Instant, LeaderEpoch, Offset};
+use corelog_remote_log::LogEnd;
 
 impl Partition {
     /// Whether the topic has `remote.storage.enable=true`.
     pub fn is_tiered(&self) -> bool {
         self.state.borrow().log.config().tiered.is_some()
+    }
+
+    /// Before the first registration: the log may be from a backup.
+    pub fn set_restored(&self) {
+        self.state.borrow_mut().is_restored = true;
+    }
+
+    pub fn is_restored(&self) -> bool {
+        self.state.borrow().is_restored
+    }
+
+    /// The epoch in which this replica was elected, while it waits for the comparison with the remote tier.
+    pub fn awaits_remote_tier(&self) -> Option<LeaderEpoch> {
+        let state = self.state.borrow();
+        state.awaits_remote_tier.then(|| state.leader_epoch())
+    }
+
+    pub fn is_truncating(&self) -> bool {
+        self.state.borrow().truncating
+    }
+
+    /// Ends that wait.
+    pub fn resume(&self, now: Instant) {
+        self.state.borrow_mut().resume(now);
+        self.counts.skip_to(self.end_offset());
+        self.stored();
+        self.watches.fire();
+    }
+
+    pub fn log_end(&self) -> LogEnd {
+        let log = &self.state.borrow().log;
+        LogEnd { epoch: log.epoch_at(log.end_offset().plus(-1)), offset: log.end_offset() }
     }
 
     /// The first offset on this broker's disk.

@@ -118,6 +118,9 @@ fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicC
         partition
             .restore_high_watermark(dir.map(|dir| dir.checkpoint(&partition.name).high_watermark).unwrap_or_default());
     }
+    if shard.shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_restored()) {
+        partition.set_restored();
+    }
     shard.replication.apply_registration(shard, &partition, registration);
     shard.offline.borrow_mut().remove(&id);
     shard.partitions.borrow_mut().insert(id, partition.clone());

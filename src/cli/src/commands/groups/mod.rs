@@ -12,5 +12,4 @@ mod reset;
 pub mod share_groups;
 pub mod streams_application_reset;
 pub mod streams_groups;
-mod time;
 mod topology;

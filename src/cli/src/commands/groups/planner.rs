@@ -2,11 +2,11 @@
 
 use super::kind::Failure;
 use super::offsets_csv;
-use super::time::datetime;
 use crate::client::Cluster;
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::commands::Streams;
 use crate::commands::connect::count_given;
+use crate::time::datetime;
 use clap::Args;
 use corelog_base::duration::iso_8601_ms;
 use corelog_base::{TopicPartition, file_text};

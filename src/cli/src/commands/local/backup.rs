@@ -53,7 +53,10 @@ fn restore(given: &RestoreArguments, bucket: &BucketArguments, streams: &mut Str
         let _ = writeln!(streams.err, "Using ./data. {hint}");
     }
     if let Some(url) = &bucket.from {
-        return print_outcome(bucket_restore::restore(&config, url, bucket), streams);
+        return print_outcome(
+            bucket_restore::restore(&config, url, bucket, given.ownership, &mut streams.err),
+            streams,
+        );
     }
-    print_outcome(backup::restore(&config, given, &mut streams.out), streams)
+    print_outcome(backup::restore(&config, given, &mut streams.out, &mut streams.err), streams)
 }

@@ -27,6 +27,7 @@ pub fn storage_json(
             Ok((metadata_info(&MetadataInfo::read(&config).map_err(|error| error.to_string())?), true))
         }
         StorageCommand::RecoverQuorum(_) => Err("recover-quorum has no JSON output; metadata-info has.".into()),
+        StorageCommand::TakeOwnership(_) => Err("take-ownership has no JSON output.".into()),
         StorageCommand::Format(_) => Err("format has no JSON output; run info --output json after it.".into()),
     }
 }

@@ -3,13 +3,31 @@
 use super::{contains_all, to_wire};
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, check_broker_epoch, find_partition};
-use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
-use corelog_metadata::{LeaderRecoveryState, MetadataImage, PartitionRegistration};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TopicIdPartition};
+use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData as Proposal};
 use corelog_protocol::messages::alter_partition_response::{AlterPartitionResponse, PartitionData, TopicData};
 
 /// In place of a broker epoch: the leader does not know it.
 const ANY_EPOCH: i64 = -1;
+
+/// In place of the recovery state: the leader asks for the proposal's leader epoch, because the remote tier has records of its
+/// present one or a later one. Other controllers answer NOT_CONTROLLER for the partition.
+pub const RAISE_LEADER_EPOCH: i8 = 100;
+
+/// The record that keeps the leader of `id` and gives it `epoch`.
+pub fn raise_leader_epoch(
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    epoch: LeaderEpoch,
+) -> Result<MetadataRecord, ErrorCode> {
+    let partition = find_partition(image, id)?;
+    // Elections must not run out of epochs.
+    if epoch <= partition.leader_epoch || epoch.0 > i32::MAX / 2 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok(partition.in_leader_epoch(epoch).record(id.topic_id, id.partition, image.metadata_version()).into())
+}
 
 /// Each partition succeeds or fails by itself.
 pub fn alter_partition(
@@ -44,6 +62,12 @@ fn alter(
     proposal: &Proposal,
 ) -> Result<PartitionData, ErrorCode> {
     let partition = find_partition(draft.image(), id)?;
+    if proposal.leader_recovery_state == RAISE_LEADER_EPOCH {
+        check_epochs(partition, sender, &Proposal { leader_epoch: partition.leader_epoch.0, ..proposal.clone() })?;
+        let record = raise_leader_epoch(draft.image(), id, LeaderEpoch(proposal.leader_epoch))?;
+        draft.push(record);
+        return Ok(PartitionData { partition_index: id.partition, ..Default::default() });
+    }
     check_epochs(partition, sender, proposal)?;
     let isr = check_isr(draft.image(), partition, proposal)?;
     draft.change_partition(id, |change| {

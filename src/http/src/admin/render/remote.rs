@@ -34,11 +34,22 @@ const GAUGES: [FamilyOf<RemoteTopicFacts, u64>; 6] = [
     ("RemoteLogMetadataCount", "Remote segments of the partitions that this broker leads", |it| it.sizes.segments),
 ];
 
-const BROKER_GAUGES: [FamilyOf<RemoteFacts, u64>; 6] = [
+const BROKER_GAUGES: [FamilyOf<RemoteFacts, u64>; 9] = [
     ("corelog_remote_storage_failing", "1 while tiered storage has an error; /health names it.", |it| {
         it.error.is_some().into()
     }),
     ("corelog_remote_storage_ready", "1 once the metadata of remote segments has been read.", |it| it.is_ready.into()),
+    ("corelog_remote_storage_read_only", "1 while another cluster or copy owns the object store.", |it| {
+        it.is_read_only.into()
+    }),
+    ("corelog_remote_storage_copy_lag_seconds", "Age of the oldest record that is not in the object store.", |it| {
+        it.total.sizes.copy_lag_ms / 1000
+    }),
+    (
+        "corelog_remote_storage_copy_overdue_seconds",
+        "The most by which such an age exceeds its topic's segment.ms.",
+        |it| it.total.sizes.copy_overdue_ms / 1000,
+    ),
     ("corelog_remote_storage_known_segments", "Remote segments of the whole cluster.", |it| it.known_segments as u64),
     ("corelog_remote_storage_read_bytes", "Memory for remote records that are being read or sent.", |it| {
         it.read_bytes as u64

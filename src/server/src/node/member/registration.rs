@@ -4,7 +4,7 @@ use crate::node::standalone::broker_start;
 use crate::shard::SharedServices;
 use corelog_base::ErrorCode;
 use corelog_config::SecurityProtocol;
-use corelog_metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED};
+use corelog_metadata::features::{LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED, REMOTE_GENERATION};
 use corelog_metadata::{BrokerEndpoint, MetadataImage};
 use corelog_protocol::messages::BrokerRegistrationRequest;
 use corelog_protocol::messages::broker_registration_request::{Feature, Listener};
@@ -24,12 +24,19 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64) -> BrokerReg
         max_supported_version: feature.max,
     });
     let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
+    let level =
+        shared.remote_logs.get().and_then(|logs| i16::try_from(logs.ownership.generation()?).ok()?.checked_add(1));
+    let generation = level.map(|max| Feature {
+        name: REMOTE_GENERATION.into(),
+        min_supported_version: 0,
+        max_supported_version: max,
+    });
     BrokerRegistrationRequest {
         broker_id: start.id.0,
         cluster_id: (&*shared.identity.cluster_id).into(),
         incarnation_id: start.incarnation_id,
         listeners: start.endpoints.iter().map(listener).collect(),
-        features: features.chain([reports]).collect(),
+        features: features.chain([reports]).chain(generation).collect(),
         rack: start.rack.map(Into::into),
         is_migrating_zk_broker: false,
         // Failed ones too: heartbeats report them, and only that moves their leaders.

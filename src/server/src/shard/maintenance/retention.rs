@@ -72,7 +72,7 @@ async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
 
 async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     close_if_inconsistent(shard, partition);
-    if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_to_delete()) {
+    if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_for_tiering()) {
         flush(shard.clone(), partition.clone()).await;
     }
     let looked = look_at_ages(partition).await;

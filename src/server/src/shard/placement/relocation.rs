@@ -246,6 +246,7 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
         if shard.is_member() {
             shard.replication.adopt(shard, &partition);
         }
+        shard.replication.resume_if_waiting(shard, &partition);
         shard.stats.partitions_moved.update(|n| n + 1);
         shard.maintenance.open_files.track(&shard.shared, &partition);
         flush_at.into_iter().for_each(|due| plan_flush_at(shard, &partition, due));

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 /// How often an upload checks that this broker still leads the partition.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// No further upload starts while so many failed ones of a partition cannot be deleted. Otherwise a long outage would fill
-/// the metadata topic.
+/// With so many failed uploads of a partition, no further one starts while the store does not answer their deletion. Otherwise
+/// a long outage would fill the metadata topic.
 const FAILED_UPLOADS_MAX: usize = 4;
 /// With a lower `segment.bytes`, a GiB takes more than four times the writes that it needs.
 const SMALL_SEGMENT_BYTES: u32 = 16 << 20;
@@ -77,6 +77,7 @@ impl Manager {
         logs.copy_quota.until_allowed(rate).await;
         logs.copy_quota.charge(upload.source.size.into(), rate());
 
+        self.metadata.require_owner(self.metadata.check_interval()).await?;
         let (files, upload) = runtime::blocking(move || (upload.source.read(), upload)).await;
         if !self.is_wanted(&upload).await {
             return Ok(false);
@@ -107,7 +108,14 @@ impl Manager {
             let failed = segments.unfinished().filter(|it| it.state == SegmentState::DeleteStarted && it.start >= from);
             failed.take(FAILED_UPLOADS_MAX).map(|segment| (segments.locate(segment), segment.state)).collect()
         });
-        if failed.len() < FAILED_UPLOADS_MAX { Ok(()) } else { self.delete(&failed).await }
+        if failed.len() < FAILED_UPLOADS_MAX {
+            return Ok(());
+        }
+        match self.try_delete(&failed).await? {
+            // A policy may deny deletions for good.
+            Err(error) if error.kind != ErrorKind::Misconfigured => Err(error.to_string()),
+            _ => Ok(()),
+        }
     }
 
     /// A segment that ends early would claim records that it lacks, and the other replicas would delete theirs. The check

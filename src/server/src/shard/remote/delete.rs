@@ -11,11 +11,12 @@ use corelog_base::{BrokerId, TopicIdPartition};
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::MetadataImage;
 use corelog_remote_log::SegmentState;
-use corelog_remote_storage::{ErrorKind, RemoteSegment};
+use corelog_remote_storage::{ErrorKind, RemoteSegment, StorageError};
 use corelog_ring::runtime;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
+use std::time::Duration;
 
 /// One job takes so many segments, and deletes the next number at once.
 const SEGMENTS_PER_JOB: usize = 1024;
@@ -156,6 +157,7 @@ impl Manager {
             Err(error) if error.kind == ErrorKind::Misconfigured => Vec::new(),
             listed => listed.map_err(|error| error.to_string())?,
         };
+        self.metadata.require_owner(Duration::ZERO).await?;
         let known: BTreeSet<_> = recorded.iter().map(|(segment, _)| segment.id).collect();
         for orphan in listed.into_iter().filter(|listed| !known.contains(&listed.segment.id)) {
             storage.delete_segment(orphan.segment).await.map_err(|error| error.to_string())?;
@@ -164,8 +166,14 @@ impl Manager {
     }
 
     /// Deletes segments of one partition.
-    pub(super) async fn delete(&self, doomed: &[Doomed]) -> Result<(), String> {
+    async fn delete(&self, doomed: &[Doomed]) -> Result<(), String> {
+        self.try_delete(doomed).await?.map_err(|error| error.to_string())
+    }
+
+    /// The inner error is the store's answer to a deletion.
+    pub(super) async fn try_delete(&self, doomed: &[Doomed]) -> Result<Result<(), StorageError>, String> {
         let logs = &self.metadata.logs;
+        self.metadata.require_owner(Duration::ZERO).await?;
         let unmarked = doomed.iter().filter(|(_, state)| *state != SegmentState::DeleteStarted);
         self.metadata
             .update(&Vec::from_iter(unmarked.map(|(segment, _)| segment)), SegmentState::DeleteStarted)
@@ -181,6 +189,6 @@ impl Manager {
             deleted.extend(outcome.is_ok().then_some(segment));
         }
         self.metadata.update(&deleted, SegmentState::DeleteFinished).await?;
-        outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())
+        Ok(outcomes.into_iter().collect())
     }
 }

@@ -2,6 +2,7 @@
 //! storage, or an operator has said so. That the metadata lacks a topic is no evidence, because it may have been restored
 //! from an older copy.
 
+use super::online_dirs;
 use crate::shard::Shard;
 use corelog_base::Uuid;
 use corelog_log::removal::disk;
@@ -10,7 +11,6 @@ use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use corelog_ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 /// An order outlasts its topic's segments by so many scans, for the uploads that were under way.
 const IDLE_SCANS_MAX: u32 = 20;
@@ -84,9 +84,4 @@ impl DeletionOrders {
             runtime::blocking(move || expired.iter().for_each(|path| _ = disk::delete_auxiliary(path))).await;
         }
     }
-}
-
-fn online_dirs(shard: &Shard) -> Vec<PathBuf> {
-    let online = shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
-    online.map(|dir| dir.path().to_owned()).collect()
 }

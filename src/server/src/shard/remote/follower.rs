@@ -61,16 +61,30 @@ async fn build_prefix(
         if !is_shared.map_err(|error| format!("OffsetForLeaderEpoch failed: {error}"))? || end <= position.offset {
             continue;
         }
-        let read =
-            async |index| logs.storage.read_index(segment.clone(), index).await.map_err(|error| error.to_string());
-        let (epochs, producers) = (read(IndexType::LeaderEpoch).await?, read(IndexType::ProducerSnapshot).await?);
-        let epochs =
-            Epochs::decode(&String::from_utf8_lossy(&epochs)).filter(|_| snapshot::entries(&producers).is_some());
-        let epochs =
-            epochs.ok_or_else(|| format!("the indexes of remote segment {} are malformed", segment.start_offset))?;
-        return Ok(RemotePrefix { log_start, end, epochs, producer_snapshot: producers.to_vec() });
+        return read_prefix(logs, &segment, log_start, end).await;
     }
+    let (shared, topic) = (logs.clone(), request.name.topic.clone());
+    // The leader may know the segment only from its snapshot.
+    let fill = shard.call(CONTROLLER, move |shard| async move {
+        Metadata { shard, logs: shared }.fill_gap(id, topic, wanted.plus(-1), log_start).await
+    });
+    fill.await.map_err(|_| "the broker is stopping")??;
     Err(format!("no remote segment of the leader's log reaches offset {wanted}"))
+}
+
+/// The state of a log that goes on after `segment`.
+pub(super) async fn read_prefix(
+    logs: &RemoteLogs,
+    segment: &RemoteSegment,
+    log_start: Offset,
+    end: Offset,
+) -> Result<RemotePrefix, String> {
+    let read = async |index| logs.storage.read_index(segment.clone(), index).await.map_err(|error| error.to_string());
+    let (epochs, producers) = (read(IndexType::LeaderEpoch).await?, read(IndexType::ProducerSnapshot).await?);
+    let epochs = Epochs::decode(&String::from_utf8_lossy(&epochs)).filter(|_| snapshot::entries(&producers).is_some());
+    let epochs =
+        epochs.ok_or_else(|| format!("the indexes of remote segment {} are malformed", segment.start_offset))?;
+    Ok(RemotePrefix { log_start, end, epochs, producer_snapshot: producers.to_vec() })
 }
 
 /// The leader's first local offset. With KIP-1023 an empty replica leaves out all that is uploaded.

@@ -2,17 +2,18 @@
 
 use super::delete::Purges;
 use super::metadata::Metadata;
-use super::metadata_topic;
 use super::scan::{Scanned, scan_core};
+use super::{metadata_topic, on_owner};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
-use corelog_base::{Instant, TopicIdPartition, Uuid};
+use corelog_base::{Instant, Offset, TopicIdPartition, Uuid};
 use corelog_config::RemoteLogConfig;
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(120);
 /// After so many failed uploads in a row, a scan starts only one until that succeeds. Each failure leaves records in the
 /// metadata topic for good.
 const FAILED_COPIES_MAX: usize = 16;
+/// The partitions whose manifests are read at once.
+const READS_MAX: usize = 16;
 
 /// What is done for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +38,10 @@ enum Work {
     Expire,
     /// Deletes all segments: its topic is gone, or no longer tiered.
     Purge,
+    /// Reads remote segments back, so that their local copies may go.
+    Verify,
+    /// Looks in the store for records that no known segment has.
+    FillGap,
 }
 
 type Job = (TopicIdPartition, Work);
@@ -60,6 +67,9 @@ pub(super) struct Manager {
     /// Uploads and deletions have separate queues, so that a quota or a slow store on one does not delay the other.
     copies: Queue,
     deletions: Queue,
+    reads: Queue,
+    /// The first missing offset of each partition, as of the last scan.
+    gaps: RefCell<BTreeMap<TopicIdPartition, Offset>>,
     /// Waiting or running.
     active: RefCell<BTreeSet<Job>>,
     failures: RefCell<BTreeMap<Job, Failure>>,
@@ -73,9 +83,21 @@ pub fn start_manager(shard: &Rc<Shard>) {
         return;
     };
     let (metadata, config) = (Metadata { shard: shard.clone(), logs: logs.clone() }, config.clone());
-    let (purges, uploading, copies, deletions, active, failures, failed_copies) = Default::default();
-    let manager =
-        Rc::new(Manager { metadata, purges, uploading, config, copies, deletions, active, failures, failed_copies });
+    spawn_until_stop(shard, metadata.clone().check_ownership_periodically());
+    let (purges, uploading, copies, deletions, reads, gaps, active, failures, failed_copies) = Default::default();
+    let manager = Rc::new(Manager {
+        metadata,
+        purges,
+        uploading,
+        config,
+        copies,
+        deletions,
+        reads,
+        gaps,
+        active,
+        failures,
+        failed_copies,
+    });
     spawn_until_stop(shard, manager.run());
 }
 
@@ -94,6 +116,7 @@ impl Manager {
             let error = read.err().filter(|_| !scanned.sizes.is_empty());
             self.report(error.or(scanned.gap));
             self.metadata.save_when_due().await;
+            self.metadata.save_ownership(scanned.settled).await;
             let is_ready = self.metadata.logs.index().is_ready();
             runtime::sleep(if is_ready { self.config.task_interval } else { pause.min(self.config.task_interval) })
                 .await;
@@ -117,6 +140,15 @@ impl Manager {
         self.metadata.logs.status.set_sizes(&scanned.sizes);
         let purges = self.purges.due(&self.metadata, is_caught_up).await.into_iter();
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
+        due.extend(scanned.with_unverified.iter().map(|id| (*id, Work::Verify)));
+        if self.metadata.logs.ownership.is_read_only() {
+            due.clear();
+        }
+        let rebuilds = &self.metadata.shard.remote.rebuilds;
+        rebuilds.expire();
+        self.gaps
+            .replace(scanned.gaps.iter().copied().filter(|(id, missing)| rebuilds.is_due(*id, *missing)).collect());
+        due.extend(self.gaps.borrow().keys().map(|id| (*id, Work::FillGap)));
         self.failures.borrow_mut().retain(|job, _| due.contains(job));
         let now = self.metadata.shard.now().mono;
         due.retain(|job| self.failures.borrow().get(job).is_none_or(|failure| failure.retry_at <= now));
@@ -165,6 +197,7 @@ impl Manager {
         match work {
             Work::Copy => (&self.copies, limits.copies_max),
             Work::Expire | Work::Purge => (&self.deletions, limits.deletions_max),
+            Work::Verify | Work::FillGap => (&self.reads, READS_MAX),
         }
     }
 
@@ -189,6 +222,8 @@ impl Manager {
                 Work::Copy => self.copy_next(id).await,
                 Work::Expire => self.expire(id).await,
                 Work::Purge => self.purge(id).await,
+                Work::Verify => self.metadata.verify(id, None).await,
+                Work::FillGap => self.fill_gap(id).await.map(|()| false),
             };
             // A partition with more to do queues behind the others.
             if outcome == Ok(true) {
@@ -203,6 +238,12 @@ impl Manager {
         }
     }
 
+    async fn fill_gap(&self, id: TopicIdPartition) -> Result<(), String> {
+        let log = on_owner(&self.metadata.shard, id, |_, it| ready((it.name.topic.clone(), it.start_offset()))).await;
+        let Some(((topic, log_start), missing)) = log.zip(self.gaps.borrow().get(&id).copied()) else { return Ok(()) };
+        self.metadata.fill_gap(id, topic, missing, log_start).await
+    }
+
     fn note_outcome(&self, job: Job, error: Option<String>) {
         let before = self.failures.borrow_mut().remove(&job).map_or(0, |failure| failure.in_a_row);
         let Some(error) = error else { return };
@@ -210,7 +251,12 @@ impl Manager {
         let topic = shard.with_image(|image| image.topic_by_id(&id.topic_id).map(|topic| topic.name.to_string()));
         let name =
             format!("{}-{}", topic.unwrap_or_else(|| format!("the deleted topic {}", id.topic_id)), id.partition);
-        let action = if work == Work::Copy { "upload a segment" } else { "delete remote segments" };
+        let action = match work {
+            Work::Copy => "upload a segment",
+            Work::Expire | Work::Purge => "delete remote segments",
+            Work::Verify => "read back, and so not delete, the uploaded segments",
+            Work::FillGap => "look in the store for the missing segments",
+        };
         let message = format!("cannot {action} of {name}: {error}");
         tracing::warn!("{message}");
         let intervals = (2u32.saturating_pow(before) - 1).min(BACKOFF_INTERVALS_MAX);

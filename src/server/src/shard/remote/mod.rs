@@ -12,16 +12,22 @@ mod manager;
 mod metadata;
 mod metadata_topic;
 mod offsets;
+mod ownership;
 mod quota;
 mod read;
+mod rebuild;
+mod resume;
 mod scan;
 mod status;
+mod verify;
 
 pub(super) use follower::{PrefixRequest, find_prefix};
 pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};
+pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point};
 pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
+pub(super) use verify::verify_before;
 
 use super::Shard;
 use crate::partition::Partition;
@@ -34,6 +40,7 @@ use corelog_remote_log::{Lineage, RemoteIndex};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, StorageError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -42,6 +49,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 pub struct RemoteLogs {
     /// The object store.
     pub storage: RemoteStorage,
+    pub ownership: ownership::Ownership,
     index: RwLock<RemoteIndex>,
     status: status::Status,
     copy_quota: quota::Quota,
@@ -62,6 +70,9 @@ pub struct Remote {
     /// On the first core: held while the index is changed or saved. A writer that waited for the end of a snapshot would
     /// block the readers on all cores.
     index_turn: Lock,
+    /// On the first core: held while the owner object is read.
+    owner_turn: Lock,
+    rebuilds: rebuild::Rebuilds,
     is_snapshot_loaded: Cell<bool>,
     /// Records of the metadata topic that the snapshot lacks.
     unsaved_records: Cell<usize>,
@@ -87,9 +98,15 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
     let (index, status, copy_quota, fetch_quota, read_bytes) = Default::default();
-    let logs = RemoteLogs { storage, index, status, copy_quota, fetch_quota, read_bytes };
+    let ownership = ownership::Ownership::load(online_dirs(shard)).await;
+    let logs = RemoteLogs { storage, ownership, index, status, copy_quota, fetch_quota, read_bytes };
     shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
     Ok(())
+}
+
+fn online_dirs(shard: &Shard) -> Vec<PathBuf> {
+    let online = shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
+    online.map(|dir| dir.path().to_owned()).collect()
 }
 
 /// Why the remote tier cannot answer a client. None of these is OFFSET_OUT_OF_RANGE, on which a consumer skips records.

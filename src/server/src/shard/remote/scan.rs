@@ -19,13 +19,18 @@ const STEPS_PER_TURN: usize = 64;
 /// The summaries that a core caches from one scan to the next.
 pub(super) type Summaries = BTreeMap<TopicIdPartition, Summary>;
 
-/// What a scan has found. A follower has nothing to do.
+/// What a scan has found. A follower only verifies.
 #[derive(Default)]
 pub(super) struct Scanned {
     /// For every tiered topic that has a replica.
     pub sizes: BTreeMap<Uuid, RemoteSizes>,
     pub with_uploads: Vec<TopicIdPartition>,
     pub with_deletions: Vec<TopicIdPartition>,
+    pub with_unverified: Vec<TopicIdPartition>,
+    /// Each with its first offset that neither tier is known to have.
+    pub gaps: Vec<(TopicIdPartition, Offset)>,
+    /// The tiered replicas that lead, or have matched a leader's log.
+    pub settled: usize,
     /// Names some records that neither tier has.
     pub gap: Option<String>,
 }
@@ -35,6 +40,9 @@ impl Scanned {
         other.sizes.into_iter().for_each(|(topic, sizes)| self.sizes.entry(topic).or_default().add(sizes));
         self.with_uploads.extend(other.with_uploads);
         self.with_deletions.extend(other.with_deletions);
+        self.with_unverified.extend(other.with_unverified);
+        self.gaps.extend(other.gaps);
+        self.settled += other.settled;
         self.gap = self.gap.take().or(other.gap);
     }
 }
@@ -66,7 +74,7 @@ pub(super) async fn scan_core(
 
 impl Scan {
     fn take_turn(&mut self, logs: &RemoteLogs, ids: &mut impl Iterator<Item = TopicIdPartition>) {
-        let (index, mut steps) = (logs.index(), 0);
+        let (index, now, mut steps) = (logs.index(), self.shard.now(), 0);
         while steps < STEPS_PER_TURN
             && let Some(id) = ids.next()
         {
@@ -77,6 +85,13 @@ impl Scan {
             if let Some(segments) = segments {
                 partition.with_log(|log| refresh(log, segments));
             }
+            let high_watermark = partition.high_watermark();
+            let unverified = partition.with_log(|log| {
+                log.reset_age_if_empty(now.wall);
+                log.expired_unverified(high_watermark, now)
+            });
+            self.found.with_unverified.extend(unverified.map(|_| id));
+            self.found.settled += usize::from(partition.leads().is_some() || partition.follower_lag().is_some());
             let sizes = partition.leads().map(|_| self.scan_leader(&partition, segments));
             self.found.sizes.entry(id.topic_id).or_default().add(sizes.unwrap_or_default());
         }
@@ -87,6 +102,14 @@ impl Scan {
         let last_stable = partition.last_stable_offset();
         let ((segments, bytes), has_upload) = partition.with_log(|log| (log.copy_lag(), log.has_upload(last_stable)));
         (sizes.copy_lag_segments, sizes.copy_lag_bytes) = (segments as u64, bytes);
+        let now = self.shard.now();
+        let (since, segment_ms) = partition.with_log(|log| (log.not_uploaded_since(), log.config().segment_ms));
+        let age_ms = since.map_or(0, |since| now.wall.0.saturating_sub(since.0));
+        [sizes.copy_lag_ms, sizes.copy_overdue_ms] =
+            [age_ms, age_ms.saturating_sub(segment_ms)].map(|ms| ms.max(0) as u64);
+        if partition.with_log(|log| log.is_due_for_upload(now.wall).then(|| log.roll(now))).is_some() {
+            self.shard.maintenance.flusher.mark_dirty(partition);
+        }
         self.found.with_uploads.extend(has_upload.then_some(partition.id));
         self.found.with_deletions.extend((sizes.delete_lag_segments > 0).then_some(partition.id));
         sizes
@@ -106,6 +129,7 @@ impl Scan {
         raise_log_start(&self.shard, partition, segments, summary.bytes);
         let (summary, count) = (summarize(Some(summary)), segments.iter().len());
         if let Some(gap) = summary.first_gap.clone() {
+            self.found.gaps.push((partition.id, gap.start));
             self.found.gap.get_or_insert_with(|| describe_gap(partition, gap));
         }
         if count >= SEGMENTS_PER_STEP {
@@ -125,12 +149,12 @@ impl Scan {
 fn describe_gap(partition: &Partition, Range { start, end }: Range<Offset>) -> String {
     format!(
         "the records of {} from offset {start} to {end} are neither on this broker nor in __remote_log_metadata. \
-         Let a replica lead that has them, or give them up with DeleteRecords up to offset {end}",
+         Unless they are found in the object store, let a replica lead that has them, or give them up with DeleteRecords up to offset {end}",
         partition.name
     )
 }
 
-/// Tells the log how far its local records are in finished segments. This alone lets retention delete them.
+/// Tells the log how far its local records are in finished segments.
 pub(super) fn refresh(log: &mut Log, segments: &PartitionSegments) {
     let (start, local_start) = (log.start_offset(), log.local_start_offset());
     let missing = Lineage { segments, epochs: log.epochs() }.missing_epochs(start, local_start);

@@ -36,6 +36,10 @@ pub struct RemoteSizes {
     pub segments: u64,
     pub copy_lag_bytes: u64,
     pub copy_lag_segments: u64,
+    /// The age of the oldest record that is not uploaded.
+    pub copy_lag_ms: u64,
+    /// The most by which such an age exceeds its topic's `segment.ms`.
+    pub copy_overdue_ms: u64,
     pub delete_lag_bytes: u64,
     pub delete_lag_segments: u64,
 }
@@ -46,6 +50,8 @@ impl RemoteSizes {
         self.segments += other.segments;
         self.copy_lag_bytes += other.copy_lag_bytes;
         self.copy_lag_segments += other.copy_lag_segments;
+        self.copy_lag_ms = self.copy_lag_ms.max(other.copy_lag_ms);
+        self.copy_overdue_ms = self.copy_overdue_ms.max(other.copy_overdue_ms);
         self.delete_lag_bytes += other.delete_lag_bytes;
         self.delete_lag_segments += other.delete_lag_segments;
     }
@@ -65,6 +71,8 @@ pub struct RemoteFacts {
     pub location: String,
     /// The metadata topic has been read.
     pub is_ready: bool,
+    /// Another cluster or copy owns the store.
+    pub is_read_only: bool,
     /// The remote segments of the whole cluster.
     pub known_segments: usize,
     pub total: RemoteTopicFacts,
@@ -95,6 +103,7 @@ struct State {
     task_error: Option<String>,
     read_error: Option<(Instant, Place, String)>,
     catalog_error: Option<String>,
+    resume_error: Option<(TopicIdPartition, String)>,
     read_times: Histogram,
 }
 
@@ -162,6 +171,16 @@ impl RemoteLogs {
         self.status.state().catalog_error = error;
     }
 
+    /// Why a new leader still waits for the remote tier, if it does. Only the latest such partition is shown.
+    pub(in crate::shard) fn set_resume_error(&self, id: TopicIdPartition, error: Option<String>) {
+        let shown = &mut self.status.state().resume_error;
+        match error {
+            Some(error) if shown.is_none() => tracing::error!("{}", shown.insert((id, error)).1),
+            Some(error) => *shown = Some((id, error)),
+            None => _ = shown.take_if(|(waiting, _)| *waiting == id),
+        }
+    }
+
     /// For metrics and health.
     pub fn facts(&self) -> RemoteFacts {
         let (is_ready, known_segments) = {
@@ -171,7 +190,12 @@ impl RemoteLogs {
         let (location, storage, state) = (self.storage.location(), self.storage.stats(), self.status.state());
         let read_error = state.read_error.as_ref().filter(|(at, ..)| clock::mono().since(*at) < READ_ERROR_SHOWN_FOR);
         let error = state.task_error.as_ref().or(read_error.map(|(.., error)| error)).or(state.catalog_error.as_ref());
+        let (is_read_only, owner_error) = (self.ownership.is_read_only(), self.ownership.error());
+        let first =
+            state.resume_error.as_ref().map(|(_, error)| error).or(owner_error.as_ref().filter(|_| is_read_only));
+        let error = first.or(error).or(owner_error.as_ref());
         RemoteFacts {
+            is_read_only,
             location,
             is_ready,
             known_segments,

@@ -11,6 +11,7 @@ use super::sources::{self, Answer};
 use crate::partition::{Gaps, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
+use crate::shard::remote::verify_before;
 use bytes::Bytes;
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
@@ -152,8 +153,10 @@ impl Repairer {
                 log.segment_sizes().filter(|(base, size)| *size == 0 && log.uploaded_through(*base).is_some()).last();
             (log.config().tiered.is_some() && log.tiered_offsets().is_none(), empty)
         });
-        if let Some((base, _)) = empty {
-            self.drop_if_uploaded(base).await?;
+        if let Some((base, _)) = empty
+            && !self.drop_if_uploaded(base).await?
+        {
+            return Ok(());
         }
         if is_tier_unknown { Ok(()) } else { self.accept_as_it_is().await }
     }
@@ -243,11 +246,14 @@ impl Repairer {
     }
 
     async fn drop_if_uploaded(&self, base: Offset) -> Result<bool, Obstacle> {
+        let Some((_, end)) = self.partition()?.with_log(|log| log.uploaded_through(base)) else { return Ok(false) };
+        self.unless_ended(verify_before(&self.shard, self.id, end)).await?;
         let partition = self.partition()?;
         let (dir, bases, reason) = partition.with_log(|log| {
+            let verified = log.uploaded_through(base).filter(|(_, end)| *end <= log.verified_end());
             (
                 log.shared_dir(),
-                log.remove_oldest(log.uploaded_through(base).unwrap_or(0)),
+                log.remove_oldest(verified.map_or(0, |(count, _)| count)),
                 log.removal_reason(Breach::Time),
             )
         });

@@ -8,6 +8,7 @@ mod fetcher;
 mod follower_reads;
 mod follower_session;
 mod remote_restart;
+mod remote_resume;
 mod throttles;
 mod truncation;
 
@@ -47,6 +48,7 @@ pub struct Replication {
     pub(super) fetchers: fetcher::Fetchers,
     sessions: follower_reads::Sessions,
     isr_changes: alter_partition::IsrChanges,
+    waiting_leaders: remote_resume::WaitingLeaders,
     throttles: throttles::Throttles,
     refused_batches: RefCell<RefusedBatches>,
     under_replicated: RefCell<UnderReplicated>,
@@ -104,7 +106,21 @@ impl Replication {
         let node = shard.shared.identity.node_id;
         self.under_replicated.borrow_mut().update(partition.id, &registration, node);
         partition.apply(registration, node, shard.now().mono);
-        let Some(epoch) = partition.leads().filter(|_| led.is_none() && shard.is_member()) else { return };
+        self.resume_if_waiting(shard, partition);
+        if led.is_none() {
+            self.note_elected(shard, partition, unclean);
+        }
+    }
+
+    /// Has a new leader compared with the remote tier, if it waits for that.
+    pub(super) fn resume_if_waiting(&self, shard: &Shard, partition: &Partition) {
+        if partition.awaits_remote_tier().is_some() {
+            self.waiting_leaders.add(shard, partition.id);
+        }
+    }
+
+    fn note_elected(&self, shard: &Shard, partition: &Partition, unclean: bool) {
+        let Some(epoch) = partition.leads().filter(|_| shard.is_member()) else { return };
         let (name, end) = (&partition.name, partition.end_offset());
         if unclean {
             self.stats.unclean_elections.update(|n| n + 1);

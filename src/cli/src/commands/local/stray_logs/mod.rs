@@ -1,5 +1,6 @@
 //! `corelog stray-logs`. It runs beside the node, which never serves these files.
 
+mod remote;
 mod restore;
 
 use super::{config_of_existing, failed};
@@ -39,6 +40,12 @@ struct Arguments {
     /// Let the node delete the remote segments of a topic that /health lists under stray_topics
     #[arg(long, value_name = "TOPIC_ID", group = "action")]
     drop_remote: Option<String>,
+    /// With --drop-remote: only print what is in the object store
+    #[arg(long, requires = "drop_remote")]
+    dry_run: bool,
+    /// List the topics in the object store that this node's metadata does not know as tiered
+    #[arg(long, group = "action")]
+    remote: bool,
 }
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
@@ -55,11 +62,18 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     }
     if let Some((text, dir)) = arguments.drop_remote.as_ref().zip(config.log_dirs.first()) {
         let topic_id = Uuid::parse(text).ok_or_else(|| failed(format!("{text:?} is not a topic id")))?;
+        if arguments.dry_run {
+            remote::list(&config, Some(topic_id), streams)?;
+            return Ok(writeln!(streams.document(), "Nothing was deleted.")?);
+        }
         tiered::write_deletion_orders(dir, &[topic_id]).map_err(about(dir))?;
         return Ok(writeln!(
             streams.document(),
             "The node will delete the remote segments of {topic_id}, unless that topic is tiered."
         )?);
+    }
+    if arguments.remote {
+        return remote::list(&config, None, streams);
     }
     writeln!(streams.document(), "{:<17} {:>13}  PATH", "CAUSE", "BYTES")?;
     for dir in all_dirs(&config) {

@@ -1,0 +1,109 @@
+//! The step of a restore that makes the node an owner of the object store, or leaves it a read-only copy
+//! (docs/operate/TIERED_DISASTERS.md). Blocking.
+
+use clap::Args;
+use corelog_config::{Config, Role};
+use corelog_log::directories::dir::lock_for_command;
+use corelog_log_dirs::read_meta;
+use corelog_log_dirs::remote_owner::{self, OwnerFile};
+use corelog_remote_storage::ownership::{self, READ_ONLY, Takeover};
+use corelog_remote_storage::{RemoteStorage, StorageConfig, block_on};
+use corelog_ring::copy::copy_owner;
+use std::io::Write;
+
+/// The flags of `restore` for a node with tiered storage.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OwnershipArguments {
+    /// With tiered storage: become the store's owner even if the present one still runs, which then only reads
+    #[arg(long)]
+    pub take_ownership: bool,
+    /// With tiered storage: restore a copy that never changes the store, such as for a rehearsal
+    #[arg(long, conflicts_with = "take_ownership")]
+    pub read_only: bool,
+}
+
+/// Makes the node a read-only copy. A restore calls this before the node can start, so an interrupted one owns nothing.
+pub(crate) fn mark_as_copy(config: &Config, is_restored: bool, source: Option<String>) -> Result<(), String> {
+    write_file(config, &OwnerFile { generation: READ_ONLY, is_restored, source })
+}
+
+fn write_file(config: &Config, file: &OwnerFile) -> Result<(), String> {
+    for dir in config.log_dirs.iter().filter(|_| config.role != Role::Controller) {
+        let written = file.write(dir).and_then(|()| copy_owner(dir, &dir.join(remote_owner::FILE)));
+        written.map_err(|error| format!("Cannot write {} in {}: {error}", remote_owner::FILE, dir.display()))?;
+    }
+    Ok(())
+}
+
+/// The store of the node's configuration.
+pub(crate) fn open_store(config: &Config) -> Result<RemoteStorage, String> {
+    config.remote_log.as_ref().ok_or("Tiered storage is off in this configuration")?;
+    let started =
+        StorageConfig::from_settings(&config.settings).and_then(|store| block_on(RemoteStorage::start(store)));
+    started.map_err(|error| error.to_string())
+}
+
+/// A node that has just been restored, and is marked as a copy.
+pub(crate) struct Restored<'a> {
+    pub config: &'a Config,
+    pub storage: Result<RemoteStorage, String>,
+    /// The cluster that owned the segments. `None` if the store does not tell.
+    pub source: Option<&'a str>,
+    /// Its logs may be older than the store's segments.
+    pub may_be_behind: bool,
+}
+
+impl Restored<'_> {
+    /// Returns what to tell the operator. Without a flag the node becomes the owner unless the present one answers.
+    pub fn settle(&self, arguments: OwnershipArguments, progress: &mut dyn Write) -> Result<String, String> {
+        const COPY: &str = "The node is a read-only copy: it reads the object store and never changes it.";
+        const REMEDY: &str = "To make it the owner, run corelog storage take-ownership before you start it.";
+        if self.config.role == Role::Controller {
+            return Ok(String::new());
+        } else if arguments.read_only {
+            return Ok(COPY.to_owned());
+        } else if !arguments.take_ownership {
+            let _ =
+                writeln!(progress, "Asking whether the object store's owner still runs; this can take half a minute.");
+        }
+        match self.take(!arguments.take_ownership) {
+            Ok(Some(generation)) => Ok(owns(generation)),
+            Ok(None) => Ok(format!("The store's owner still runs. {COPY} {REMEDY}")),
+            Err(error) if arguments.take_ownership => Err(format!("{error}. {COPY} {REMEDY}")),
+            Err(error) => Ok(format!("{error}. {COPY} {REMEDY}")),
+        }
+    }
+
+    fn take(&self, unless_running: bool) -> Result<Option<u32>, String> {
+        let (storage, cluster_id) = (
+            self.storage.clone()?,
+            read_meta(&self.config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id,
+        );
+        let is_shared = self.config.role != Role::Standalone;
+        let takeover = Takeover { cluster_id: &cluster_id, source: self.source, is_shared, unless_running };
+        let generation = block_on(ownership::take(&storage, takeover)).map_err(|error| error.to_string())?;
+        if let Some(generation) = generation {
+            write_file(self.config, &OwnerFile { generation, is_restored: self.may_be_behind, source: None })?;
+        }
+        Ok(generation)
+    }
+}
+
+fn owns(generation: u32) -> String {
+    format!("The node owns the object store in generation {generation}. Any earlier owner only reads from now on.")
+}
+
+/// `corelog storage take-ownership`, for a stopped broker.
+pub(crate) fn take_ownership(config: &Config) -> Result<String, String> {
+    if config.role == Role::Controller {
+        return Err("A controller does not use the object store: run this on the brokers".into());
+    }
+    let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
+    let lock = |dir| {
+        lock_for_command(dir).map_err(|error| format!("Cannot lock {}: {error}. Stop the node first", dir.display()))
+    };
+    let _locks = config.log_dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
+    let source = config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()??.source).unwrap_or(cluster_id);
+    let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
+    Ok(node.take(false)?.map(owns).unwrap_or_default())
+}

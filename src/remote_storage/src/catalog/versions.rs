@@ -1,0 +1,144 @@
+//! The versions of one part of the catalog, in a fixed number of objects.
+//!
+//! Version `n` goes to the slot that counts its trailing zero bits. So no write replaces the version before it, the older
+//! ones that remain are spaced ever wider, and nothing has to be listed or deleted.
+
+use super::Subject;
+use crate::error::{ErrorKind, Result, StorageError};
+use crate::manager::RemoteStorage;
+use crate::yielding::checksum;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+const FORMAT_VERSION: u32 = 2;
+const SLOTS: u32 = 12;
+
+/// One version.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Stored<T> {
+    /// Of the owner that wrote it.
+    pub generation: u32,
+    pub written_at_ms: i64,
+    pub content: T,
+}
+
+impl<T> Stored<T> {
+    /// Later versions compare higher. A later owner wins whatever its clock said.
+    pub fn order(&self) -> (u32, i64) {
+        (self.generation, self.written_at_ms)
+    }
+}
+
+/// The first line of an object.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+struct Header {
+    version: u32,
+    generation: u32,
+    sequence: u64,
+    written_at_ms: i64,
+    crc32c: u32,
+}
+
+impl Header {
+    fn checksum(&self, content: &[u8]) -> u32 {
+        let fields = format!("{} {} {}", self.generation, self.sequence, self.written_at_ms);
+        crc32c::crc32c_append(checksum(content), fields.as_bytes())
+    }
+}
+
+/// The writer of one subject. Make a new one when another broker may have written meanwhile.
+pub struct Series {
+    subject: Subject,
+    last: Option<Header>,
+}
+
+impl Series {
+    pub fn new(subject: Subject) -> Self {
+        Self { subject, last: None }
+    }
+
+    /// The names that its objects can have.
+    pub fn objects(&self) -> Vec<String> {
+        (0..SLOTS).map(|slot| self.object(slot)).collect()
+    }
+
+    fn object(&self, slot: u32) -> String {
+        format!("{}{slot}", self.subject.prefix())
+    }
+
+    /// The version counts only when it has been read back. Until then each attempt goes to the same object.
+    pub async fn write(&mut self, storage: &RemoteStorage, version: Stored<Bytes>) -> Result<()> {
+        let last = match self.last {
+            Some(last) => last,
+            // Slot 0 has one of the last two versions.
+            None => match read(storage, self.object(0)).await {
+                Ok(found) => found.map(|(header, _)| header).unwrap_or_default(),
+                // S3 denies the read of a missing object to those who may not list.
+                Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Misconfigured) => Header::default(),
+                Err(error) => return Err(error),
+            },
+        };
+        let mut header = Header {
+            version: FORMAT_VERSION,
+            generation: version.generation,
+            sequence: last.sequence.wrapping_add(1),
+            written_at_ms: version.written_at_ms.max(last.written_at_ms.saturating_add(1)),
+            crc32c: 0,
+        };
+        let (store, name) = (storage.clone(), self.object(header.sequence.trailing_zeros().min(SLOTS - 1)));
+        let write = async move {
+            header.crc32c = header.checksum(&version.content);
+            let object = Bytes::from([&super::encode(&header), &b"\n"[..], &version.content].concat());
+            store.put_object(&name, object.clone()).await?;
+            if store.get_object(&name).await? != Some(object) {
+                return Err(StorageError::corrupt(format!(
+                    "{} differs from what was written",
+                    store.object_url(&name)
+                )));
+            }
+            Ok(header)
+        };
+        self.last = Some(last);
+        self.last = Some(storage.spawn(write).await?);
+        Ok(())
+    }
+}
+
+/// The latest intact version in `objects` that was written before `before_ms`. Damaged objects are named in `notes`.
+pub async fn newest(
+    storage: &RemoteStorage,
+    objects: &[String],
+    before_ms: i64,
+    notes: &mut Vec<String>,
+) -> Result<Option<Stored<Bytes>>> {
+    let mut newest: Option<Stored<Bytes>> = None;
+    for name in objects {
+        match read(storage, name.clone()).await {
+            Ok(Some((Header { generation, written_at_ms, .. }, content))) if written_at_ms < before_ms => {
+                let version = Stored { generation, written_at_ms, content };
+                newest = newest.into_iter().chain([version]).max_by_key(Stored::order);
+            }
+            Ok(_) => {}
+            Err(error) if error.kind == ErrorKind::Corrupt => {
+                notes.push(format!("Skipped a version of the catalog: {error}"))
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(newest)
+}
+
+async fn read(storage: &RemoteStorage, name: String) -> Result<Option<(Header, Bytes)>> {
+    let store = storage.clone();
+    let read = async move {
+        let Some(mut object) = store.get_object(&name).await? else { return Ok(None) };
+        let line = object.split_to(object.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1));
+        match serde_json::from_slice::<Header>(&line) {
+            Ok(header) if header.version == FORMAT_VERSION && header.crc32c == header.checksum(&object) => {
+                Ok(Some((header, object)))
+            }
+            _ => Err(StorageError::corrupt(format!("{} is damaged", store.object_url(&name)))),
+        }
+    };
+    storage.spawn(read).await
+}

@@ -1,0 +1,120 @@
+//! Records the segments that are in the store and missing from `__remote_log_metadata`, by their manifests.
+
+use super::metadata::Metadata;
+use corelog_base::local::join_all;
+use corelog_base::{Instant, Offset, TopicIdPartition};
+use corelog_remote_log::{LogEnd, SegmentState, encode_segment, encode_update};
+use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentMetadata};
+use corelog_ring::clock;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MANIFESTS_AT_ONCE: usize = 32;
+/// A gap that the store could not fill is listed again after so long.
+const REPEAT_AFTER: Duration = Duration::from_secs(3600);
+
+/// On the first core: when each partition was listed, and for which missing offset.
+#[derive(Default)]
+pub(super) struct Rebuilds(RefCell<BTreeMap<TopicIdPartition, (Offset, Instant)>>);
+
+impl Rebuilds {
+    pub(super) fn is_due(&self, id: TopicIdPartition, missing: Offset) -> bool {
+        self.0.borrow().get(&id).is_none_or(|(offset, _)| *offset != missing)
+    }
+
+    pub(super) fn expire(&self) {
+        self.0.borrow_mut().retain(|_, (_, at)| clock::mono().since(*at) < REPEAT_AFTER);
+    }
+}
+
+/// What the store has of one partition.
+#[derive(Default)]
+pub(super) struct Listed {
+    /// The start of its first complete segment.
+    pub start: Option<Offset>,
+    /// The last of the segments that were unknown.
+    pub last_unknown: Option<(LogEnd, RemoteSegment)>,
+    /// Why those could not all be recorded.
+    pub unrecorded: Option<String>,
+}
+
+impl Metadata {
+    /// For a partition of which no known segment has the offset `missing`.
+    pub(super) async fn fill_gap(
+        &self,
+        id: TopicIdPartition,
+        topic: Arc<str>,
+        missing: Offset,
+        log_start: Offset,
+    ) -> Result<(), String> {
+        if self.shard.remote.rebuilds.is_due(id, missing) {
+            self.catch_up(id).await?;
+            self.rebuild(id, &topic, log_start).await?.unrecorded.map_or(Ok(()), Err)?;
+            self.shard.remote.rebuilds.0.borrow_mut().insert(id, (missing, clock::mono()));
+        }
+        Ok(())
+    }
+
+    /// Segments before `log_start` stay unknown, so that nothing deletes them. Without a ready index nothing is recorded.
+    pub(super) async fn rebuild(&self, id: TopicIdPartition, topic: &str, log_start: Offset) -> Result<Listed, String> {
+        let all = self.logs.storage.list_segments(topic, id).await.map_err(|error| error.to_string())?;
+        let complete = Vec::from_iter(all.into_iter().filter(|it| it.is_complete).map(|it| it.segment));
+        let unrecorded = self.logs.index().segments(id).is_none().then(|| "the metadata has not been read".to_owned());
+        let mut listed = Listed { start: complete.first().map(|it| it.start_offset), last_unknown: None, unrecorded };
+        let mut recorded = 0;
+        for segments in complete.chunks(MANIFESTS_AT_ONCE) {
+            let mut found = self.read_unknown(segments).await?;
+            found.retain(|metadata| metadata.end_offset >= log_start);
+            let ends = found.iter().map(|metadata| (LogEnd::of_manifest(metadata), metadata.segment.clone()));
+            listed.last_unknown = listed.last_unknown.take().into_iter().chain(ends).max_by_key(|(end, _)| *end);
+            if listed.unrecorded.is_none() && !found.is_empty() {
+                listed.unrecorded = self.record_finished(id, &found).await.err();
+                recorded += listed.unrecorded.as_ref().map_or(found.len(), |_| 0);
+            }
+        }
+        if recorded > 0 {
+            let name = format!("{topic}-{}", id.partition);
+            tracing::warn!(%topic, partition = %name, "recorded {recorded} remote segments again from their manifests");
+        }
+        Ok(listed)
+    }
+
+    /// A manifest is written last, so it also finishes an upload of which only the start is on record.
+    async fn read_unknown(&self, segments: &[RemoteSegment]) -> Result<Vec<SegmentMetadata>, String> {
+        let unknown = Vec::from_iter(
+            segments.iter().filter(|it| self.state_of(it).is_none_or(|state| state == SegmentState::CopyStarted)),
+        );
+        let reads =
+            join_all(unknown.iter().map(|segment| self.logs.storage.read_metadata((*segment).clone())).collect());
+        let mut found = Vec::new();
+        for (segment, read) in unknown.iter().zip(reads.await) {
+            match read {
+                Ok(metadata) if metadata.segment == **segment && !metadata.leader_epochs.is_empty() => {
+                    found.push(metadata)
+                }
+                Ok(_) => {}
+                Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => {
+                    tracing::warn!("skipping {segment}: {error}")
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(found)
+    }
+
+    fn state_of(&self, segment: &RemoteSegment) -> Option<SegmentState> {
+        Some(self.logs.index().segments(segment.partition)?.get_at(segment.start_offset, segment.id)?.state)
+    }
+
+    async fn record_finished(&self, id: TopicIdPartition, segments: &[SegmentMetadata]) -> Result<(), String> {
+        let (node, now, mut values) = (self.shard.shared.identity.node_id, self.shard.now().wall, Vec::new());
+        for metadata in segments {
+            values.extend(self.state_of(&metadata.segment).is_none().then(|| encode_segment(metadata)));
+            values.push(encode_update(&metadata.segment, SegmentState::CopyFinished, node, now));
+        }
+        let values = values.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
+        self.append(id, &values).await
+    }
+}

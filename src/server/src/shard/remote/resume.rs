@@ -1,0 +1,159 @@
+//! Where a new leader has to go on, given what was uploaded.
+
+use super::follower::read_prefix;
+use super::metadata::Metadata;
+use super::with_lineage;
+use crate::partition::Partition;
+use crate::shard::{CONTROLLER, Shard};
+use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
+use corelog_log::Truncation;
+use corelog_remote_log::{LogEnd, Segment, SegmentState};
+use corelog_remote_storage::ownership::{NotOwner, Standing};
+use corelog_remote_storage::{ErrorKind, RemoteSegment};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The log of a leader that waits.
+#[derive(Clone)]
+pub struct ResumeRequest {
+    pub id: TopicIdPartition,
+    pub end: LogEnd,
+    pub is_restored: bool,
+    topic: Arc<str>,
+    is_tiered: bool,
+    log_start: Offset,
+    /// No other replica can have records that the store has lost.
+    is_only_replica: bool,
+    /// List the store if `__remote_log_metadata` cannot be read.
+    may_skip_metadata: bool,
+}
+
+impl ResumeRequest {
+    pub fn of(partition: &Partition, is_only_replica: bool, may_skip_metadata: bool) -> Self {
+        Self {
+            id: partition.id,
+            end: partition.log_end(),
+            is_restored: partition.is_restored(),
+            topic: partition.name.topic.clone(),
+            is_tiered: partition.is_tiered(),
+            log_start: partition.start_offset(),
+            is_only_replica,
+            may_skip_metadata,
+        }
+    }
+}
+
+/// What that leader has to do.
+#[derive(Default)]
+pub struct ResumePoint {
+    /// `None` if the log has all that was uploaded.
+    pub truncation: Option<Truncation>,
+    /// The remote tier has all records that the truncation removes.
+    pub has_local_records: bool,
+    /// Of the last uploaded record.
+    pub uploaded_epoch: Option<LeaderEpoch>,
+    /// Neither tier has the records before it.
+    pub log_start: Offset,
+}
+
+/// On the partition's core.
+pub(in crate::shard) async fn find_resume_point(
+    shard: &Rc<Shard>,
+    request: ResumeRequest,
+) -> Result<ResumePoint, String> {
+    let (Some(logs), id) = (shard.shared.remote_logs.get().filter(|_| request.is_tiered), request.id) else {
+        return Ok(ResumePoint::default());
+    };
+    let shared = logs.clone();
+    let find = shard.call(CONTROLLER, move |shard| async move {
+        Metadata { shard, logs: shared }.find_resume_point(&request).await
+    });
+    let mut point = find.await.map_err(|_| "the broker is stopping")??;
+    if let Some(Truncation::StartAfter(prefix)) = &point.truncation {
+        let covers = with_lineage(shard, logs, id, |log, lineage| {
+            lineage.covered_end(log.local_start_offset()) >= log.end_offset()
+        });
+        let is_listed = shard.partition(&id).is_some_and(|it| it.local_start_offset() >= prefix.log_start);
+        point.has_local_records = is_listed && covers.unwrap_or(false);
+    }
+    Ok(point)
+}
+
+impl Metadata {
+    async fn find_resume_point(&self, request: &ResumeRequest) -> Result<ResumePoint, String> {
+        let (id, mut log_start) = (request.id, request.log_start);
+        let is_caught_up = match self.catch_up(id).await {
+            Err(error) if !request.may_skip_metadata => return Err(error),
+            read => read.is_ok(),
+        };
+        // Only the store tells whether a former leader has completed such an upload.
+        let may_be_ahead = |it: &Segment| it.state == SegmentState::CopyStarted && it.end > request.end.offset;
+        let is_complete =
+            is_caught_up && self.logs.index().segments(id).is_some_and(|it| !it.unfinished().any(may_be_ahead));
+        let is_metadata_enough = is_complete && !request.is_restored && self.logs.ownership.is_settled();
+        let mut last_unknown = None;
+        if !is_metadata_enough && self.is_own_store().await? {
+            let listed = self.rebuild(id, &request.topic, log_start).await?;
+            if request.is_restored || request.is_only_replica {
+                log_start = self.first_stored(id, log_start, listed.start).await?;
+            }
+            last_unknown = listed.last_unknown;
+        }
+        let (last_known, deleted_end) = self.logs.index().segments(id).map_or((None, Offset::ZERO), |segments| {
+            (
+                segments.last_from(log_start).map(|(end, segment)| (end, segments.locate(segment))),
+                segments.deleted_end(),
+            )
+        });
+        let last = last_known.into_iter().chain(last_unknown).max_by_key(|(end, _)| *end);
+        let uploaded_epoch = last.as_ref().and_then(|(end, _)| end.epoch);
+        let truncation = match last {
+            Some((end, segment)) if request.end.is_behind(end) => {
+                let mut prefix = read_prefix(&self.logs, &segment, log_start, end.offset).await?;
+                // The epochs begin at the log start offset of the upload.
+                prefix.log_start =
+                    prefix.epochs.entries().first().map_or(log_start, |first| first.start.max(log_start));
+                Some(Truncation::StartAfter(Box::new(prefix)))
+            }
+            None if request.end.offset == Offset::ZERO && deleted_end > Offset::ZERO => {
+                Some(Truncation::StartAt(deleted_end))
+            }
+            _ => None,
+        };
+        Ok(ResumePoint { truncation, has_local_records: false, uploaded_epoch, log_start })
+    }
+
+    /// False for a copy or a replaced cluster: the store's later segments are those of another history.
+    async fn is_own_store(&self) -> Result<bool, String> {
+        match self.standing(self.check_interval()).await? {
+            Standing::Owner { .. } | Standing::Unclaimed => Ok(true),
+            Standing::ReadOnly(why @ (NotOwner::OtherStore(_) | NotOwner::OtherKey(_))) => Err(why.to_string()),
+            Standing::ReadOnly(_) => Ok(false),
+        }
+    }
+
+    /// Passes the first segments that were deleted after the metadata's copy was made. A known segment may have another
+    /// prefix than the listing, so each is asked for by its own name.
+    async fn first_stored(
+        &self,
+        id: TopicIdPartition,
+        log_start: Offset,
+        listed: Option<Offset>,
+    ) -> Result<Offset, String> {
+        let is_before = |start: Offset| listed.is_none_or(|listed| start < listed);
+        let known: Vec<(RemoteSegment, Offset)> = self.logs.index().segments(id).map_or_else(Vec::new, |segments| {
+            let unlisted = segments.finished_from(log_start).take_while(|segment| is_before(segment.start));
+            unlisted.map(|segment| (segments.locate(segment), segment.end)).collect()
+        });
+        let mut start = log_start;
+        for (segment, end) in known {
+            let begins = segment.start_offset;
+            match self.logs.storage.read_metadata(segment).await {
+                Err(error) if error.kind == ErrorKind::NotFound => start = start.max(end),
+                Err(error) if error.kind != ErrorKind::Corrupt => return Err(error.to_string()),
+                _ => return Ok(start.min(begins).max(log_start)),
+            }
+        }
+        Ok(listed.unwrap_or(start).max(log_start))
+    }
+}

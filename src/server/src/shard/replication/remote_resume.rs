@@ -1,0 +1,177 @@
+//! A new leader that may lack uploaded records goes on after them, so that no offset is used twice.
+//!
+//! Until then it answers as a replica without a leader. It gets a later leader epoch first if the remote tier has used its own.
+
+use super::truncation::start_truncation;
+use crate::partition::Partition;
+use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point};
+use crate::shard::{ControllerChannel, Shard, change_metadata};
+use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
+use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
+use corelog_log::Truncation;
+use corelog_log::removal::{Cause, Disposal};
+use corelog_metadata::LeaderRecoveryState;
+use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
+use corelog_remote_log::RESTORE_EPOCH_STEP;
+use corelog_ring::{process, runtime};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+const WORKERS_MAX: usize = 16;
+/// After so long a wait is reported, and the store is listed if `__remote_log_metadata` still cannot be read.
+const PATIENCE: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Those of one core.
+#[derive(Default)]
+pub(super) struct WaitingLeaders {
+    /// Each with the start of its wait.
+    queue: RefCell<VecDeque<(TopicIdPartition, Instant)>>,
+    /// Queued, or with a worker.
+    known: RefCell<BTreeSet<TopicIdPartition>>,
+    workers: Cell<usize>,
+}
+
+impl WaitingLeaders {
+    pub(super) fn add(&self, shard: &Shard, id: TopicIdPartition) {
+        if !self.known.borrow_mut().insert(id) {
+            return;
+        }
+        self.queue.borrow_mut().push_back((id, shard.now().mono));
+        if self.workers.get() < WORKERS_MAX {
+            self.workers.update(|workers| workers + 1);
+            shard.post(shard.index, |shard| runtime::spawn(work(shard.clone())).detach());
+        }
+    }
+}
+
+async fn work(shard: Rc<Shard>) {
+    let leaders = &shard.replication.waiting_leaders;
+    while !shard.is_stopping() {
+        let Some((id, since)) = leaders.queue.borrow_mut().pop_front() else { break };
+        let waited = shard.now().mono.since(since);
+        let error = attempt(&shard, id, waited >= PATIENCE).await.err();
+        let name = waiting(&shard, id).map(|(partition, _)| partition.name.clone());
+        let problem = name.as_ref().zip(error).filter(|_| waited >= PATIENCE).map(|(name, error)| {
+            format!("{name} has no leader until its log has been compared with the remote tier: {error}")
+        });
+        shard.shared.remote_logs.get().inspect(|logs| logs.set_resume_error(id, problem));
+        if name.is_none() {
+            leaders.known.borrow_mut().remove(&id);
+            continue;
+        }
+        runtime::sleep((waited / 4).clamp(POLL_INTERVAL, RETRY_PAUSE_MAX)).await;
+        leaders.queue.borrow_mut().push_back((id, since));
+    }
+    leaders.workers.update(|workers| workers - 1);
+}
+
+/// The partition and the epoch of its election, if it is on this core and waits.
+fn waiting(shard: &Shard, id: TopicIdPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
+    let partition = shard.partition(&id)?;
+    partition.awaits_remote_tier().map(|epoch| (partition, epoch))
+}
+
+/// The partition, if it still waits in `epoch` with a settled log.
+fn waiting_in(shard: &Shard, id: TopicIdPartition, epoch: LeaderEpoch) -> Option<Rc<Partition>> {
+    waiting(shard, id).filter(|(partition, now_in)| *now_in == epoch && !partition.is_truncating()).map(|it| it.0)
+}
+
+/// Gives up without an error when the partition changes meanwhile.
+async fn attempt(shard: &Rc<Shard>, id: TopicIdPartition, may_skip_metadata: bool) -> Result<(), String> {
+    let request = waiting(shard, id).filter(|(partition, _)| !partition.is_truncating()).map(|(partition, epoch)| {
+        let is_only_replica = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1));
+        (ResumeRequest::of(&partition, is_only_replica, may_skip_metadata), epoch)
+    });
+    let Some((request, elected_in)) = request else { return Ok(()) };
+    let point = find_resume_point(shard, request.clone()).await?;
+    let epoch = choose_epoch(shard, &request, &point, elected_in).await?;
+    let is_unchanged = |partition: &Rc<Partition>| partition.log_end() == request.end;
+    let Some(partition) = until_waiting_in(shard, id, epoch).await.filter(is_unchanged) else { return Ok(()) };
+    if let Some(truncation) = point.truncation {
+        let name = &partition.name;
+        tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "elected with a log that ends at offset {}, behind the remote tier", request.end.offset
+        );
+        let is_uploaded = matches!(truncation, Truncation::StartAfter(_)) && point.has_local_records;
+        let disposal =
+            if is_uploaded { partition.disposal_for(&truncation) } else { Disposal::Keep(Cause::Truncation) };
+        start_truncation(shard, partition, (truncation, disposal), None);
+    } else {
+        drop(partition);
+    }
+    let Some(partition) = until_waiting_in(shard, id, epoch).await else { return Ok(()) };
+    partition.resume(shard.now().mono);
+    if partition.raise_start_offset(point.log_start.min(partition.local_start_offset())) {
+        shard.maintenance.checkpoints.schedule(shard, &partition);
+    }
+    let is_unclean =
+        shard.with_image(|image| image.partition(&id).is_some_and(|it| it.recovery == LeaderRecoveryState::Recovering));
+    shard.replication.note_elected(shard, &partition, is_unclean);
+    Ok(())
+}
+
+/// Waits for a new epoch to arrive, or for a truncation to end.
+async fn until_waiting_in(shard: &Shard, id: TopicIdPartition, epoch: LeaderEpoch) -> Option<Rc<Partition>> {
+    let deadline = shard.now().mono.plus(PATIENCE);
+    while waiting_in(shard, id, epoch).is_none() && waiting(shard, id)?.1 <= epoch && shard.now().mono < deadline {
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+    waiting_in(shard, id, epoch)
+}
+
+/// The epoch to lead in. Equal epochs and offsets have to mean equal records, also between a copy and its original.
+async fn choose_epoch(
+    shard: &Rc<Shard>,
+    request: &ResumeRequest,
+    point: &ResumePoint,
+    elected_in: LeaderEpoch,
+) -> Result<LeaderEpoch, String> {
+    let Some(used) = point.uploaded_epoch.max(request.end.epoch) else { return Ok(elected_in) };
+    let (is_required, far) =
+        (point.truncation.is_some() && used >= elected_in, used.0.saturating_add(RESTORE_EPOCH_STEP));
+    if !(is_required || (request.is_restored && elected_in.0 < far)) {
+        return Ok(elected_in);
+    }
+    // Two restores of one backup should differ too.
+    let mut random = [0; 2];
+    process::random_bytes(&mut random);
+    let wanted = LeaderEpoch(far.saturating_add(u16::from_le_bytes(random).into()));
+    match request_epoch(shard, request.id, wanted).await? {
+        ErrorCode::None => Ok(wanted),
+        ErrorCode::NotController | ErrorCode::InvalidRequest if !is_required => Ok(elected_in),
+        error => Err(format!(
+            "the remote tier has leader epoch {used}, and the controller does not raise epoch {elected_in} ({error}). \
+             Let a current corelog controller lead the quorum"
+        )),
+    }
+}
+
+async fn request_epoch(shard: &Rc<Shard>, id: TopicIdPartition, epoch: LeaderEpoch) -> Result<ErrorCode, String> {
+    if !shard.is_member() {
+        let change = change_metadata(shard, move |image, _| match raise_leader_epoch(image, id, epoch) {
+            Ok(record) => Decision { records: vec![record], response: ErrorCode::None },
+            Err(error) => Decision::unchanged(error),
+        });
+        return change.await.map_err(|error| error.to_string());
+    }
+    let partition = PartitionData {
+        partition_index: id.partition,
+        leader_epoch: epoch.0,
+        partition_epoch: shard.with_image(|image| image.partition(&id).map_or(-1, |it| it.partition_epoch.0)),
+        leader_recovery_state: RAISE_LEADER_EPOCH,
+        ..PartitionData::default()
+    };
+    let topics = vec![TopicData { topic_id: id.topic_id, partitions: vec![partition], ..TopicData::default() }];
+    let (broker_id, broker_epoch) = (shard.shared.identity.node_id.0, shard.cluster.broker_epoch());
+    let request = AlterPartitionRequest { broker_id, broker_epoch, topics };
+    let response = shard.cluster.send_to_controller(shard, ControllerChannel::AlterPartition, &request, PATIENCE).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let result = response.topics.first().and_then(|topic| topic.partitions.first());
+    let refusal = || format!("the controller returned {}", ErrorCode::from_wire(response.error_code));
+    result.map(|result| ErrorCode::from_wire(result.error_code)).ok_or_else(refusal)
+}
