@@ -4,7 +4,7 @@
 
 pub mod arguments;
 pub mod backup;
-mod bucket_restore;
+pub mod bucket_restore;
 pub mod client;
 pub mod cluster_setup;
 pub mod commands;

@@ -55,7 +55,7 @@ pub(crate) struct Restored<'a> {
 
 impl Restored<'_> {
     /// Returns what to tell the operator. Without a flag the node becomes the owner unless the present one answers.
-    pub fn settle(&self, arguments: OwnershipArguments, progress: &mut dyn Write) -> Result<String, String> {
+    pub async fn settle(&self, arguments: OwnershipArguments, progress: &mut dyn Write) -> Result<String, String> {
         const COPY: &str = "The node is a read-only copy: it reads the object store and never changes it.";
         const REMEDY: &str = "To make it the owner, run corelog storage take-ownership before you start it.";
         if self.config.role == Role::Controller {
@@ -66,7 +66,7 @@ impl Restored<'_> {
             let _ =
                 writeln!(progress, "Asking whether the object store's owner still runs; this can take half a minute.");
         }
-        match self.take(!arguments.take_ownership) {
+        match self.take(!arguments.take_ownership).await {
             Ok(Some(generation)) => Ok(owns(generation)),
             Ok(None) => Ok(format!("The store's owner still runs. {COPY} {REMEDY}")),
             Err(error) if arguments.take_ownership => Err(format!("{error}. {COPY} {REMEDY}")),
@@ -74,14 +74,14 @@ impl Restored<'_> {
         }
     }
 
-    fn take(&self, unless_running: bool) -> Result<Option<u32>, String> {
+    async fn take(&self, unless_running: bool) -> Result<Option<u32>, String> {
         let (storage, cluster_id) = (
             self.storage.clone()?,
             read_meta(&self.config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id,
         );
         let is_shared = self.config.role != Role::Standalone;
         let takeover = Takeover { cluster_id: &cluster_id, source: self.source, is_shared, unless_running };
-        let generation = block_on(ownership::take(&storage, takeover)).map_err(|error| error.to_string())?;
+        let generation = ownership::take(&storage, takeover).await.map_err(|error| error.to_string())?;
         if let Some(generation) = generation {
             write_file(self.config, &OwnerFile { generation, is_restored: self.may_be_behind, source: None })?;
         }
@@ -105,5 +105,5 @@ pub(crate) fn take_ownership(config: &Config) -> Result<String, String> {
     let _locks = config.log_dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
     let source = config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()??.source).unwrap_or(cluster_id);
     let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
-    Ok(node.take(false)?.map(owns).unwrap_or_default())
+    Ok(block_on(node.take(false))?.map(owns).unwrap_or_default())
 }

@@ -77,7 +77,7 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
 
 /// If this process is root, gives `path` the user and group of `model`.
 pub fn copy_owner(model: &Path, path: &Path) -> io::Result<()> {
-    if !nix::unistd::geteuid().is_root() {
+    if sim::is_active() || !nix::unistd::geteuid().is_root() {
         return Ok(());
     }
     let model = fs::metadata(model)?;
@@ -85,7 +85,7 @@ pub fn copy_owner(model: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// An exclusive lock on a directory itself, which needs no lock file and ends with the process.
-pub struct DirLock(Flock<File>);
+pub struct DirLock(Option<Flock<File>>);
 
 impl DirLock {
     /// Takes the lock; `WouldBlock` if another holder keeps it for a few seconds.
@@ -93,18 +93,23 @@ impl DirLock {
         while_in_use(io::ErrorKind::WouldBlock, || Self::try_acquire(dir))
     }
 
-    /// Takes the lock; `WouldBlock` if it is held.
+    /// Takes the lock; `WouldBlock` if it is held. A simulated machine runs one process, which needs none.
     pub fn try_acquire(dir: &Path) -> io::Result<Self> {
-        Flock::lock(File::open(dir)?, FlockArg::LockExclusiveNonblock).map(Self).map_err(|(_, errno)| errno.into())
+        if sim::is_active() {
+            return Ok(Self(None));
+        }
+        let lock = Flock::lock(File::open(dir)?, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno)?;
+        Ok(Self(Some(lock)))
     }
 
-    /// `WouldBlock` while the lock is held. In the simulation no command holds it.
+    /// `WouldBlock` while the lock is held.
     pub fn check_free(dir: &Path) -> io::Result<()> {
-        if sim::is_active() { Ok(()) } else { Self::try_acquire(dir).map(drop) }
+        Self::try_acquire(dir).map(drop)
     }
 
     /// Flushes the directory's file system, and reports write errors since the lock was taken.
     pub fn sync_file_system(&self) -> io::Result<()> {
-        Ok(nix::unistd::syncfs(&*self.0)?)
+        let Some(file) = &self.0 else { return sim::disk().map_or(Ok(()), sim::Disk::sync_all) };
+        Ok(nix::unistd::syncfs(&**file)?)
     }
 }

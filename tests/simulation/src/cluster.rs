@@ -116,6 +116,10 @@ fn choose_settings(more: &[(&'static str, &[&str])], features: Features) -> Vec<
     settings
 }
 
+pub fn standalone_node(id: u8, features: Features) -> Node {
+    Node::new(id, true, None, [choose_settings(STANDALONE_SETTINGS, features), vec![choose_shards()]].concat())
+}
+
 /// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
 fn choose_nodes(brokers: u8, situation: Situation, features: Features) -> Vec<Node> {
     let first = pick(&[1, brokers + 1]);
@@ -148,12 +152,7 @@ impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
     pub fn start(brokers: u8, situation: Situation, features: Features) -> Rc<Self> {
         let nodes = match brokers {
-            1 => vec![Node::new(
-                1,
-                true,
-                None,
-                [choose_settings(STANDALONE_SETTINGS, features), vec![choose_shards()]].concat(),
-            )],
+            1 => vec![standalone_node(1, features)],
             _ => choose_nodes(brokers, situation, features),
         };
         let store = features.tiering.then(MemoryStore::default).inspect(MemoryStore::mount);

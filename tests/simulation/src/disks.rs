@@ -109,7 +109,17 @@ pub fn replace(node: &Node, quorum: &Quorum) {
     replace_mounts(node, &MOUNTS, quorum);
 }
 
-fn replace_mounts(node: &Node, mounts: &[&str], quorum: &Quorum) {
+pub fn replace_mounts(node: &Node, mounts: &[&str], quorum: &Quorum) {
+    empty_mounts(node, mounts);
+    node.format(quorum);
+}
+
+/// Gives a stopped node new disks that are not formatted.
+pub fn empty(node: &Node) {
+    empty_mounts(node, &MOUNTS);
+}
+
+fn empty_mounts(node: &Node, mounts: &[&str]) {
     node.losses.record(node.machine, || {
         for mount in mounts {
             node.machine.fill_mount(mount, None);
@@ -117,7 +127,6 @@ fn replace_mounts(node: &Node, mounts: &[&str], quorum: &Quorum) {
         }
     });
     node.forget_incarnations();
-    node.format(quorum);
 }
 
 /// Only one broker of a seed loses files: with two, a partition could be left without a replica that may lead.

@@ -8,6 +8,8 @@ pub struct Features {
     pub tiering: bool,
     /// Another cluster takes the store.
     pub rival: bool,
+    /// A read-only copy is restored from the store, and runs beside the cluster.
+    pub rehearsal: bool,
     /// A compacted topic.
     pub table: bool,
     /// A topic with large batches, aborted transactions and retention, which is read from its start again and again.
@@ -27,6 +29,7 @@ impl Features {
         Self {
             tiering,
             rival: tiering && one_in(3),
+            rehearsal: tiering && one_in(3),
             table: situation == Situation::Compaction || one_in(5),
             backlog,
             share_group: backlog && one_in(3),

@@ -2,11 +2,14 @@
 
 use crate::losses::Losses;
 use crate::replica_log::{LOG_DIRS, METADATA_DIR};
-use corelog::base::local::Event;
+use crate::tiered;
+use corelog::base::local::{Event, oneshot};
 use corelog::base::{BrokerId, Uuid};
+use corelog::bucket_restore::{self, BucketArguments};
 use corelog::config::Config;
 use corelog::metadata::{features, store};
 use corelog::node::{self, ShardProbe, WeakShardProbe};
+use corelog::remote_ownership::OwnershipArguments;
 use corelog::ring::process::Signal;
 use corelog::ring::sim::{self, Machine};
 use corelog::ring::{clock, runtime};
@@ -153,6 +156,19 @@ impl Node {
                 Err(failure) => assert!(!machine.is_running(), "node {id} failed: {failure}"),
             }
         });
+    }
+
+    /// Runs `corelog restore --from` on this stopped node, and returns its report.
+    pub async fn restore(&self, brokers: Vec<i32>, ownership: OwnershipArguments) -> Result<String, String> {
+        let (config, (sender, report)) = (self.config.clone(), oneshot());
+        self.machine.start(async move {
+            let arguments = BucketArguments { brokers, ..Default::default() };
+            sender
+                .send(bucket_restore::restore(&config, tiered::URL, &arguments, ownership, &mut std::io::sink()).await);
+        });
+        let report = report.await.expect("no crash");
+        tracing::info!("FAULT node {} is restored with {ownership:?}: {report:?}", self.id);
+        report
     }
 
     pub fn is_ready(&self) -> bool {

@@ -1,11 +1,12 @@
 //! One seed: start a cluster, run clients under faults, let it recover, verify.
 
 use crate::cluster::Cluster;
+use crate::disasters::{Disaster, OlderQuorum};
 use crate::features::Features;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::{backlog, moves, reconfiguration, table};
-use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, rival, tiered, workload};
+use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, restored, rival, tiered, workload};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
@@ -30,8 +31,9 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     let features = Features::choose(situation);
     tracing::info!(?situation, ?features);
     let cluster = Cluster::start(if is_standalone { 1 } else { pick(&[3, 3, 4]) }, situation, features);
-    let _following = runtime::spawn(follow_metadata(cluster.clone()));
+    let following = runtime::spawn(follow_metadata(cluster.clone()));
     eventually(|| cluster.converged()).await;
+    let older_quorum = features.tiering.then(|| OlderQuorum::save(&cluster));
     step("creating the topic", workload::create_topic(&cluster, situation)).await;
     if features.table {
         step("creating the compacted topic", table::create(&cluster)).await;
@@ -40,13 +42,13 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         step("creating the backlog", backlog::create(&cluster)).await;
     }
     let preserving = runtime::spawn(check_preservation(cluster.clone()));
-    let _checking = runtime::spawn(check_after_each_change(cluster.clone()));
+    let checking = runtime::spawn(check_after_each_change(cluster.clone()));
     match situation {
         Situation::Isolation => isolation::check(&cluster, one_in(2)).await,
         Situation::Reformat => outage::reformat_first(&cluster).await,
         _ => {}
     }
-    let _varying = runtime::spawn(load::vary(cluster.clone()));
+    let varying = runtime::spawn(load::vary(cluster.clone()));
     let _disturbing = cluster.store.clone().map(|store| runtime::spawn(tiered::disturb(cluster.clone(), store)));
     let uploads = Rc::new(tiered::Uploads::default());
     let _watching = cluster.store.clone().map(|store| runtime::spawn(uploads.clone().watch(cluster.clone(), store)));
@@ -59,6 +61,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     );
     clients
         .extend(features.backups.then(|| ("taking backups", runtime::spawn(backup::take_repeatedly(cluster.clone())))));
+    clients.extend(features.rehearsal.then(|| ("rehearsing", runtime::spawn(restored::rehearse(cluster.clone())))));
     let duration = if was_staged { LATER_FAULTS_FOR } else { FAULTS_FOR };
     let taking = features.rival.then(|| runtime::spawn(rival::take_over(cluster.clone())));
     step("stopping a node", faults::inject(&cluster, situation, duration)).await;
@@ -69,7 +72,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     tracing::info!("the faults are over");
     cluster.healed.set(true);
-    let _supervising = runtime::spawn(supervise(cluster.clone()));
+    let supervising = runtime::spawn(supervise(cluster.clone()));
     for (name, client) in clients {
         step(name, client).await;
     }
@@ -90,12 +93,19 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     drop(preserving);
     preservation::check(&cluster);
+    let disaster = older_quorum.and_then(|older| Disaster::choose(&cluster, older));
     if let Some(store) = &cluster.store {
         uploads.check_no_offset_is_reused(&cluster, store);
-        step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
-        eventually(|| tiered::is_empty(store)).await;
+        if disaster.is_none() {
+            step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
+            eventually(|| tiered::is_empty(store)).await;
+        }
     }
     cluster.finish();
+    if let Some(disaster) = disaster {
+        drop((following, checking, supervising, varying));
+        step("recovering from a disaster", disaster.strike(&cluster)).await;
+    }
     sim::trace_hash()
 }
 

@@ -15,7 +15,7 @@ use std::rc::Rc;
 pub const URL: &str = "memory://bucket/tier";
 pub const SETTINGS: &[(&str, &[&str])] = &[
     ("corelog.remote.url", &[URL]),
-    ("corelog.remote.catalog.interval.ms", &["0"]),
+    ("corelog.remote.catalog.interval.ms", &["0", "1000"]),
     ("rsm.config.chunk.size", &["256", "65536"]),
     ("rlmm.config.remote.log.metadata.topic.num.partitions", &["1", "2"]),
     ("remote.log.manager.task.interval.ms", &["150", "500"]),
@@ -47,6 +47,7 @@ pub async fn disturb(cluster: Rc<Cluster>, store: MemoryStore) {
 pub struct StoredBatch {
     pub batch: Batch,
     pub timestamp_ms: i64,
+    pub is_marker: bool,
     leader_epoch: i32,
     /// The key of its segment, without a suffix.
     segment: String,
@@ -70,6 +71,7 @@ pub fn stored_batches(store: &MemoryStore, partition: usize) -> Vec<StoredBatch>
         stored.extend(record::batches(&log).map_while(Result::ok).map(|view| StoredBatch {
             batch: Batch::of(&view),
             timestamp_ms: view.header().max_timestamp().0,
+            is_marker: view.header().is_control(),
             leader_epoch: view.header().leader_epoch().0,
             segment: segment.clone(),
         }));
@@ -125,7 +127,7 @@ impl Uploads {
 
 /// After the topic's deletion.
 pub fn is_empty(store: &MemoryStore) -> Result<(), String> {
-    match store.keys().iter().find(|key| !key.contains("/corelog/owner/")) {
+    match store.keys().iter().find(|key| !key.contains("/corelog/")) {
         Some(key) => Err(format!("{key} is still in the store")),
         None => {
             count("stores emptied");

@@ -9,6 +9,7 @@ use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log_dirs::{all_dirs, read_meta, remote_owner};
+use corelog_remote_storage::block_on;
 use corelog_ring::copy::{self, DirLock};
 use corelog_ring::fs;
 use std::io::{self, Write};
@@ -77,7 +78,7 @@ pub fn restore(
     }
     let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
     let node = Restored { config, storage: open_store(config), source: Some(&cluster_id), may_be_behind: true };
-    Ok(format!("{restored} {}", node.settle(arguments.ownership, progress)?).trim_end().to_owned())
+    Ok(format!("{restored} {}", block_on(node.settle(arguments.ownership, progress))?).trim_end().to_owned())
 }
 
 fn check_node(config: &Config, manifest: &Manifest, cluster_node: bool) -> Result<(), String> {

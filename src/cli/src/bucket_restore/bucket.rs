@@ -2,7 +2,7 @@
 
 use corelog_base::{Offset, TopicIdPartition, Uuid};
 use corelog_remote_storage::catalog::{BrokerCatalog, ClusterCatalog, Stored};
-use corelog_remote_storage::{ErrorKind, Pending, RemoteStorage, SegmentMetadata, StorageError, block_on};
+use corelog_remote_storage::{ErrorKind, Pending, RemoteStorage, SegmentMetadata, StorageError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const REQUESTS_AT_ONCE: usize = 64;
@@ -28,21 +28,33 @@ pub(super) struct Content {
     pub notes: Vec<String>,
 }
 
-/// Runs `start` for many items at a time, and gives the results in order.
-pub(super) fn for_each<I, T: Send>(
-    items: &[I],
-    start: impl Fn(&I) -> Pending<T>,
-) -> impl Iterator<Item = Result<T, StorageError>> {
-    let (mut items, mut running) = (items.iter(), VecDeque::new());
-    std::iter::from_fn(move || {
-        running.extend(items.by_ref().take(REQUESTS_AT_ONCE - running.len()).map(&start));
-        running.pop_front().map(block_on)
-    })
+/// Runs a request for many items at a time, and gives the results in order.
+pub(super) struct Requests<'a, I, T, F> {
+    items: std::slice::Iter<'a, I>,
+    start: F,
+    running: VecDeque<(&'a I, Pending<T>)>,
 }
 
-pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>, before_ms: i64) -> Result<Content, String> {
-    let mut content = super::catalog::read(storage, source_cluster, before_ms)?;
-    read_segments(storage, &mut content).map_err(|error| error.to_string())?;
+impl<'a, I, T: Send, F: Fn(&I) -> Pending<T>> Requests<'a, I, T, F> {
+    pub fn new(items: &'a [I], start: F) -> Self {
+        Self { items: items.iter(), start, running: VecDeque::new() }
+    }
+
+    pub async fn next(&mut self) -> Option<(&'a I, Result<T, StorageError>)> {
+        let items = self.items.by_ref().take(REQUESTS_AT_ONCE - self.running.len());
+        self.running.extend(items.map(|item| (item, (self.start)(item))));
+        let (item, result) = self.running.pop_front()?;
+        Some((item, result.await))
+    }
+}
+
+pub(super) async fn read(
+    storage: &RemoteStorage,
+    source_cluster: Option<&str>,
+    before_ms: i64,
+) -> Result<Content, String> {
+    let mut content = super::catalog::read(storage, source_cluster, before_ms).await?;
+    read_segments(storage, &mut content).await.map_err(|error| error.to_string())?;
     if content.cluster.is_none() && content.topics.is_empty() {
         return Err(format!(
             "{} holds neither segments nor a catalog: check the URL and its prefix",
@@ -52,17 +64,17 @@ pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>, before
     Ok(content)
 }
 
-fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
-    let topics = block_on(storage.list_topics())?;
+async fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
+    let topics = storage.list_topics().await?;
     let mut partitions = Vec::new();
-    for ((name, topic_id), indexes) in
-        topics.iter().zip(for_each(&topics, |(name, id)| storage.list_partitions(name, *id)))
-    {
+    let mut listings = Requests::new(&topics, |(name, id)| storage.list_partitions(name, *id));
+    while let Some(((name, topic_id), indexes)) = listings.next().await {
         partitions
             .extend(indexes?.into_iter().map(|partition| (name, TopicIdPartition { topic_id: *topic_id, partition })));
     }
     let mut segments = Vec::new();
-    for listed in for_each(&partitions, |(name, partition)| storage.list_segments(name, *partition)) {
+    let mut listings = Requests::new(&partitions, |(name, partition)| storage.list_segments(name, *partition));
+    while let Some((_, listed)) = listings.next().await {
         for listed in listed? {
             if listed.is_complete {
                 segments.push(listed.segment);
@@ -71,9 +83,8 @@ fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), S
             }
         }
     }
-    for (segment, metadata) in
-        segments.iter().zip(for_each(&segments, |segment| storage.read_metadata(segment.clone())))
-    {
+    let mut manifests = Requests::new(&segments, |segment| storage.read_metadata(segment.clone()));
+    while let Some((segment, metadata)) = manifests.next().await {
         match metadata {
             Ok(metadata) if metadata.segment == *segment && !metadata.leader_epochs.is_empty() => {
                 let topic = content.topics.entry((segment.topic.to_string(), segment.partition.topic_id)).or_default();

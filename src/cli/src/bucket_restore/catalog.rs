@@ -6,22 +6,26 @@ use corelog_base::topic::SCHEMAS_TOPIC;
 use corelog_base::{Offset, TimestampMs, Uuid};
 use corelog_record::FetchedBatches;
 use corelog_remote_storage::catalog::{self, BrokerCatalog, ClusterCatalog, Stored, Subject, version_1};
-use corelog_remote_storage::{ErrorKind, OBJECT_BYTES_MAX, RemoteStorage, StorageError, block_on};
+use corelog_remote_storage::{ErrorKind, OBJECT_BYTES_MAX, RemoteStorage, StorageError};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
 /// What the versions from before `before_ms` say. Damaged ones become notes.
-pub(super) fn read(storage: &RemoteStorage, source_cluster: Option<&str>, before_ms: i64) -> Result<Content, String> {
-    let series = block_on(catalog::list(storage)).map_err(|error| error.to_string())?;
+pub(super) async fn read(
+    storage: &RemoteStorage,
+    source_cluster: Option<&str>,
+    before_ms: i64,
+) -> Result<Content, String> {
+    let series = catalog::list(storage).await.map_err(|error| error.to_string())?;
     let mut reader = Reader { storage, series, before_ms, notes: Vec::new() };
-    let mut others = reader.clusters().map_err(|error| error.to_string())?;
+    let mut others = reader.clusters().await.map_err(|error| error.to_string())?;
     let cluster = choose_cluster(&mut others, source_cluster)?;
     let ids = others.iter().flat_map(|other| other.content.topics.values()).filter_map(|topic| Uuid::parse(&topic.id));
     let mut content = Content { topics_of_others: ids.collect(), ..Content::default() };
     match &cluster {
         Some(Stored { content: cluster, .. }) => {
-            content.brokers = merge(reader.brokers(cluster).map_err(|error| error.to_string())?);
-            content.schemas = reader.schemas(cluster).map_err(|error| error.to_string())?;
+            content.brokers = merge(reader.brokers(cluster).await.map_err(|error| error.to_string())?);
+            content.schemas = reader.schemas(cluster).await.map_err(|error| error.to_string())?;
         }
         None if before_ms < i64::MAX => {
             return Err(format!("No catalog is older than {}", TimestampMs(before_ms).utc()));
@@ -66,23 +70,24 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// The latest version of each series that `is_wanted`.
-    fn newest(&mut self, is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Stored<Bytes>>, StorageError> {
-        let wanted = self.series.iter().filter(|(subject, _)| is_wanted(subject));
-        let read = |(_, objects): (_, &Vec<String>)| {
-            block_on(catalog::newest(self.storage, objects, self.before_ms, &mut self.notes))
-        };
-        wanted.map(read).filter_map(Result::transpose).collect()
+    async fn newest(&mut self, is_wanted: impl Fn(&Subject) -> bool) -> Result<Vec<Stored<Bytes>>, StorageError> {
+        let mut versions = Vec::new();
+        for (_, objects) in self.series.iter().filter(|(subject, _)| is_wanted(subject)) {
+            versions.extend(catalog::newest(self.storage, objects, self.before_ms, &mut self.notes).await?);
+        }
+        Ok(versions)
     }
 
     /// Those series together with objects of the earlier format, the oldest first.
-    fn versions<T: DeserializeOwned>(
+    async fn versions<T: DeserializeOwned>(
         &mut self,
         is_wanted: impl Fn(&Subject) -> bool,
         earlier: impl IntoIterator<Item = String>,
     ) -> Result<Vec<Stored<T>>, StorageError> {
-        let mut versions = self.newest(is_wanted)?.into_iter().map(Stored::parse).collect::<Result<Vec<_>, _>>()?;
+        let mut versions =
+            self.newest(is_wanted).await?.into_iter().map(Stored::parse).collect::<Result<Vec<_>, _>>()?;
         for name in earlier {
-            match block_on(version_1::read(self.storage, &name)) {
+            match version_1::read(self.storage, &name).await {
                 Err(error) if error.kind == ErrorKind::Corrupt => {
                     self.notes.push(format!("Skipped a version of the catalog: {error}"))
                 }
@@ -94,10 +99,10 @@ impl Reader<'_> {
     }
 
     /// One for each cluster id. The newest comes last.
-    fn clusters(&mut self) -> Result<Vec<Stored<ClusterCatalog>>, StorageError> {
-        let earlier = block_on(version_1::cluster_objects(self.storage))?;
+    async fn clusters(&mut self) -> Result<Vec<Stored<ClusterCatalog>>, StorageError> {
+        let earlier = version_1::cluster_objects(self.storage).await?;
         let versions =
-            self.versions::<ClusterCatalog>(|subject| matches!(subject, Subject::Cluster { .. }), earlier)?;
+            self.versions::<ClusterCatalog>(|subject| matches!(subject, Subject::Cluster { .. }), earlier).await?;
         let mut latest = Vec::<Stored<ClusterCatalog>>::new();
         for version in versions {
             latest.retain(|known| known.content.cluster_id != version.content.cluster_id);
@@ -106,20 +111,21 @@ impl Reader<'_> {
         Ok(latest)
     }
 
-    fn brokers(&mut self, of: &ClusterCatalog) -> Result<Vec<Stored<BrokerCatalog>>, StorageError> {
+    async fn brokers(&mut self, of: &ClusterCatalog) -> Result<Vec<Stored<BrokerCatalog>>, StorageError> {
         let id = catalog::escaped(&of.cluster_id);
         let is_wanted = |subject: &Subject| matches!(subject, Subject::Broker { cluster, broker, .. } if *cluster == id && of.brokers.contains(broker));
         self.versions(is_wanted, of.brokers.iter().map(|broker| version_1::broker_object(&of.cluster_id, *broker)))
+            .await
     }
 
     /// A damaged copy does not keep the records from coming back.
-    fn schemas(&mut self, of: &ClusterCatalog) -> Result<Vec<Record>, StorageError> {
+    async fn schemas(&mut self, of: &ClusterCatalog) -> Result<Vec<Record>, StorageError> {
         let Some(topic_id) = of.topics.get(SCHEMAS_TOPIC).and_then(|topic| Uuid::parse(&topic.id)) else {
             return Ok(Vec::new());
         };
-        let batches = match self.newest(|subject| *subject == Subject::Schemas { topic_id })?.pop() {
+        let batches = match self.newest(|subject| *subject == Subject::Schemas { topic_id }).await?.pop() {
             Some(version) => version.content,
-            None => block_on(self.storage.get_object(&version_1::schemas_object(topic_id)))?.unwrap_or_default(),
+            None => self.storage.get_object(&version_1::schemas_object(topic_id)).await?.unwrap_or_default(),
         };
         Ok(records_of(batches).unwrap_or_else(|error| {
             self.notes.push(format!("Skipped {SCHEMAS_TOPIC}: its copy is damaged: {error}"));

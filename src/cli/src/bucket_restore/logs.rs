@@ -1,12 +1,12 @@
 //! Reads what each restored log needs besides its manifests. A damaged object costs only its own segment.
 
-use super::bucket::{TopicSegments, for_each};
+use super::bucket::{Requests, TopicSegments};
 use super::partition::{LastIndexes, RemoteLog, last_segment};
 use super::plan::Plan;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::format::snapshot;
 use corelog_remote_storage::catalog::BrokerCatalog;
-use corelog_remote_storage::{ErrorKind, IndexType, RemoteStorage, SegmentMetadata, StorageError, block_on};
+use corelog_remote_storage::{ErrorKind, IndexType, RemoteStorage, SegmentMetadata, StorageError};
 use std::collections::BTreeMap;
 
 /// Any other error may pass, so it ends the restore.
@@ -15,7 +15,7 @@ fn is_damage(error: &StorageError) -> bool {
 }
 
 impl Plan {
-    pub(super) fn add_logs(
+    pub(super) async fn add_logs(
         &mut self,
         storage: &RemoteStorage,
         chosen: BTreeMap<String, TopicSegments>,
@@ -23,15 +23,19 @@ impl Plan {
     ) -> Result<(), String> {
         let partitions: Vec<_> = chosen.into_values().flat_map(BTreeMap::into_values).collect();
         let last: Vec<_> = partitions.iter().filter_map(|all| Some(last_segment(all)?.segment.clone())).collect();
-        let histories = for_each(&last, |segment| storage.read_index(segment.clone(), IndexType::LeaderEpoch));
-        let snapshots = for_each(&last, |segment| storage.read_index(segment.clone(), IndexType::ProducerSnapshot));
-        for ((segments, last), (history, snapshot)) in partitions.into_iter().zip(&last).zip(histories.zip(snapshots)) {
+        let mut histories = Requests::new(&last, |segment| storage.read_index(segment.clone(), IndexType::LeaderEpoch));
+        let mut snapshots =
+            Requests::new(&last, |segment| storage.read_index(segment.clone(), IndexType::ProducerSnapshot));
+        for segments in partitions {
+            let Some(((last, history), (_, snapshot))) = histories.next().await.zip(snapshots.next().await) else {
+                break;
+            };
             let (starts, index) =
                 (catalog.log_starts.get(&last.partition.topic_id.to_string()), last.partition.partition);
             let log_start = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
             let indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
-            let log = self.build_log(storage, segments, indexes, log_start).map_err(|error| error.to_string())?;
-            self.note_lost_transactions(storage, &log).map_err(|error| error.to_string())?;
+            let log = self.build_log(storage, segments, indexes, log_start).await.map_err(|error| error.to_string())?;
+            self.note_lost_transactions(storage, &log).await.map_err(|error| error.to_string())?;
             if let Some(topic) = self.topics.get_mut(&*last.topic) {
                 topic.logs.insert(index, log);
             }
@@ -49,7 +53,7 @@ impl Plan {
     }
 
     /// `indexes` are those of the last segment. Where they are damaged, the segment before it takes its place.
-    fn build_log(
+    async fn build_log(
         &mut self,
         storage: &RemoteStorage,
         mut segments: Vec<SegmentMetadata>,
@@ -68,17 +72,17 @@ impl Plan {
             let Some(last) = last_segment(&segments) else {
                 return Ok(RemoteLog::new(segments, None, &damaged, log_start));
             };
-            let read = |index| block_on(storage.read_index(last.segment.clone(), index));
-            indexes = read(IndexType::LeaderEpoch)
-                .and_then(|history| LastIndexes::decode(&history, &read(IndexType::ProducerSnapshot)?));
+            let read = |index| storage.read_index(last.segment.clone(), index);
+            let (history, snapshot) = (read(IndexType::LeaderEpoch).await, read(IndexType::ProducerSnapshot).await);
+            indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
         }
     }
 
     /// An abort is on record only in the segment of its marker.
-    fn note_lost_transactions(&mut self, storage: &RemoteStorage, log: &RemoteLog) -> Result<(), StorageError> {
+    async fn note_lost_transactions(&mut self, storage: &RemoteStorage, log: &RemoteLog) -> Result<(), StorageError> {
         for hole in log.holes.iter().filter(|hole| hole.end < log.end) {
             let Some(before) = log.segments.iter().find(|it| it.end_offset.plus(1) == hole.end) else { continue };
-            let producers = match block_on(storage.read_index(before.segment.clone(), IndexType::ProducerSnapshot)) {
+            let producers = match storage.read_index(before.segment.clone(), IndexType::ProducerSnapshot).await {
                 Err(error) if !is_damage(&error) => return Err(error),
                 read => read.ok().and_then(|bytes| snapshot::entries(&bytes)),
             };

@@ -14,14 +14,14 @@ mod write;
 use crate::remote_ownership::{OwnershipArguments, Restored};
 use clap::Args;
 use corelog_config::{Config, Role};
-use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY, block_on};
+use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY};
 use corelog_ring::clock;
 use plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 /// The flags of `restore` that belong to `--from`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct BucketArguments {
     /// Build a new cluster from the tiered storage at this URL, such as s3://bucket/prefix, instead of from a backup
     #[arg(long, value_name = "URL", conflicts_with_all = ["dir", "no_verify", "cluster_node"])]
@@ -55,7 +55,7 @@ fn parse_time(text: &str) -> Result<i64, String> {
 }
 
 /// Gives the report. In the bucket it changes only the owner.
-pub(crate) fn restore(
+pub async fn restore(
     config: &Config,
     url: &str,
     arguments: &BucketArguments,
@@ -70,10 +70,11 @@ pub(crate) fn restore(
     if !arguments.dry_run {
         write::check_unused(config)?;
     }
-    let storage = block_on(RemoteStorage::start(store)).map_err(|error| error.to_string())?;
+    let storage = RemoteStorage::start(store).await.map_err(|error| error.to_string())?;
     let content =
-        bucket::read(&storage, arguments.source_cluster.as_deref(), arguments.catalog_before.unwrap_or(i64::MAX))?;
-    let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted)?;
+        bucket::read(&storage, arguments.source_cluster.as_deref(), arguments.catalog_before.unwrap_or(i64::MAX))
+            .await?;
+    let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted).await?;
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
     }
@@ -82,8 +83,8 @@ pub(crate) fn restore(
     } else {
         let cluster_id = write::write(config, &plan)?;
         let source = plan.source.as_ref().map(|(id, _)| &**id);
-        let owner =
-            Restored { config, storage: Ok(storage), source, may_be_behind: false }.settle(ownership, progress)?;
+        let node = Restored { config, storage: Ok(storage), source, may_be_behind: false };
+        let owner = node.settle(ownership, progress).await?;
         format!("{} {owner}", report::next_steps(config, url, &cluster_id)).trim_end().to_owned()
     };
     Ok(format!("{}\n{outcome}", report::describe(&plan, clock::now().wall)))

@@ -80,7 +80,7 @@ impl Topic {
 }
 
 impl Plan {
-    pub fn new(
+    pub async fn new(
         storage: &RemoteStorage,
         content: Content,
         config: &Config,
@@ -104,7 +104,7 @@ impl Plan {
         }
         let adopts_unlisted = include_unlisted || plan.source.is_none();
         let chosen = plan.choose_topics(content.topics, |id| adopts_unlisted && !content.topics_of_others.contains(id));
-        plan.add_logs(storage, chosen, &content.brokers)?;
+        plan.add_logs(storage, chosen, &content.brokers).await?;
         plan.note_incomplete(&content.incomplete);
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);

@@ -14,9 +14,9 @@ pub mod table;
 mod topics;
 mod transactions;
 
-pub use consumer::{read_damaged_log, verify_records};
+pub use consumer::{batches, read_damaged_log, verify_records};
 pub use offsets::{commit_once, verify_offsets};
-pub use producer::{write_once, write_to};
+pub use producer::{NewBatch, write_once, write_to};
 
 use crate::cluster::Cluster;
 use crate::coverage::count;

@@ -6,6 +6,7 @@ use crate::backup::{self, RestoreArguments};
 use crate::bucket_restore::{self, BucketArguments};
 use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
+use corelog_remote_storage::block_on;
 use std::path::PathBuf;
 
 pub const BACKUP: Tool = Tool {
@@ -54,7 +55,7 @@ fn restore(given: &RestoreArguments, bucket: &BucketArguments, streams: &mut Str
     }
     if let Some(url) = &bucket.from {
         return print_outcome(
-            bucket_restore::restore(&config, url, bucket, given.ownership, &mut streams.err),
+            block_on(bucket_restore::restore(&config, url, bucket, given.ownership, &mut streams.err)),
             streams,
         );
     }
