@@ -180,6 +180,11 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations: {summary: "tiered storage fails, so local segments are kept and the disks fill: /health names the error"}
+      - alert: ServiceFailed
+        expr: corelog_service_failed{service!="tiered_storage"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "the service {{ $labels.service }} of {{ $labels.instance }} has failed: /health has the reason"}
       - alert: TieredUploadsBehind
         expr: kafka_server_brokertopicmetrics_remotecopylagsegments{topic=""} > 10
         for: 30m

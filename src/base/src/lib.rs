@@ -16,6 +16,7 @@ pub mod logging;
 pub mod pattern;
 pub mod rate_limiter;
 pub mod request_budget;
+pub mod services;
 pub mod state_budget;
 pub mod time;
 pub mod topic;

@@ -3,6 +3,7 @@
 
 use super::{Admin, Phase};
 use corelog_base::BrokerId;
+use corelog_base::services::ServiceKind;
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
@@ -19,8 +20,8 @@ const FAULTS_LISTED_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Ok,
-    /// It serves, but some log directories take no writes, some replicas have a fault, records are only in stray logs, tiered storage fails, or it has split off from its
-    /// cluster.
+    /// It serves, but some log directories take no writes, some replicas have a fault, records are only in stray logs,
+    /// a service has failed, or it has split off from its cluster.
     Degraded,
     /// It does not serve, or takes no writes at all.
     Unavailable,
@@ -77,13 +78,13 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let status = Status::of(phase == "serving" && is_active && silent.is_empty(), writable, dirs);
     let (fault_count, faults) = node.shared().replica_faults.sample(FAULTS_LISTED_MAX);
     let cluster = admin.cluster.latest();
-    let remote = monitor.remote_storage();
+    let (remote, failed_services) = (monitor.remote_storage(), monitor.failed_services());
     let strays = node.shared().stray_logs.summary(FAULTS_LISTED_MAX);
     let has_problem = fault_count > 0
         || strays.with_missing_records > 0
         || !strays.dirs_over_limit.is_empty()
         || cluster.is_split_off()
-        || remote.as_ref().is_some_and(|it| it.error.is_some());
+        || !failed_services.is_empty();
     let status = if status == Status::Ok && has_problem { Status::Degraded } else { status };
     let identity = &node.shared().identity;
     let mut report = serde_json::json!({
@@ -96,6 +97,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "silent_cores": silent,
         "failed_log_dirs": failed,
         "full_log_dirs": full,
+        "failed_services": Vec::from_iter(failed_services.iter().map(service_json)),
         "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
     if strays.count > 0 {
@@ -155,6 +157,10 @@ fn remote_json(facts: &RemoteFacts) -> serde_json::Value {
         "stray_topics": Vec::from_iter(strays),
         "error": facts.error,
     })
+}
+
+fn service_json((service, reason): &(ServiceKind, String)) -> serde_json::Value {
+    serde_json::json!({ "service": service.name(), "reason": reason })
 }
 
 fn fault_json(record: &FaultRecord) -> serde_json::Value {

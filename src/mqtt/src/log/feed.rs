@@ -5,11 +5,12 @@ use super::{Chunk, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use crate::stats::DropReason;
 use corelog_base::local::{Event, Lock, Sender, oneshot};
-use corelog_base::{BrokerId, Offset, TopicIdPartition};
+use corelog_base::services::{Failure, ServiceKind};
+use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec, fetch_request};
 use corelog_metadata::TopicImage;
 use corelog_protocol::Str;
-use corelog_ring::runtime;
+use corelog_ring::{clock, runtime};
 use corelog_server::local::{BrokerConnection, REQUEST_TIMEOUT};
 use futures_lite::future::{BoxedLocal, or};
 use std::cell::{Cell, RefCell};
@@ -115,6 +116,7 @@ impl Feed {
         while self.start == Start::End && self.last_sync.get() == 0 {
             self.synced.listen().await;
         }
+        let mut failure = None;
         loop {
             let image = self.topic_image();
             if self.start == Start::State && image.is_some() {
@@ -124,7 +126,8 @@ impl Feed {
             for leader in image.iter().flat_map(|image| self.partitions(image)) {
                 by_leader.entry(leader.broker).or_default().push(leader);
             }
-            by_leader.remove(&BrokerId::NONE);
+            let leaderless = by_leader.remove(&BrokerId::NONE);
+            self.update_health(&mut failure, leaderless.map(|_| ErrorCode::LeaderNotAvailable));
             self.positions.borrow_mut().retain(|id, _| image.as_ref().is_some_and(|image| image.id == id.topic_id));
             let follow = |(broker, led)| runtime::spawn(self.clone().follow(broker, led, sink.clone()));
             let _tasks: Vec<_> = by_leader.into_iter().map(follow).collect();
@@ -133,6 +136,14 @@ impl Feed {
                 self.wake_waiters();
             }
         }
+    }
+
+    fn update_health(&self, failure: &mut Option<Failure>, error: Option<ErrorCode>) {
+        *failure = error.map(|error| {
+            let (health, reason) =
+                (&self.context.node.shared().service_health, format!("{} cannot be read: {error}", self.topic));
+            health.report_retriable(ServiceKind::Mqtt, reason, failure.take(), clock::mono())
+        });
     }
 
     /// Someone else may have created the topic.
@@ -156,17 +167,18 @@ impl Feed {
     }
 
     async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {
-        let mut connection = BrokerConnection::default();
+        let (mut connection, mut failure) = (BrokerConnection::default(), None);
         loop {
             // A full response leaves out the last partitions, so they take turns.
             led.rotate_left(1);
-            let (chunks, is_whole) = self.fetch(&mut connection, broker, &led).await;
+            let (chunks, error) = self.fetch(&mut connection, broker, &led).await;
+            self.update_health(&mut failure, error);
             let ends: Vec<_> = chunks.iter().map(|chunk| (chunk.partition, chunk.next)).collect();
             if !chunks.is_empty() {
                 sink(chunks).await;
                 self.positions.borrow_mut().extend(ends);
                 self.wake_waiters();
-            } else if !is_whole {
+            } else if error.is_some() {
                 back_off().await;
             }
             // A fetch from this core's own partitions may complete without ever waiting.
@@ -174,14 +186,19 @@ impl Feed {
         }
     }
 
-    /// The chunks that advance, and whether no partition failed.
-    async fn fetch(&self, connection: &mut BrokerConnection, broker: BrokerId, led: &[Leader]) -> (Vec<Chunk>, bool) {
+    /// The chunks that advance, and the error of a partition that failed.
+    async fn fetch(
+        &self,
+        connection: &mut BrokerConnection,
+        broker: BrokerId,
+        led: &[Leader],
+    ) -> (Vec<Chunk>, Option<ErrorCode>) {
         let from = |partition| Position { partition, offset: self.position(&partition) };
         let positions: Vec<_> = led.iter().map(|leader| (leader, self.position(&leader.id))).collect();
         let request = fetch_request(&positions, FetchOptions { wait: FETCH_WAIT, ..FETCH });
         let response = self.context.client.send_over(connection, broker, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
         let answers = response.ok().and_then(|mut response| response.responses.pop()).unwrap_or_default().partitions;
-        let (mut chunks, mut is_whole) = (Vec::new(), !answers.is_empty());
+        let (mut chunks, mut last_error) = (Vec::new(), answers.is_empty().then_some(ErrorCode::NetworkException));
         for data in answers {
             let partition = TopicIdPartition { partition: data.partition_index, ..led[0].id };
             match chunk_of(&self.context, from(partition), Fetched::new(data)).await {
@@ -195,11 +212,11 @@ impl Feed {
                 }
                 Err(error) => {
                     report("read", &self.topic, error);
-                    is_whole = false;
+                    last_error = Some(error);
                 }
             }
         }
-        (chunks, is_whole)
+        (chunks, last_error)
     }
 
     fn wake_waiters(&self) {

@@ -6,6 +6,7 @@ use crate::TOPIC;
 use crate::error::{Error, Result, code};
 use crate::image::Image;
 use corelog_base::local::{Event, Lock};
+use corelog_base::services::{Failure, ServiceKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Uuid};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec};
@@ -20,13 +21,10 @@ const FETCH_BYTES_MAX: i32 = 1 << 20;
 /// After this, a read is answered from what the broker has.
 const RECENT_TIMEOUT: Duration = Duration::from_secs(2);
 const CREATION_INTERVAL: Duration = Duration::from_secs(1);
-/// A problem that outlasts an election is logged, and tried less often.
-const PROBLEM_GRACE: Duration = Duration::from_secs(15);
 
-/// Why the image does not advance.
+/// Why the image does not advance. One that outlasts an election is logged, and tried less often.
 struct Problem {
-    reason: String,
-    since: Instant,
+    failure: Failure,
     is_logged: bool,
 }
 
@@ -107,7 +105,7 @@ impl Follower {
         if !self.has_problem() {
             match self.catch_up(after(RECENT_TIMEOUT)).await {
                 Ok(image) => return Ok((image, true)),
-                Err(_) => self.note_problem("its leader does not answer".to_owned()),
+                Err(_) => self.note_problem("its leader does not answer"),
             }
         }
         Ok((self.loaded(deadline).await?, false))
@@ -133,17 +131,20 @@ impl Follower {
 
     fn unavailable(&self) -> Error {
         let problem = self.problem.borrow();
-        let reason = problem.as_ref().map_or("it is being loaded, or its leader does not answer", |it| &it.reason);
-        Error::new(code::NO_LEADER, format!("The topic {TOPIC} cannot be read now: {reason}."))
+        let loading = || format!("{TOPIC} cannot be read now: it is being loaded, or its leader does not answer");
+        let reason = problem.as_ref().map_or_else(loading, |it| it.failure.reason().to_owned());
+        Error::new(code::NO_LEADER, format!("The topic {reason}."))
     }
 
-    fn note_problem(&self, reason: String) {
-        let (now, mut problem) = (clock::mono(), self.problem.borrow_mut());
-        let problem = problem.get_or_insert(Problem { reason: String::new(), since: now, is_logged: false });
-        if now.since(problem.since) >= PROBLEM_GRACE && !std::mem::replace(&mut problem.is_logged, true) {
+    fn note_problem(&self, reason: &str) {
+        let (previous, was_logged) = self.problem.take().map(|it| (it.failure, it.is_logged)).unzip();
+        let (now, message) = (clock::mono(), format!("{TOPIC} cannot be read now: {reason}"));
+        let failure = self.node.shared().service_health.report_retriable(ServiceKind::Registry, message, previous, now);
+        let is_logged = failure.is_shown(now);
+        if is_logged && was_logged != Some(true) {
             tracing::warn!(reason, "the schema registry cannot read {TOPIC}");
         }
-        problem.reason = reason;
+        self.problem.replace(Some(Problem { failure, is_logged }));
     }
 
     fn publish(&self, image: Option<&Image>) {
@@ -180,7 +181,7 @@ impl Follower {
                 continue;
             };
             if let Err(reason) = self.apply(&mut image, partition, fetched).await {
-                self.note_problem(reason);
+                self.note_problem(&reason);
                 let is_lasting = self.problem.borrow().as_ref().is_some_and(|problem| problem.is_logged);
                 unless_changed(&self.node, known, runtime::sleep(RETRY_BACKOFF * if is_lasting { 20 } else { 1 }))
                     .await;

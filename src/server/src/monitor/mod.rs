@@ -29,6 +29,7 @@ use crate::shard::{Shard, ShardIndex, local_controller_facts};
 use corelog_base::Uuid;
 use corelog_base::histogram::Distribution;
 use corelog_base::local::join_all;
+use corelog_base::services::ServiceKind;
 use corelog_protocol::ApiKey;
 use corelog_ring::runtime;
 use futures_lite::future::or;
@@ -96,6 +97,15 @@ impl Monitor<'_> {
     /// `None` unless the node is a broker with tiered storage.
     pub fn remote_storage(self) -> Option<RemoteFacts> {
         self.0.shared.remote_logs.get().map(|logs| logs.facts())
+    }
+
+    /// Each service that has failed, with the reason.
+    pub fn failed_services(self) -> Vec<(ServiceKind, String)> {
+        let mut failed = self.0.shared.service_health.failed(self.0.now().mono);
+        if failed.iter().all(|(service, _)| *service != ServiceKind::TieredStorage) {
+            failed.extend(self.remote_storage().and_then(|it| Some((ServiceKind::TieredStorage, it.error?))));
+        }
+        failed
     }
 
     /// Cheap however many partitions there are. `None` once a core has stopped.

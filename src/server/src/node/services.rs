@@ -104,6 +104,7 @@ impl Server {
             pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
             subscription_patterns: Arc::default(),
             state_budget: state_budget(&config),
+            service_health: Default::default(),
             moves: MoveLimits::default(),
             remote_logs: Default::default(),
             quotas: quota_registry(&config),

@@ -21,6 +21,7 @@ mod removals;
 mod replica_faults;
 mod replication;
 mod requests;
+mod services;
 mod share;
 mod state;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use super::machine::MachineFacts;
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use corelog_base::request_budget::RequestBudgetUsage;
+use corelog_base::services::ServiceKind;
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, TimestampMs};
 use corelog_config::{MetricNames, Role};
@@ -94,6 +96,7 @@ pub(super) struct Snapshot {
     request_budget: RequestBudgetUsage,
     quotas: QuotaUsage,
     state_budget: StateBudget,
+    failed_services: Vec<(ServiceKind, String)>,
     audit: AuditCounts,
     registry: Option<corelog_registry::Facts>,
     mqtt: Option<corelog_mqtt::Metrics>,
@@ -115,6 +118,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
     let strays = shared.stray_logs.summary(0);
     let remote = monitor.remote_storage();
+    let failed_services = monitor.failed_services();
     let cluster_health = admin.cluster.latest();
     let history = admin.history.clone();
     let registry = admin.registry.facts();
@@ -145,6 +149,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             request_budget: shared.request_budget.usage(),
             quotas,
             state_budget: shared.state_budget.clone(),
+            failed_services,
             audit,
             registry,
             mqtt,
@@ -222,6 +227,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     clients::write(&snapshot.cores, &mut out);
     quotas::write(&snapshot.quotas, &mut out);
     registry::write(snapshot.registry.as_ref(), &mut out);
+    services::write_failures(&snapshot.failed_services, &mut out);
     state::write(&snapshot.state_budget, &mut out);
     out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
     out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);

@@ -14,6 +14,7 @@ function problems({ health }) {
     ...health.full_log_dirs.map((path) => `The log directory ${path} is full. Writes to it are rejected.`),
     ...health.silent_cores.map((core) => `Core ${core} does not respond.`),
     health.remote_storage?.error && `Tiered storage fails: ${health.remote_storage.error}`,
+    ...health.failed_services.filter(({ service }) => service !== 'tiered_storage').map(({ service, reason }) => `The service ${service} has failed: ${reason}`),
     (health.membership ?? 'active') !== 'active' && `This node is ${health.membership.replace('_', ' ')}. Its view may be out of date.`,
   ].filter(Boolean);
 }
