@@ -4,7 +4,6 @@ import http.client
 import json
 import os
 import ssl
-from urllib.request import urlopen
 
 import pytest
 
@@ -88,19 +87,6 @@ def test_pages_of_records_and_lists_of_groups_are_bounded(plain):
     listed = console("groups")
     assert len(listed["groups"]) == 1000 and "of 1001" in listed["warnings"][0]
     assert [(group["name"], group["lag"]) for group in console("groups", q="G1000")["groups"]] == [("g1000", "2")]
-
-
-def test_four_downloads_are_held_at_a_time(plain):
-    console = Console(plain)
-    create_topics(plain, "download")
-    produce(plain, "download", [os.urandom(200_000) + bytes(32 << 20)], codec=4)
-    produce(plain, "download", [b"small"])
-    unread = [urlopen(f"http://127.0.0.1:{console.port}/console/api/record?name=download&partition=0&offset=0") for _ in range(4)]
-    fifth = lambda: console.status("record", name="download", partition=0, offset=1)
-    assert fifth() == 503
-    for response in unread:
-        response.close()
-    eventually(lambda: fifth() == 200, "a free slot")
 
 
 def test_a_listener_opened_for_prometheus_has_no_console_until_it_is_enabled(make_broker):

@@ -5,7 +5,10 @@
 //!
 //! An owner asks before it grows on a client's behalf. What is loaded or replicated is charged without asking, so a
 //! budget can be exceeded. Sizes are estimates: see [`footprint`](super::footprint).
+//!
+//! The [shares of services](super::services::ServiceBudget) are budgets of the same type.
 
+use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -113,7 +116,9 @@ pub enum Exceeded {
 #[derive(Debug)]
 #[repr(align(128))]
 struct Pool {
-    kind: StateKind,
+    name: &'static str,
+    /// Is charged whatever this one is.
+    whole: Budget,
     limit: usize,
     used: AtomicUsize,
     refusals: AtomicU64,
@@ -132,7 +137,13 @@ impl PartialEq for Budget {
 impl Budget {
     /// A budget of `limit` bytes.
     pub fn new(kind: StateKind, limit: usize) -> Self {
-        Self(Some(Arc::new(Pool { kind, limit, used: AtomicUsize::new(0), refusals: AtomicU64::new(0) })))
+        Self::default().part(kind.name(), limit)
+    }
+
+    /// A budget with a limit of its own, whose use and refusals also count in this one.
+    pub fn part(&self, name: &'static str, limit: usize) -> Self {
+        let (used, refusals) = Default::default();
+        Self(Some(Arc::new(Pool { name, whole: self.clone(), limit, used, refusals })))
     }
 
     /// The limit, in bytes.
@@ -187,16 +198,45 @@ impl Budget {
     /// Counts and logs a refusal. The lines of a kind are equal, so that the log's limit on repeats applies.
     pub fn count_refusal(&self, exceeded: Exceeded) {
         let Some(pool) = &self.0 else { return };
-        pool.refusals.fetch_add(1, Ordering::Relaxed);
+        self.add_refusal();
         let (reached, limit_bytes) = match exceeded {
             Exceeded::Node => ("the node's limit", pool.limit),
             Exceeded::Owner => ("the limit for one group, partition, session or id", self.owner_limit()),
         };
         tracing::warn!(
-            kind = pool.kind.name(),
+            kind = pool.name,
             limit_bytes,
             "refusing new client state: it has reached {reached}; raise {KEY} to allow more"
         );
+    }
+
+    /// Counts a refusal that the caller reports by itself.
+    pub fn add_refusal(&self) {
+        self.pools().for_each(|pool| _ = pool.refusals.fetch_add(1, Ordering::Relaxed));
+    }
+
+    /// A charge of `bytes` if they fit. A refusal is counted.
+    pub fn try_charge(&self, bytes: usize) -> Option<Charge> {
+        let charge = Some(self.charge(bytes)).filter(|_| self.used() <= self.limit());
+        if charge.is_none() {
+            self.add_refusal();
+        }
+        charge
+    }
+
+    /// Whether `bytes` more would fit.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.used().saturating_add(bytes) <= self.limit()
+    }
+
+    /// For state without a [`Charge`]: something of `old` bytes now has `new` bytes, whatever the limit.
+    pub fn replace(&self, old: usize, new: usize) {
+        // Wraps around to a subtraction where it shrinks.
+        self.pools().for_each(|pool| _ = pool.used.fetch_add(new.wrapping_sub(old), Ordering::Relaxed));
+    }
+
+    fn pools(&self) -> impl Iterator<Item = &Pool> {
+        std::iter::successors(self.0.as_deref(), |pool| pool.whole.0.as_deref())
     }
 
     /// Makes `charge` hold `bytes` of this budget, whatever the limit.
@@ -211,10 +251,7 @@ impl Budget {
         if charge.budget != *self {
             *charge = Charge { budget: self.clone(), bytes: 0 };
         }
-        if let Some(pool) = &self.0 {
-            // Wraps around to a subtraction where the charge shrinks.
-            pool.used.fetch_add(bytes.wrapping_sub(charge.bytes), Ordering::Relaxed);
-        }
+        self.replace(charge.bytes, bytes);
         charge.bytes = bytes;
     }
 
@@ -238,6 +275,22 @@ impl Charge {
     pub fn bytes(&self) -> usize {
         self.bytes
     }
+
+    /// The same bytes, which hold this charge until their last clone is dropped.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ChargedBytes { bytes, _charge: self })
+    }
+}
+
+struct ChargedBytes {
+    bytes: Bytes,
+    _charge: Charge,
+}
+
+impl AsRef<[u8]> for ChargedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Clone for Charge {
@@ -248,9 +301,7 @@ impl Clone for Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        if let Some(pool) = &self.budget.0 {
-            pool.used.fetch_sub(self.bytes, Ordering::Relaxed);
-        }
+        self.budget.replace(self.bytes, 0);
     }
 }
 
@@ -280,6 +331,19 @@ mod tests {
         assert_eq!(budget.used(), 10);
         drop(charge);
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn a_part_has_its_own_limit_and_counts_in_the_whole_until_the_last_clone_is_dropped() {
+        let whole = Budget::new(StateKind::Groups, 100);
+        let part = whole.part("part", 10);
+        let bytes = part.try_charge(10).unwrap().attach(Bytes::new());
+        assert!(part.try_charge(1).is_none());
+        let clone = bytes.clone();
+        drop(bytes);
+        assert_eq!((whole.used(), whole.refusals()), (10, 1));
+        drop(clone);
+        assert_eq!((whole.used(), part.used()), (0, 0));
     }
 
     #[test]

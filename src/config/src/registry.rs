@@ -16,7 +16,7 @@ pub struct RegistryConfig {
     pub allows_anonymous: bool,
     /// `corelog.registry.hosts`.
     pub hosts: Vec<String>,
-    /// `corelog.registry.max.bytes`.
+    /// `corelog.registry.max.bytes`; 0 follows the memory.
     pub bytes_max: usize,
     /// `corelog.registry.sasl.listener`.
     pub sasl_listener: Option<String>,

@@ -1,15 +1,19 @@
 //! The memory for messages that wait on one core.
 
+use corelog_base::state_budget;
 use std::cell::Cell;
 use std::rc::Rc;
 
 /// A connection may hold this much whatever the others hold, so that none of them starves.
-const GUARANTEED_BYTES: usize = 4 << 10;
+pub const GUARANTEED_BYTES: usize = 4 << 10;
+/// The service's share is charged in multiples of this, so that cores do not share a counter for each message.
+const STEP_BYTES: usize = 64 << 10;
 
 /// A limit that the connections of one core share.
 pub struct Budget {
     used: Cell<usize>,
     limit: usize,
+    share: state_budget::Budget,
 }
 
 /// Bytes of a budget, which are given back on drop.
@@ -19,8 +23,16 @@ pub struct Charge {
 }
 
 impl Budget {
-    pub fn new(limit: usize) -> Rc<Self> {
-        Rc::new(Self { used: Cell::new(0), limit })
+    pub fn new(share: &state_budget::Budget, limit: usize) -> Rc<Self> {
+        Rc::new(Self { used: Cell::new(0), limit, share: share.clone() })
+    }
+
+    fn set_used(&self, bytes: usize) {
+        // Beyond the limit are mostly messages that many subscribers share, and each of them counts.
+        let [old, new] = [self.used.replace(bytes), bytes].map(|it| it.min(self.limit) / STEP_BYTES * STEP_BYTES);
+        if old != new {
+            self.share.replace(old, new);
+        }
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -35,7 +47,7 @@ impl Budget {
 
 impl Charge {
     pub fn set(&self, bytes: usize) {
-        self.budget.used.set(self.budget.used.get() + bytes - self.bytes.replace(bytes));
+        self.budget.set_used(self.budget.used.get() + bytes - self.bytes.replace(bytes));
     }
 
     pub fn add(&self, bytes: usize) {
@@ -65,7 +77,7 @@ mod tests {
 
     #[test]
     fn an_exhausted_budget_leaves_each_owner_its_guarantee_until_memory_is_given_back() {
-        let budget = Budget::new(10_000);
+        let budget = Budget::new(&Default::default(), 10_000);
         let (first, second) = (budget.charge(), budget.charge());
         first.add(9_000);
         assert!(first.has_room(9_001) && !first.has_room(9_000));

@@ -4,10 +4,12 @@ use crate::buffers::Budget;
 use crate::stats::{Counts, DropReason};
 use crate::subscribing::Subscribing;
 use crate::topics::Routing;
-use crate::usage::{SessionUsage, Usage};
+use crate::usage::SessionUsage;
 use corelog_base::BrokerId;
+use corelog_base::services::ServiceKind;
+use corelog_base::state_budget;
 use corelog_config::mqtt::MqttConfig;
-use corelog_ring::process::{self, limits};
+use corelog_ring::process;
 use corelog_ring::{clock, runtime};
 use corelog_server::local::{LocalNode, NodeClient};
 use std::cell::{Cell, RefCell, RefMut};
@@ -23,9 +25,10 @@ pub const LISTENER: &str = "corelog.mqtt";
 /// How long a client waits for partitions. It spans the failover after a broker's death.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// The default limits for sessions and for retained messages are each one such part of the node's memory, and
-/// the budgets for messages that wait are half of one.
-const MEMORY_PARTS: usize = 16;
+/// MQTT's share of the memory is divided by these. Each core's budgets together take five and a quarter parts.
+const STATE_PARTS: usize = 4;
+const LARGE_MESSAGE_PARTS: usize = 6;
+const BUFFER_PARTS: usize = 16;
 
 /// A partition or a core did not answer in time. A write may still take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +43,9 @@ pub struct Shared {
     /// The core that holds the sessions and the retained messages. The first one has the metadata and HTTP.
     pub home_core: usize,
     pub sessions: SessionUsage,
-    pub retained: Usage,
+    pub retained: state_budget::Budget,
+    /// For the large messages that subscribers hold, each counted once for a core.
+    pub large_messages: state_budget::Budget,
     pub subscribing: Subscribing,
     /// All cores have their parts.
     pub is_started: AtomicBool,
@@ -74,14 +79,17 @@ impl Shared {
         let mut random = [0; 8];
         process::random_bytes(&mut random);
         let process_id = u64::from_be_bytes(random);
-        let limit = |configured| if configured == 0 { limits::part_of_memory(MEMORY_PARTS) } else { configured };
+        let share = &node.share(ServiceKind::Mqtt).memory;
+        let part =
+            |name, configured| share.part(name, if configured == 0 { share.limit() / STATE_PARTS } else { configured });
         let share_percent = if is_secured(node, &config) { config.user_session_percent_max } else { 100 };
         Self {
             routing: Routing::new(&config.default_topic, &config.rules),
             process_id,
             home_core: node.core_count() - 1,
-            sessions: SessionUsage::new(limit(config.session_bytes_max), share_percent, process_id),
-            retained: Usage::new(limit(config.retained_bytes_max)),
+            sessions: SessionUsage::new(part("sessions", config.session_bytes_max), share_percent, process_id),
+            retained: part("retained", config.retained_bytes_max),
+            large_messages: share.part("large_messages", share.limit() / LARGE_MESSAGE_PARTS),
             subscribing: Subscribing::new(node.core_count()),
             is_started: false.into(),
             is_isolated: false.into(),
@@ -93,18 +101,18 @@ impl Shared {
 impl Context {
     pub fn new(node: LocalNode, shared: Arc<Shared>) -> Rc<Self> {
         let (client, next_id) = (NodeClient::new(&node, "corelog-mqtt"), Cell::new(node.core() as u64));
-        let bytes =
-            (limits::part_of_memory(2 * MEMORY_PARTS) / node.core_count()).max(2 * shared.config.packet_bytes_max);
+        let share = &node.share(ServiceKind::Mqtt).memory.clone();
+        let bytes = (share.limit() / BUFFER_PARTS / node.core_count()).max(2 * shared.config.packet_bytes_max);
         Rc::new(Self {
             node,
             shared,
             client,
-            handshakes: Budget::new(bytes / 4),
-            incomplete: Budget::new(bytes),
-            inbound: Budget::new(bytes),
-            outbound: Budget::new(bytes),
-            outbound_retained: Budget::new(bytes),
-            fetched: Budget::new(bytes),
+            handshakes: Budget::new(share, bytes / 4),
+            incomplete: Budget::new(share, bytes),
+            inbound: Budget::new(share, bytes),
+            outbound: Budget::new(share, bytes),
+            outbound_retained: Budget::new(share, bytes),
+            fetched: Budget::new(share, bytes),
             counts: RefCell::default(),
             next_id,
         })

@@ -163,7 +163,7 @@ impl Retained {
 
     fn apply(&self, chunk: &Chunk) {
         if self.topic_id.replace(chunk.partition.topic_id) != chunk.partition.topic_id || chunk.next < chunk.from {
-            self.context.shared.retained.replace(self.context.shared.retained.used_and_limit().0, 0);
+            self.context.shared.retained.replace(self.context.shared.retained.used(), 0);
             self.messages.take();
             self.expired.take();
         }
@@ -182,7 +182,7 @@ impl Retained {
     fn set(&self, name: &str, mut entry: Option<Entry>, now: TimestampMs) {
         let usage = &self.context.shared.retained;
         match entry.take_if(|(message, _)| message.is_expired(now)) {
-            Some(_) => self.expired.borrow_mut().insert(name, usage.used_and_limit().1 / 2),
+            Some(_) => self.expired.borrow_mut().insert(name, usage.limit() / 2),
             None => self.expired.borrow_mut().remove(name),
         }
         usage.replace(self.charge_for(name), entry.as_ref().map_or(0, |(message, _)| charge_of(message)));

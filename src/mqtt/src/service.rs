@@ -11,6 +11,7 @@ use crate::sessions::Sessions;
 use crate::shared::Groups;
 use crate::stats::Metrics;
 use corelog_base::local::join_all;
+use corelog_base::services::ServiceKind;
 use corelog_ring::net::{self, Listener, ListenerOptions};
 use corelog_ring::runtime;
 use corelog_server::local::{LocalNode, ServiceListener};
@@ -63,8 +64,8 @@ impl Mqtt {
     /// The sums of all cores.
     pub async fn metrics(&self) -> Metrics {
         let (context, shared) = (&self.context, &self.context.shared);
-        let (session_bytes, retained_bytes) =
-            (shared.sessions.total.used_and_limit(), shared.retained.used_and_limit());
+        let [session_bytes, retained_bytes] =
+            [&shared.sessions.total, &shared.retained].map(|it| (it.used(), it.limit()));
         let mut metrics = Metrics { session_bytes, retained_bytes, ..Metrics::default() };
         on_all_cores(context, |it| async move { it.counts() })
             .await
@@ -112,6 +113,8 @@ impl Mqtt {
         for (listener, address) in shared.config.listeners.iter().zip(addresses) {
             tracing::info!("listening for MQTT on {}://{address}", listener.scheme());
         }
+        let connections_max = node.share(ServiceKind::Mqtt).descriptors;
+        tracing::info!("MQTT takes up to {connections_max} connections, half of what the limit on open files leaves");
         self.warn_of_access();
         Ok(())
     }
@@ -158,7 +161,9 @@ fn start_core(context: Rc<Context>, addresses: &[SocketAddr]) -> io::Result<()> 
     // The kernel sizes the buffers: those of Kafka's connections are meant for few and busy ones.
     let backlog = node.shared().config.network.socket_listen_backlog_size.max(BACKLOG_MIN);
     let options = ListenerOptions { backlog, send_buffer_bytes: None, receive_buffer_bytes: None };
-    let bind = |address: &SocketAddr| Ok(ServiceListener::new(&node, Listener::bind(*address, options)?, LISTENER));
+    let bind = |address: &SocketAddr| {
+        Ok(ServiceListener::new(&node, ServiceKind::Mqtt, Listener::bind(*address, options)?, LISTENER))
+    };
     let listeners = addresses.iter().map(bind).collect::<io::Result<Vec<_>>>()?;
     let (publishing, fanout) = (Publishing::start(&context), Fanout::new(context.clone()));
     let (readers, clients) = (Readers::new(publishing.clone()), Clients::new(publishing.clone(), fanout.clone()));

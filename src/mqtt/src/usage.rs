@@ -1,5 +1,6 @@
-//! The memory for sessions and for retained messages, which all cores charge.
+//! The memory for sessions, which all cores charge.
 
+use corelog_base::state_budget::Budget;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,15 +11,9 @@ const LEVEL_BYTES: usize = 220;
 const RESERVE_PARTS: usize = 8;
 const COUNTERS_PER_ROW: usize = 4096;
 
-/// Memory with a limit.
-pub struct Usage {
-    used: AtomicUsize,
-    limit: usize,
-}
-
 /// The memory for sessions, of which one user may take only a share. `None` for a user charges only the total.
 pub struct SessionUsage {
-    pub total: Usage,
+    pub total: Budget,
     /// A user has one counter in each of two rows, and the lower one counts (a count-min sketch). That needs no lock,
     /// and no memory for each user. Empty if there are no shares.
     counters: Box<[AtomicUsize]>,
@@ -34,35 +29,11 @@ pub fn subscription_bytes(filter: &str) -> usize {
     SUBSCRIPTION_BYTES + 2 * filter.len() + LEVEL_BYTES * filter.split('/').count()
 }
 
-fn replace(counter: &AtomicUsize, old: usize, new: usize) {
-    // Wraps around to a subtraction where it shrinks.
-    counter.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
-}
-
-impl Usage {
-    pub fn new(limit: usize) -> Self {
-        Self { used: 0.into(), limit }
-    }
-
-    pub fn has_room(&self, bytes: usize) -> bool {
-        self.used.load(Ordering::Relaxed).saturating_add(bytes) <= self.limit
-    }
-
-    /// Something of `old` bytes now has `new` bytes, whatever the limit.
-    pub fn replace(&self, old: usize, new: usize) {
-        replace(&self.used, old, new);
-    }
-
-    pub fn used_and_limit(&self) -> (usize, usize) {
-        (self.used.load(Ordering::Relaxed), self.limit)
-    }
-}
-
 impl SessionUsage {
-    pub fn new(limit: usize, share_percent: u8, seed: u64) -> Self {
+    pub fn new(total: Budget, share_percent: u8, seed: u64) -> Self {
         let count = if share_percent < 100 { 2 * COUNTERS_PER_ROW } else { 0 };
         let counters = (0..count).map(|_| AtomicUsize::new(0)).collect();
-        Self { total: Usage::new(limit), counters, seed, share: limit / 100 * usize::from(share_percent) }
+        Self { share: total.limit() / 100 * usize::from(share_percent), total, counters, seed }
     }
 
     pub fn has_room(&self, user: Option<&str>, bytes: usize) -> bool {
@@ -71,7 +42,7 @@ impl SessionUsage {
 
     /// The same for a new persistent session.
     pub fn has_room_beside_reserve(&self, user: Option<&str>, bytes: usize) -> bool {
-        self.total.has_room(bytes + self.total.limit / RESERVE_PARTS)
+        self.total.has_room(bytes + self.total.limit() / RESERVE_PARTS)
             && self.is_within_share(user, bytes + self.share / RESERVE_PARTS)
     }
 
@@ -89,7 +60,10 @@ impl SessionUsage {
 
     /// The same without a change of the total.
     pub fn replace_in_share(&self, user: Option<&str>, old: usize, new: usize) {
-        self.counters_of(user).into_iter().flatten().for_each(|counter| replace(counter, old, new));
+        for counter in self.counters_of(user).into_iter().flatten() {
+            // Wraps around to a subtraction where it shrinks.
+            counter.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
+        }
     }
 
     fn is_within_share(&self, user: Option<&str>, bytes: usize) -> bool {
@@ -117,13 +91,14 @@ mod tests {
 
     #[test]
     fn a_user_that_has_its_share_leaves_the_rest_to_others() {
-        let (usage, alice, bob) = (SessionUsage::new(1600, 50, 7), Some("alice"), Some("bob"));
+        let total = || Budget::default().part("sessions", 1600);
+        let (usage, alice, bob) = (SessionUsage::new(total(), 50, 7), Some("alice"), Some("bob"));
         let reservation = usage.reserve(alice, 700);
         assert!(usage.has_room(alice, 100) && !usage.has_room(alice, 101));
         assert!(!usage.has_room_beside_reserve(alice, 1) && usage.has_room_beside_reserve(bob, 700));
         assert!(usage.has_room(None, 900) && !usage.has_room(None, 901));
         drop(reservation);
         assert!(usage.has_room(alice, 800));
-        assert!(SessionUsage::new(1600, 100, 7).has_room(alice, 1600));
+        assert!(SessionUsage::new(total(), 100, 7).has_room(alice, 1600));
     }
 }

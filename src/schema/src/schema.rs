@@ -5,10 +5,13 @@ use crate::error::{RecordError, SchemaError};
 use crate::format::{Format, JsonStyle, Reference, Strictness, Texts};
 use crate::json::{Json, Spelling};
 use crate::json_schema::JsonSchema;
-use crate::limits::{JSON_BYTES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX};
+use crate::limits::{JSON_BYTES_MAX, JSON_VALUES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX};
 use crate::protobuf::Protobuf;
 use crate::wire::{Framed, Payload};
 use std::collections::HashSet;
+
+/// A parsed JSON value, with the spare capacity of its array or object.
+const JSON_VALUE_BYTES: usize = 96;
 
 /// Takes many times the memory of its text.
 #[derive(Debug)]
@@ -128,6 +131,21 @@ impl Schema {
         let distance = ours.len().max(theirs.len()) - start - from_end.take_while(|(a, b)| a == b).count();
         let (ours, theirs) = (surroundings(ours, start), surroundings(theirs, start));
         Some(Difference { distance, description: format!("the given schema has `{ours}` where that has `{theirs}`") })
+    }
+
+    /// An estimate of the memory that [`Self::to_json`] takes beside its result.
+    pub fn decoding_bytes(&self, framed: &Framed<'_>) -> usize {
+        match &self.model {
+            // It is printed as it is read.
+            Model::Avro(_) => 0,
+            Model::Json(_) => {
+                let values = framed.body().iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
+                framed.body().len() + values.min(JSON_VALUES_MAX) * JSON_VALUE_BYTES
+            }
+            Model::Protobuf(protobuf) => {
+                framed.indexes_and_body().ok().and_then(|(at, body)| protobuf.decoding_bytes(&at, body)).unwrap_or(0)
+            }
+        }
     }
 
     /// One record as compact JSON.

@@ -1,7 +1,9 @@
 //! What the services in a node's process have in common, beside the broker that they run on.
 
+mod budget;
 mod health;
 
+pub use budget::{BUDGET_KEY, ServiceBudget, ServiceShare};
 pub use health::{Failure, ServiceHealth};
 
 /// A service that can fail while the broker goes on.

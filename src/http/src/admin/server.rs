@@ -5,6 +5,7 @@ use super::console::{Client, Console, Head};
 use super::hosts::HostCheck;
 use super::{Admin, health, render};
 use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
+use corelog_base::services::ServiceKind;
 use corelog_config::AdminListener;
 use corelog_ring::net::{self, Listener, ListenerOptions, Reservation, Stream};
 use corelog_ring::runtime;
@@ -31,8 +32,6 @@ const BACKLOG: i32 = 128;
 const PORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// For a name that does not resolve yet, or an address that no interface has yet.
 const HOST_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Connections to the console count separately: a browser keeps six open, and must not evict those of scrapers.
-const CONSOLE_CONNECTIONS_MAX: usize = 128;
 /// Console requests in progress on further connections. They can queue for long, so they must leave room for probes.
 const CONSOLE_OVERFLOW_MAX: usize = LIMITS.connections_max / 2;
 /// A wrong credential is answered after this time, which slows guessing.
@@ -47,6 +46,7 @@ struct Routes {
     admin: Rc<Admin>,
     hosts: HostCheck,
     console: Rc<Console>,
+    /// They count separately: a browser keeps six open, and must not evict those of scrapers.
     console_connections: Rc<Pool>,
     /// Each clone is a console request whose connection found no room in `console_connections`.
     console_overflow: Rc<()>,
@@ -102,7 +102,7 @@ async fn serve(admin: Rc<Admin>, wanted: &AdminListener, held: &Reservation, lis
     let routes = Routes {
         hosts: HostCheck::new(&admin.node.shared().config, held.address().ip()),
         console: Console::start(&admin, held.address()),
-        console_connections: Pool::new(CONSOLE_CONNECTIONS_MAX),
+        console_connections: Pool::new(admin.node.share(ServiceKind::Console).descriptors),
         console_overflow: Rc::default(),
         admin,
     };

@@ -4,6 +4,7 @@
 mod body;
 mod connection;
 mod io;
+mod memory;
 mod message;
 mod pool;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 
 pub use body::RequestBody;
 pub use connection::Connection;
+pub use memory::{BodyMemory, NoMemory};
 pub use message::{accepts_gzip, closing, host_name, query_parameter, response, status_response};
 pub use pool::Pool;
 

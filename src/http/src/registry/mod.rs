@@ -4,12 +4,13 @@
 //! authorizes and answers that.
 
 mod login;
-mod memory;
 mod routes;
 
 use crate::admin::{HostCheck, bind};
-use crate::http_server::{self, Connection, Handler, Limits, Request, Response};
+use crate::http_server::{self, BodyMemory, Connection, Handler, Limits, NoMemory, Request, Response};
 use bytes::Bytes;
+use corelog_base::services::ServiceKind;
+use corelog_base::state_budget::Charge;
 use corelog_config::{AdminListener, RegistryConfig};
 use corelog_registry::{Caller, Error, LISTENER, Registry, code};
 use corelog_ring::net::{self, Stream};
@@ -19,14 +20,14 @@ use corelog_server::local::LocalNode;
 use http::header::{ACCEPT, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use login::Logins;
-use memory::{Charge, Memory};
 use routes::Route;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 const LIMITS: Limits = Limits {
-    connections_max: 1024,
+    // Replaced by the registry's share of the descriptors.
+    connections_max: 0,
     // Enough for an OAuth token.
     head_bytes_max: 32 << 10,
     body_bytes_max: 4 << 20,
@@ -35,6 +36,8 @@ const LIMITS: Limits = Limits {
     body_timeout: Duration::from_secs(30),
     send_timeout: Duration::from_secs(30),
 };
+/// The memory for bodies is a quarter of the share, but the longest list must fit.
+const BODIES_BYTES_MIN: usize = 33 << 20;
 /// A larger body is parsed off the core.
 const CORE_BODY_BYTES_MAX: usize = 16 << 10;
 /// A user who is further beyond a quota is refused instead of delayed.
@@ -68,12 +71,13 @@ async fn serve(node: &LocalNode, address: &AdminListener, config: RegistryConfig
     let (bound_to, uses_tls) = (held.address(), config.tls.is_some());
     let names = [&config.hosts[..], std::slice::from_ref(&address.host)].concat();
     let names = if config.hosts.is_empty() && !bound_to.ip().is_loopback() { &[] } else { &names[..] };
+    let share = node.share(ServiceKind::Registry);
     let api = Api {
         node: node.clone(),
         registry: Registry::of(node),
         hosts: HostCheck::with_names(&node.shared().config, names, bound_to.ip()),
         logins: Logins::new(node, config),
-        memory: Memory::default(),
+        memory: BodyMemory(share.memory.part("bodies", (share.memory.limit() / 4).max(BODIES_BYTES_MIN))),
         uses_tls,
     };
     api.registry.start();
@@ -83,7 +87,7 @@ async fn serve(node: &LocalNode, address: &AdminListener, config: RegistryConfig
     while !node.is_ready() {
         runtime::sleep(READY_INTERVAL).await;
     }
-    http_server::serve(listener, LIMITS, Rc::new(api)).await
+    http_server::serve(listener, Limits { connections_max: share.descriptors, ..LIMITS }, Rc::new(api)).await
 }
 
 struct Api {
@@ -91,7 +95,7 @@ struct Api {
     registry: Rc<Registry>,
     hosts: HostCheck,
     logins: Logins,
-    memory: Memory,
+    memory: BodyMemory,
     uses_tls: bool,
 }
 
@@ -155,24 +159,28 @@ impl Api {
             Route::Change(change) => return Ok(self.registry.change(caller, change).await?.into()),
         };
         caller.charge_bytes(0, body.len());
-        self.memory.hold(body)
+        self.memory.hold(body).map_err(busy)
     }
 
-    async fn read(&self, caller: &Caller, request: Request) -> Result<(Route, Option<Charge>), Error> {
+    async fn read(&self, caller: &Caller, request: Request) -> Result<(Route, Charge), Error> {
         let (head, body) = request.into_parts();
         let too_large = || Error::new(code::TOO_LARGE, format!("A request may have {} bytes.", LIMITS.body_bytes_max));
         let announced = body.announced_bytes().map_or(LIMITS.body_bytes_max, |bytes| bytes as usize);
-        let receiving = self.memory.charge(announced.min(LIMITS.body_bytes_max))?;
+        let receiving = self.memory.charge(announced.min(LIMITS.body_bytes_max)).map_err(busy)?;
         let body = body.read().await.map_err(|status| match status {
             StatusCode::PAYLOAD_TOO_LARGE => too_large(),
             _ => Error::new(400, "The request's body is malformed or cut short."),
         })?;
         drop(receiving);
-        let (charge, is_small) = (self.memory.charge(body.len())?, body.len() <= CORE_BODY_BYTES_MAX);
+        let (charge, is_small) = (self.memory.charge(body.len()).map_err(busy)?, body.len() <= CORE_BODY_BYTES_MAX);
         caller.charge_bytes(body.len(), 0);
         let parse = move || routes::parse(&head.method, head.uri.path(), head.uri.query().unwrap_or_default(), &body);
         Ok((if is_small { parse() } else { runtime::blocking_for_requests(parse).await }?, charge))
     }
+}
+
+fn busy(error: NoMemory) -> Error {
+    Error::new(code::BUSY, error.to_string())
 }
 
 /// Keeps web pages from changing anything in the name of a browser's user.

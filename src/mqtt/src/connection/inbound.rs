@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_found_behind_a_reply_that_still_waits() {
-        let mut inbound = Inbound::new(&Budget::new(1000));
+        let mut inbound = Inbound::new(&Budget::new(&Default::default(), 1000));
         inbound.push(Gate::Save(1), None, 0);
         inbound.push(Gate::Append(Receipt::failed(AppendError::Refused)), None, 0);
         assert!(!inbound.has_new_failure(1));

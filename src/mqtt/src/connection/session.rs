@@ -4,11 +4,13 @@
 //! broker's death repeats some QoS 1 messages.
 
 use super::{Connection, End, clients, publish};
+use crate::buffers::GUARANTEED_BYTES;
 use crate::codec::Reason;
 use crate::context::{Unavailable, until};
 use crate::delivery;
 use crate::sessions::{Content, OpenRequest, Sessions, State, Will};
 use crate::topics::{filter_of, share_name};
+use crate::usage::subscription_bytes;
 use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
@@ -88,14 +90,22 @@ impl Connection {
         let State { mut shares, mut subscriptions, positions, outbound, inbound, .. } = state;
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
-        let deliveries = delivery::load(self.context(), outbound).await?;
+        let deliveries = delivery::load(&self.clients.fanout, outbound).await?;
         let is_allowed = |text: &str| {
             filter_of(text)
                 .is_some_and(|filter| self.clients.access.may_subscribe(&self.user, filter, share_name(text)))
         };
         subscriptions.retain(|it| is_allowed(&it.text));
         shares.retain(|it| is_allowed(&it.text));
+        let (usage, user) = (&self.context().shared.sessions, self.subscriber.key.user());
+        let bytes: usize = subscriptions.iter().map(|it| subscription_bytes(&it.text)).sum();
+        // Half must fit: a session that once had all of the memory now has its stored state there too.
+        if bytes > GUARANTEED_BYTES && !usage.has_room(user, bytes / 2) {
+            return Err(End::ByServer(Reason::QuotaExceeded));
+        }
+        let until_subscribed = usage.reserve(user, bytes);
         self.subscriber.resume(subscriptions, &positions).await?;
+        drop(until_subscribed);
         self.shares.replace(shares);
         self.resume_deliveries(deliveries);
         self.context().counts().subscriptions += self.subscription_count() as u64;

@@ -18,6 +18,9 @@ use std::time::Duration;
 
 /// A partition without a leader must not hold up the others. It doubles while no read succeeds.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// A subscriber that waits for memory asks ever less often, because thousands may wait.
+const MEMORY_PAUSE_MIN: Duration = Duration::from_millis(20);
+const MEMORY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Starts the subscriber's task, if it is behind and half of its queue is free.
 pub(super) fn start(subscriber: &Rc<Subscriber>) {
@@ -32,11 +35,19 @@ async fn run(subscriber: Rc<Subscriber>) {
     let (context, turns) = (&subscriber.fanout.context, &subscriber.fanout.catch_up_turns);
     // Also the first partition varies, so that none starves while the queue keeps filling.
     let mut round = context.next_id() as usize / context.node.core_count();
-    let mut timeout = READ_TIMEOUT;
+    let (mut timeout, mut memory_pause) = (READ_TIMEOUT, MEMORY_PAUSE_MIN);
     while subscriber.has_room(2) {
         let turn = turns[round % turns.len()].lock().await;
         poll_until(|| !context.fetched.is_exhausted()).await;
-        let Some(from) = next_position(&subscriber, round) else { break };
+        let Some((from, lag)) = next_position(&subscriber, round) else { break };
+        round += 1;
+        if lag.refused.is_some_and(|refused| !subscriber.fanout.large_messages.would_admit(from, refused)) {
+            drop(turn);
+            runtime::sleep(memory_pause).await;
+            memory_pause = MEMORY_PAUSE_MAX.min(2 * memory_pause);
+            continue;
+        }
+        memory_pause = MEMORY_PAUSE_MIN;
         let read = within(timeout, log::read(context, from)).await.and_then(|read| read);
         timeout = if read.is_ok() { READ_TIMEOUT } else { OPERATION_TIMEOUT.min(2 * timeout) };
         let mut spent = Duration::ZERO;
@@ -50,15 +61,14 @@ async fn run(subscriber: Rc<Subscriber>) {
             back_off().await;
         }
         runtime::sleep(throttle(&subscriber, spent)).await;
-        round += 1;
     }
     subscriber.is_catching_up.set(false);
 }
 
-fn next_position(subscriber: &Subscriber, round: usize) -> Option<Position> {
+fn next_position(subscriber: &Subscriber, round: usize) -> Option<(Position, Lag)> {
     let behind = subscriber.behind.borrow();
     let (partition, lag) = behind.iter().nth(round.checked_rem(behind.len())?)?;
-    Some(Position { partition: *partition, offset: lag.next })
+    Some((Position { partition: *partition, offset: lag.next }, *lag))
 }
 
 /// Charges `request_percentage`, and returns the pause that it demands. A shared subscription has no user.
@@ -92,7 +102,7 @@ fn take_some<'a>(
     chunk: &Chunk,
     records: &mut Peekable<impl Iterator<Item = (Offset, ProducerId, Record<'a>)>>,
 ) -> bool {
-    let (context, partition) = (&subscriber.fanout.context, chunk.partition);
+    let (partition, mut refusal) = (chunk.partition, None);
     let lag = subscriber.behind.borrow().get(&partition).copied();
     let Some((lag, (topic, live))) = lag.zip(subscriber.live_position(&partition)) else {
         set_lag(subscriber, partition, None);
@@ -102,18 +112,23 @@ fn take_some<'a>(
     subscriber.subscriptions.borrow().iter().for_each(|it| _ = trie.insert(&it.filter, it.clone()));
     let (is_wanted, mut steps) = (|(offset, ..): &(Offset, _, _)| *offset < live && subscriber.has_room(1), 0);
     while steps < RECORDS_AT_ONCE
+        && refusal.is_none()
         && let Some((offset, _, record)) = records.next_if(is_wanted)
     {
         subscriber.release_held(partition, offset);
-        steps += 1 + Offer::new(context, topic, partition, offset, record).make(&trie, |_, offer, message, options| {
-            if offset >= lag.online_from || message.qos.min(options.qos) > Qos::AtMostOnce {
+        let offer = Offer::new(&subscriber.fanout, topic, partition, offset, record);
+        steps += 1 + offer.make(&trie, |_, offer, message, options| match message {
+            Ok(message) if offset >= lag.online_from || message.qos.min(options.qos) > Qos::AtMostOnce => {
                 subscriber.take(offer.position, message, options, true);
             }
+            Ok(_) => {}
+            Err(refused) => refusal = Some((offset, *refused)),
         });
     }
-    let next = records.peek().map_or(chunk.next, |(offset, ..)| *offset);
-    set_lag(subscriber, partition, (next < live).then_some(Lag { next, ..lag }));
-    records.peek().is_some_and(is_wanted)
+    let (refused_offset, refused) = refusal.unzip();
+    let next = refused_offset.unwrap_or(records.peek().map_or(chunk.next, |(offset, ..)| *offset));
+    set_lag(subscriber, partition, (next < live).then_some(Lag { next, refused, ..lag }));
+    refused.is_none() && records.peek().is_some_and(is_wanted)
 }
 
 fn set_lag(subscriber: &Subscriber, partition: TopicIdPartition, lag: Option<Lag>) {

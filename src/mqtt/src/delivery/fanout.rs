@@ -1,6 +1,7 @@
 //! One core's subscriptions, and how far the records of each topic have been matched against them.
 
 use super::Readers;
+use super::large_messages::LargeMessages;
 use super::subscriber::{Offer, Subscriber, Subscription};
 use crate::context::{Context, Unavailable};
 use crate::log::{Chunk, Positions};
@@ -22,6 +23,7 @@ const CATCH_UPS_MAX: usize = 4;
 /// See the module.
 pub struct Fanout {
     pub(super) context: Rc<Context>,
+    pub(super) large_messages: LargeMessages,
     pub(super) trie: RefCell<Trie<Rc<Subscription>>>,
     followed: RefCell<BTreeMap<TopicIndex, Weak<Followed>>>,
     pub(super) catch_up_turns: [Lock; CATCH_UPS_MAX],
@@ -47,7 +49,14 @@ impl Drop for Followed {
 impl Fanout {
     pub fn new(context: Rc<Context>) -> Rc<Self> {
         let (trie, followed, catch_up_turns, members) = Default::default();
-        Rc::new(Self { context, trie, followed, catch_up_turns, members })
+        Rc::new(Self {
+            large_messages: LargeMessages::new(context.shared.large_messages.clone()),
+            context,
+            trie,
+            followed,
+            catch_up_turns,
+            members,
+        })
     }
 
     /// Makes this core get the records that may match `filters`.
@@ -104,7 +113,7 @@ impl Fanout {
         let (trie, mut steps) = (self.trie.borrow(), 0);
         let from = followed.positions.borrow().get(&chunk.partition).copied().unwrap_or(Offset::ZERO);
         while let Some((offset, _, record)) = records.next_if(|_| steps < STEPS_AT_ONCE) {
-            let offer = Offer::new(&self.context, followed.topic, chunk.partition, offset, record);
+            let offer = Offer::new(self, followed.topic, chunk.partition, offset, record);
             steps += 1 + if offset >= from { offer.make(&trie, Subscriber::take_live) } else { 0 };
         }
         let next = records.peek().map_or(chunk.next, |(offset, ..)| *offset);

@@ -6,6 +6,7 @@
 
 mod catch_up;
 mod fanout;
+mod large_messages;
 mod ordering;
 mod readers;
 mod subscriber;
@@ -89,10 +90,12 @@ impl Delivery {
 }
 
 /// Reads the messages of a stored session. `None` stands for one that retention or compaction has removed.
+/// It also fails while there is no memory for them.
 pub async fn load(
-    context: &Context,
+    fanout: &Fanout,
     saved: Vec<(u16, Option<SavedDelivery>)>,
 ) -> Result<Vec<(u16, Option<Delivery>)>, Unavailable> {
+    let (context, mut held, mut has_room) = (&*fanout.context, 0, true);
     let mut loaded: Vec<_> = saved.iter().map(|(packet_id, _)| (*packet_id, None)).collect();
     let mut wanted: Vec<_> = saved.into_iter().enumerate().filter_map(|(index, (_, it))| Some((index, it?))).collect();
     wanted.sort_by_key(|(_, it)| it.position);
@@ -107,21 +110,30 @@ pub async fn load(
         let visit = |offset, _, record: Record<'_>| {
             let found = within[within.partition_point(|(_, it)| it.position.offset < offset)..].iter();
             for (index, saved) in found.take_while(|(_, it)| it.position.offset == offset) {
-                loaded[*index].1 = delivery_of(context, saved, &record, origin);
+                let Some(message) = message_of(context, saved, &record) else { continue };
+                let Ok(message) = fanout.large_messages.admit(saved.position, message, held) else {
+                    has_room = false;
+                    return;
+                };
+                held += message.bytes();
+                let SavedDelivery { position, qos, retain, subscription_ids, .. } = saved.clone();
+                let subscription_ids = subscription_ids.into();
+                loaded[*index].1 = Some(Delivery { message, position, qos, retain, subscription_ids, origin });
             }
         };
         chunk.for_each(visit).await;
+        if !has_room {
+            return Err(Unavailable);
+        }
     }
     let removed = wanted.iter().filter(|(index, _)| loaded[*index].1.is_none()).count();
     context.count_dropped(DropReason::Retention, removed as u64);
     Ok(loaded)
 }
 
-fn delivery_of(context: &Context, saved: &SavedDelivery, record: &Record<'_>, origin: Origin) -> Option<Delivery> {
-    let SavedDelivery { position, qos, retain, subscription_ids, follows } = saved.clone();
+fn message_of(context: &Context, saved: &SavedDelivery, record: &Record<'_>) -> Option<Message> {
     let name = std::str::from_utf8(record.key?).ok()?;
     let mut message = Message::from_record(name, context.shared.routing.route(name)?, record);
-    message.follows = follows.map(|it| Box::new((it.partition, it.offset))).or(message.follows);
-    let message = Arc::new(message);
-    Some(Delivery { message, position, qos, retain, subscription_ids: subscription_ids.into(), origin })
+    message.follows = saved.follows.map(|it| Box::new((it.partition, it.offset))).or(message.follows);
+    Some(message)
 }

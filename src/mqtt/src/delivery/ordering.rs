@@ -10,8 +10,8 @@ use crate::sessions::{SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::topics::Trie;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_record::Record;
+use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 
 /// So many of the retained messages that wait are stored with a session.
 const RETAINED_SAVED_MAX: usize = 1000;
@@ -35,7 +35,7 @@ impl Subscriber {
     }
 
     /// The messages from `starts` up to `ends` that only the `added` filters match. Beyond the limit of the queue, the
-    /// subscriptions begin later.
+    /// subscriptions begin later. It also fails if there is no memory for one of them.
     pub async fn read_missed(
         &self,
         added: &BTreeSet<&str>,
@@ -45,6 +45,7 @@ impl Subscriber {
         let (context, mut trie) = (&self.fanout.context, Trie::default());
         self.for_each_subscription(|filter, options| _ = trie.insert(filter, (added.contains(filter), options)));
         let (charge, mut missed) = (context.outbound.charge(), VecDeque::<Delivery>::new());
+        let has_room = Cell::new(true);
         for (&partition, &start) in starts {
             let Some((&end, (topic, _))) = ends.get(&partition).zip(self.live_position(&partition)) else { continue };
             let delivery_of = |offset, record: Record<'_>| {
@@ -52,8 +53,11 @@ impl Subscriber {
                 trie.for_each_match(name, &mut |it| matches.push(*it));
                 let is_new = matches.iter().all(|(is_added, _)| *is_added);
                 matches.retain(|(_, it)| is_new && (!it.no_local || Publisher::of(&record) != self.key.publisher()));
-                let message = matches.first().map(|_| Arc::new(Message::from_record(name, topic, &record)))?;
-                let mut delivery = Delivery::new(message, Position { partition, offset }, Origin::Listed);
+                let message = matches.first().map(|_| Message::from_record(name, topic, &record))?;
+                let position = Position { partition, offset };
+                let admitted = self.fanout.large_messages.admit(position, message, 0);
+                let message = admitted.inspect_err(|_| has_room.set(false)).ok()?;
+                let mut delivery = Delivery::new(message, position, Origin::Listed);
                 matches.into_iter().for_each(|(_, options)| delivery.add_subscription(options));
                 Some(delivery)
             };
@@ -78,7 +82,7 @@ impl Subscriber {
                 offset = chunk.next;
             }
         }
-        Ok(missed)
+        if has_room.get() { Ok(missed) } else { Err(Unavailable) }
     }
 
     /// Queues deliveries, whatever the limit, behind the first `index` ones. The core must not be before a position.

@@ -1,10 +1,11 @@
 //! The subscriptions of one session, and the messages that wait for it.
 
 use super::fanout::{Fanout, Followed};
+use super::large_messages::NoRoom;
 use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
 use crate::codec::{Qos, SubscriptionOptions};
-use crate::context::{Context, Unavailable, Wakeup, back_off};
+use crate::context::{Unavailable, Wakeup, back_off};
 use crate::log::{Position, Positions};
 use crate::message::{Message, Publisher};
 use crate::sessions::{Key, SLICES, SavedSubscription, State};
@@ -47,6 +48,8 @@ pub(super) struct Lag {
     pub next: Offset,
     /// The records before this came while it was offline. Those with QoS 0 are not kept for it.
     pub online_from: Offset,
+    /// Of the message at `next`.
+    pub refused: Option<NoRoom>,
 }
 
 pub(super) struct Subscription {
@@ -61,29 +64,31 @@ pub(super) struct Subscription {
 
 /// A record that is offered to subscriptions. It becomes a message only if one takes it.
 pub(super) struct Offer<'a> {
-    context: &'a Context,
+    fanout: &'a Fanout,
     topic: TopicIndex,
     pub position: Position,
     record: Record<'a>,
-    message: OnceCell<Option<Arc<Message>>>,
+    message: OnceCell<Option<Admitted>>,
 }
+
+type Admitted = Result<Arc<Message>, NoRoom>;
 
 impl<'a> Offer<'a> {
     pub fn new(
-        context: &'a Context,
+        fanout: &'a Fanout,
         topic: TopicIndex,
         partition: TopicIdPartition,
         offset: Offset,
         record: Record<'a>,
     ) -> Self {
-        Self { context, topic, position: Position { partition, offset }, record, message: OnceCell::new() }
+        Self { fanout, topic, position: Position { partition, offset }, record, message: OnceCell::new() }
     }
 
     /// Calls `take` for each subscription that wants the record. Returns how many filters match.
     pub fn make(
         &self,
         trie: &Trie<Rc<Subscription>>,
-        mut take: impl FnMut(&Rc<Subscriber>, &Self, &Arc<Message>, SubscriptionOptions),
+        mut take: impl FnMut(&Rc<Subscriber>, &Self, &Admitted, SubscriptionOptions),
     ) -> usize {
         let Some(name) = self.record.key.and_then(|key| std::str::from_utf8(key).ok()) else { return 0 };
         let mut count = 0;
@@ -109,9 +114,16 @@ impl<'a> Offer<'a> {
             && subscription.starts.get(&self.position.partition).is_none_or(|start| *start <= self.position.offset)
     }
 
-    fn message(&self) -> Option<&Arc<Message>> {
-        let name = || self.context.shared.routing.name_in(self.topic, self.record.key);
-        self.message.get_or_init(|| Some(Arc::new(Message::from_record(name()?, self.topic, &self.record)))).as_ref()
+    fn message(&self) -> Option<&Admitted> {
+        let admit = || {
+            let name = self.fanout.context.shared.routing.name_in(self.topic, self.record.key)?;
+            Some(self.fanout.large_messages.admit(
+                self.position,
+                Message::from_record(name, self.topic, &self.record),
+                0,
+            ))
+        };
+        self.message.get_or_init(admit).as_ref()
     }
 }
 
@@ -204,7 +216,7 @@ impl Subscriber {
             for (partition, live) in followed.positions.borrow().iter() {
                 let next = positions.get(partition).copied().unwrap_or_default();
                 // A slice is also offline while it moves between brokers.
-                let lag = Lag { next, online_from: if is_slice { next } else { *live } };
+                let lag = Lag { next, online_from: if is_slice { next } else { *live }, refused: None };
                 self.behind.borrow_mut().extend((next < *live).then_some((*partition, lag)));
             }
         }
@@ -271,12 +283,15 @@ impl Subscriber {
         self.queued.has_room(self.fanout.context.config().queue_bytes_max / parts)
     }
 
-    pub(super) fn take_live(this: &Rc<Self>, offer: &Offer<'_>, message: &Arc<Message>, options: SubscriptionOptions) {
+    pub(super) fn take_live(this: &Rc<Self>, offer: &Offer<'_>, message: &Admitted, options: SubscriptionOptions) {
         let Position { partition, offset } = offer.position;
         if !this.behind.borrow().contains_key(&partition)
-            && !this.take(offer.position, message, options, this.has_room(1))
+            && !message.as_ref().is_ok_and(|message| this.take(offer.position, message, options, this.has_room(1)))
         {
-            this.behind.borrow_mut().insert(partition, Lag { next: offset, online_from: offset });
+            let refused = message.as_ref().err().copied();
+            this.behind.borrow_mut().insert(partition, Lag { next: offset, online_from: offset, refused });
+            // After a refusal its queue may be empty, and then nothing else would start it.
+            catch_up::start(this);
         }
     }
 
@@ -288,7 +303,8 @@ impl Subscriber {
         options: SubscriptionOptions,
         has_room: bool,
     ) -> bool {
-        if let Some(last) = self.queue.borrow_mut().back_mut().filter(|last| Arc::ptr_eq(&last.message, message)) {
+        let is_same = |last: &&mut Delivery| last.origin == Origin::Log && Arc::ptr_eq(&last.message, message);
+        if let Some(last) = self.queue.borrow_mut().back_mut().filter(is_same) {
             last.add_subscription(options);
             return true;
         }

@@ -39,7 +39,7 @@ async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Re
         let from = group.adopted.borrow().get(&member.id).map_or(0, |numbers| numbers[usize::from(index)]);
         assignment.messages.retain(|(number, _)| *number >= from);
         let Some(&(last, _)) = assignment.messages.last() else { continue };
-        let deliveries = load(context, text, &member, index, &assignment.messages).await?;
+        let deliveries = load(groups, text, &member, index, &assignment.messages).await?;
         if find().is_some_and(|it| it.id == member.id) {
             group.adopted.borrow_mut().entry(member.id).or_default()[usize::from(index)] = last + 1;
             send(context, member.core, deliveries);
@@ -49,7 +49,7 @@ async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Re
 }
 
 async fn load(
-    context: &Context,
+    groups: &Groups,
     text: &str,
     member: &Member,
     index: u8,
@@ -67,10 +67,10 @@ async fn load(
             }),
         )
     };
-    let loaded = delivery::load(context, messages.iter().map(saved).collect()).await?;
+    let loaded = delivery::load(&groups.fanout, messages.iter().map(saved).collect()).await?;
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
         let ticket = Ticket { slice: u64::MAX, number, index, share_id: member.share_id, is_orphaned: true };
-        let message = loaded.map_or_else(|| stand_in(context, text), |it| it.message);
+        let message = loaded.map_or_else(|| stand_in(&groups.context, text), |it| it.message);
         let mut delivery = Delivery::new(message, position, Origin::Shared(ticket));
         delivery.add_subscription(member.options);
         (member.id, Delivery { qos: Qos::ExactlyOnce, ..delivery })

@@ -7,6 +7,7 @@ use crate::error::{Error, Result, code};
 use crate::image::Image;
 use corelog_base::local::{Event, Lock};
 use corelog_base::services::{Failure, ServiceKind};
+use corelog_base::state_budget::Charge;
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Uuid};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec};
@@ -161,7 +162,9 @@ impl Follower {
             runtime::sleep(RETRY_BACKOFF / 10).await;
         }
         let (mut image, mut connection) = (Image::default(), BrokerConnection::default());
+        let mut charge = Charge::default();
         while !self.node.is_stopping() {
+            self.node.share(ServiceKind::Registry).memory.set(&mut charge, image.totals().bytes);
             let leader = topic::partition(&self.node);
             let known = leader.as_ref();
             let topic_id = known.map_or(Uuid::ZERO, |partition| partition.id.topic_id);

@@ -12,6 +12,7 @@ use crate::queries::{Options, Query, Reader};
 use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_base::local::Lock;
+use corelog_base::services::ServiceKind;
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::envelope::Origin;
 use corelog_config::RegistryConfig;
@@ -27,6 +28,8 @@ use std::time::Duration;
 /// How long a read waits for `_schemas` or for its turn.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// The default limit for schemas is half of the share, up to this.
+const DEFAULT_BYTES_MAX: usize = 256 << 20;
 
 /// See the module. It has no task and no image until it is first used.
 pub struct Registry {
@@ -108,6 +111,13 @@ impl Registry {
         })
     }
 
+    fn bytes_max(&self) -> usize {
+        match self.config.bytes_max {
+            0 => DEFAULT_BYTES_MAX.min(self.node.share(ServiceKind::Registry).memory.limit() / 2),
+            configured => configured,
+        }
+    }
+
     /// Whether `_schemas` exists.
     pub fn has_topic(&self) -> bool {
         topic::partition(&self.node).is_some()
@@ -163,7 +173,7 @@ impl Registry {
             is_writer: topic::partition(&self.node).is_some_and(|it| it.broker == self.node.shared().identity.node_id),
             subjects: image.as_ref().map_or(0, |image| image.subject_count()),
             totals: image.map(|image| image.totals()).unwrap_or_default(),
-            bytes_max: self.config.bytes_max,
+            bytes_max: self.bytes_max(),
             responses: self.responses.each_ref().map(Cell::get),
             refused_batches: self.refused_batches.get(),
         })

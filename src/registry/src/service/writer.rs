@@ -193,7 +193,7 @@ impl Registry {
     ) -> Result<(Decision, Bytes)> {
         let (caller, scope, change) = (caller.clone(), scope.to_owned(), change.clone());
         let (bytes_max, batch_bytes_max, now) = (
-            self.config.bytes_max,
+            self.bytes_max(),
             usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0),
             self.node.now().wall,
         );

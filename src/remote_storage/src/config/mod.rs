@@ -38,6 +38,8 @@ const WITHOUT_EFFECT: &[&str] = &[
 pub struct StorageConfig {
     /// What the node should log at its start.
     pub warnings: Vec<String>,
+    /// What the default cache and the uploads may take together.
+    pub memory_bytes: usize,
     pub(crate) store: StoreConfig,
     pub(crate) upload: UploadConfig,
     pub(crate) encryption: EncryptionConfig,
@@ -131,7 +133,9 @@ impl StorageConfig {
             }
         }
         match store.filter(|_| keys.errors.is_empty()) {
-            Some(store) => Ok(Self { warnings: keys.warnings, store, upload, encryption, cache }),
+            Some(store) => {
+                Ok(Self { warnings: keys.warnings, memory_bytes: usize::MAX, store, upload, encryption, cache })
+            }
             None => Err(ConfigError { sentences: keys.errors }),
         }
     }

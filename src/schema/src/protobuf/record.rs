@@ -10,7 +10,17 @@ use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
 use std::io::{self, Write};
 
+/// A decoded value in a list, and the first node of the B-tree that holds a message's fields.
+const VALUE_BYTES: usize = 64;
+const MESSAGE_BYTES: usize = 640;
+
 impl Protobuf {
+    /// The memory of the decoded message. `None` for a record that [`Self::decode`] refuses before it allocates.
+    pub fn decoding_bytes(&self, indexes: &[usize], body: &[u8]) -> Option<usize> {
+        let bytes = count_values(&self.message_at(indexes)?, body, &mut Budget::new(JSON_VALUES_MAX), 0).ok()?;
+        Some(body.len() + bytes)
+    }
+
     pub fn decode(&self, indexes: &[usize], body: &[u8], style: JsonStyle) -> Result<String, RecordError> {
         let unknown = || RecordError::new(format_args!("the schema has no message with the indexes {indexes:?}"));
         let descriptor = self.message_at(indexes).ok_or_else(unknown)?;
@@ -64,13 +74,13 @@ fn check_required(message: &DynamicMessage) -> Result<(), RecordError> {
     Ok(())
 }
 
-/// Bounds the memory of a decoded message, in which two bytes can become a hundred.
+/// Bounds the memory of a decoded message, in which two bytes can become a hundred. Returns an estimate of it.
 pub(super) fn count_values(
     descriptor: &MessageDescriptor,
     mut data: &[u8],
     values: &mut Budget,
     depth: usize,
-) -> Result<(), RecordError> {
+) -> Result<usize, RecordError> {
     count_fields(Some(descriptor), &mut data, values, depth)
 }
 
@@ -80,11 +90,12 @@ fn count_fields(
     data: &mut &[u8],
     values: &mut Budget,
     depth: usize,
-) -> Result<(), RecordError> {
+) -> Result<usize, RecordError> {
     if depth >= PROTO_RECORD_DEPTH_MAX {
         return Err(RecordError::fatal(too_deep()));
     }
     let is_any = descriptor.is_some_and(|message| message.full_name() == "google.protobuf.Any");
+    let mut bytes = if data.is_empty() { 0 } else { MESSAGE_BYTES };
     while !data.is_empty() {
         let (number, wire_type) = decode_key(data).map_err(RecordError::new)?;
         let kind = descriptor.and_then(|message| kind_of(message, number));
@@ -94,7 +105,8 @@ fn count_fields(
             WireType::SixtyFourBit => 8,
             WireType::LengthDelimited => decode_varint(data).map_err(RecordError::new)? as usize,
             WireType::StartGroup => {
-                count_fields(kind.as_ref().and_then(Kind::as_message), data, values, depth + 1).map(|()| 0)?
+                bytes += count_fields(kind.as_ref().and_then(Kind::as_message), data, values, depth + 1)?;
+                0
             }
             WireType::EndGroup => break,
         };
@@ -103,8 +115,14 @@ fn count_fields(
         let count = match &kind {
             _ if wire_type != WireType::LengthDelimited => 1,
             // Its type may follow in another occurrence of the field, so any byte may become a value.
-            _ if is_any => len,
-            Some(Kind::Message(nested)) => count_values(nested, value, values, depth + 1).map(|()| 1)?,
+            _ if is_any => {
+                bytes += len / 4 * MESSAGE_BYTES;
+                len
+            }
+            Some(Kind::Message(nested)) => {
+                bytes += count_values(nested, value, values, depth + 1)?;
+                1
+            }
             None | Some(Kind::String | Kind::Bytes) => 1,
             Some(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => len / 8,
             Some(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => len / 4,
@@ -113,8 +131,9 @@ fn count_fields(
         if !values.spend(count.max(1)) {
             return Err(RecordError::fatal("the message has too many values"));
         }
+        bytes += count * VALUE_BYTES;
     }
-    Ok(())
+    Ok(bytes)
 }
 
 fn kind_of(message: &MessageDescriptor, number: u32) -> Option<Kind> {

@@ -4,6 +4,7 @@ use super::LocalNode;
 use crate::network::Admitter;
 use crate::shard::security::authentication::FailedAuthentication;
 use crate::shard::security::connection_limits::Permit;
+use corelog_base::services::ServiceKind;
 use corelog_ring::net::{Listener, Stream};
 use corelog_security::Principal;
 use corelog_security::sasl::Failure;
@@ -26,8 +27,9 @@ pub struct ConnectionPermit {
 }
 
 impl ServiceListener {
-    /// The limits count its connections under `name`.
-    pub fn new(node: &LocalNode, listener: Listener, name: &str) -> Self {
+    /// The limits count its connections under `name`. On all cores together they stay within the descriptors of `service`.
+    pub fn new(node: &LocalNode, service: ServiceKind, listener: Listener, name: &str) -> Self {
+        node.shared().connection_limits.cap_listener(name, node.share(service).descriptors);
         Self { node: node.clone(), listener, admitter: Admitter::new(&node.shard, name.into()) }
     }
 

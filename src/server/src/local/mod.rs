@@ -29,6 +29,7 @@ pub use crate::shard::registry::{SchemaRegistry, ValidationError, ValidationRequ
 use crate::monitor::Monitor;
 use crate::shard::Shard;
 use corelog_base::Now;
+use corelog_base::services::{ServiceKind, ServiceShare};
 use corelog_config::LiveSettings;
 use corelog_metadata::MetadataImage;
 use corelog_remote_storage::RemoteStorage;
@@ -51,6 +52,11 @@ impl LocalNode {
     /// What all cores share: the configuration at startup, the node's identity, its log directories and its budgets.
     pub fn shared(&self) -> &Arc<SharedServices> {
         &self.shard.shared
+    }
+
+    /// The memory and the descriptors that `service` may take.
+    pub fn share(&self, service: ServiceKind) -> &ServiceShare {
+        self.shard.shared.service_budget.of(service)
     }
 
     /// The configuration with its dynamic changes.

@@ -7,7 +7,7 @@ use super::startup::Startup;
 use super::{Failure, Handle, Hooks, controller, member, standalone};
 use crate::shard::maintenance::{enforce_retention, expire_producers, flush_dirty};
 use crate::shard::placement::balancer;
-use crate::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, open_files_budget};
+use crate::shard::{CONTROLLER, Ending, Job, Shard, ShardIndex, SharedServices, usable_descriptors};
 use corelog_base::Uuid;
 use corelog_config::{Config, Role};
 use corelog_log::directories::dir::LogDir;
@@ -97,7 +97,8 @@ pub fn start(config: Config, session: Option<Session>, hooks: Hooks) -> Result<R
         ..Startup::default()
     };
     let role = server.config.role;
-    let mut node = NodeResources::new(&server.config, opened, audit, open_files_budget(nofile, cores.numbers().len()))?;
+    let mut node =
+        NodeResources::new(&server.config, opened, audit, usable_descriptors(nofile, cores.numbers().len()))?;
     let image = startup.peeked.as_ref().map(Peeked::image).filter(|_| role.is_member());
     startup.previous_epoch = storage::member::previous_broker_epoch(node.identity.node_id, image, &node.log_dirs);
     if let Some(session) = session.filter(|session| session.broker_epoch == startup.previous_epoch) {

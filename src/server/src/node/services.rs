@@ -3,11 +3,12 @@
 use super::Failure;
 use super::bind::{self, Held};
 use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
-use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, quota_registry};
+use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, open_files_budget, quota_registry};
 use corelog_base::request_budget::RequestBudget;
+use corelog_base::services::{BUDGET_KEY, ServiceBudget, ServiceKind};
 use corelog_base::state_budget::{self, StateBudget};
 use corelog_base::{BrokerId, Uuid};
-use corelog_config::{Config, LiveSettings};
+use corelog_config::{Config, ConsoleConfig, LiveSettings, RegistryConfig, Role};
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log_dirs::Opened;
@@ -19,6 +20,7 @@ use corelog_security::jaas::JavaOptions;
 use corelog_security::outbound::Outbound;
 use corelog_security::sasl::SaslConfig;
 use corelog_security::tls::TlsListeners;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// ListTransactions requests with a pattern that run or wait at once. Each holds a list of all transactional ids.
@@ -32,7 +34,7 @@ pub struct NodeResources {
     pub controller: Option<Sender<Job>>,
     metadata_dir: Option<Arc<LogDir>>,
     audit: Option<Arc<AuditLog>>,
-    open_files_max: usize,
+    descriptors: usize,
 }
 
 impl NodeResources {
@@ -40,7 +42,7 @@ impl NodeResources {
         config: &Config,
         opened: Opened,
         audit: Option<Arc<AuditLog>>,
-        open_files_max: usize,
+        descriptors: usize,
     ) -> Result<Self, Failure> {
         let mut incarnation = [0; 16];
         process::random_bytes(&mut incarnation);
@@ -56,7 +58,7 @@ impl NodeResources {
         let log_dirs = LogDirs::new(opened.dirs, opened.offline)
             .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
         let metadata_dir = opened.metadata_dir.map(Arc::new);
-        Ok(Self { identity, log_dirs: Arc::new(log_dirs), controller: None, metadata_dir, audit, open_files_max })
+        Ok(Self { identity, log_dirs: Arc::new(log_dirs), controller: None, metadata_dir, audit, descriptors })
     }
 }
 
@@ -82,7 +84,8 @@ impl Server {
 
     pub fn into_services(self, node: NodeResources) -> (Arc<SharedServices>, Held) {
         let Self { config, held, tls, outbound, sasl } = self;
-        let NodeResources { identity, log_dirs, controller, metadata_dir, audit, open_files_max } = node;
+        let NodeResources { identity, log_dirs, controller, metadata_dir, audit, descriptors } = node;
+        let service_budget = ServiceBudget::new(memory_limit(&config, BUDGET_KEY), descriptors, &services_on(&config));
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
         let services = SharedServices {
@@ -94,7 +97,7 @@ impl Server {
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
             identity,
             log_dirs,
-            open_files_max,
+            open_files_max: open_files_budget(descriptors.saturating_sub(service_budget.descriptors())),
             sasl,
             tls,
             outbound,
@@ -103,7 +106,8 @@ impl Server {
             share_sessions: slots(config.share.sessions_max),
             pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
             subscription_patterns: Arc::default(),
-            state_budget: state_budget(&config),
+            state_budget: StateBudget::new(memory_limit(&config, state_budget::KEY)),
+            service_budget,
             service_health: Default::default(),
             moves: MoveLimits::default(),
             remote_logs: Default::default(),
@@ -117,9 +121,22 @@ impl Server {
     }
 }
 
-fn state_budget(config: &Config) -> StateBudget {
-    StateBudget::new(match config.settings.number(state_budget::KEY) {
-        0 => corelog_ring::process::limits::part_of_memory(4),
+fn memory_limit(config: &Config, key: &str) -> usize {
+    match config.settings.number(key) {
+        0 => limits::part_of_memory(4),
         configured => configured,
-    })
+    }
+}
+
+fn services_on(config: &Config) -> Vec<ServiceKind> {
+    let is_broker = config.role != Role::Controller;
+    let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let is_on = |service: &ServiceKind| match service {
+        ServiceKind::Registry => is_broker && RegistryConfig::of(&config.settings).listener.is_some(),
+        ServiceKind::Mqtt => is_broker && config.mqtt.is_some(),
+        ServiceKind::TieredStorage => is_broker && config.remote_log.is_some(),
+        ServiceKind::Console => (config.admin_listener.as_ref())
+            .is_some_and(|it| ConsoleConfig::of(&config.settings).enabled.unwrap_or_else(|| is_loopback(&it.host))),
+    };
+    ServiceKind::ALL.into_iter().filter(is_on).collect()
 }

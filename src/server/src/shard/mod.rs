@@ -49,7 +49,7 @@ pub use failure::Ending;
 pub use listener_stats::{ClientSoftware, ListenerCounts};
 pub use log_dir_moves::move_limits::MoveLimits;
 pub use log_dir_moves::usage::LogInDir;
-pub use maintenance::open_files::budget as open_files_budget;
+pub use maintenance::open_files::{budget as open_files_budget, usable_descriptors};
 pub use opening::wanted_logs;
 pub use partitions::prefetch_partitions;
 pub use requester::{Requester, create_topics_for};

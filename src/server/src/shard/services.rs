@@ -9,7 +9,7 @@ use super::slots::Slots;
 use crate::shard::log_dir_moves::move_limits::MoveLimits;
 use corelog_base::pattern::re2::Re2Cache;
 use corelog_base::request_budget::RequestBudget;
-use corelog_base::services::ServiceHealth;
+use corelog_base::services::{ServiceBudget, ServiceHealth};
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, Uuid};
 use corelog_config::{Config, TopicDefaults, dynamic};
@@ -93,6 +93,8 @@ pub struct SharedServices {
     pub request_budget: Arc<RequestBudget>,
     /// Memory for state that clients create.
     pub state_budget: StateBudget,
+    /// Memory and descriptors for services.
+    pub service_budget: ServiceBudget,
     /// The services that have failed.
     pub service_health: ServiceHealth,
     /// Client quotas and their usage.

@@ -1,5 +1,6 @@
 //! Why a request of the console failed: an HTTP status and a sentence for the user.
 
+use crate::http_server::NoMemory;
 use corelog_base::ErrorCode;
 use http::StatusCode;
 
@@ -9,6 +10,12 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub struct Error {
     pub status: StatusCode,
     pub message: String,
+}
+
+impl From<NoMemory> for Error {
+    fn from(error: NoMemory) -> Self {
+        Self::unavailable(error.to_string())
+    }
 }
 
 impl Error {

@@ -19,10 +19,11 @@ pub(super) use head::Head;
 
 use super::body::Body;
 use super::{Admin, Phase};
-use crate::http_server::{self, Request, Response};
+use crate::http_server::{self, BodyMemory, Request, Response};
 use bytes::Bytes;
 use caller::Caller;
 use corelog_base::local::Lock;
+use corelog_base::services::ServiceKind;
 use corelog_config::ConsoleConfig;
 use corelog_ring::runtime;
 use corelog_security::Principal;
@@ -37,7 +38,6 @@ use std::cell::RefCell;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 const JSON: &str = "application/json";
@@ -72,8 +72,8 @@ pub(super) struct Console {
     search_service: Service,
     search_pace: records::Pace,
     searches: RefCell<records::Searches<records::Search>>,
-    /// Each clone is a download that has not been sent yet.
-    downloads: Arc<()>,
+    /// Records that are being decoded are charged to the same budget.
+    memory: BodyMemory,
 }
 
 /// The other end of a connection.
@@ -106,7 +106,7 @@ impl Console {
             service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),
             search_service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID).in_background(),
             searches: RefCell::default(),
-            downloads: Arc::default(),
+            memory: BodyMemory(admin.node.share(ServiceKind::Console).memory.clone()),
         });
         if console.is_enabled() {
             let scheme = if admin.access.uses_tls { "https" } else { "http" };
@@ -149,12 +149,8 @@ impl Console {
             (Ok(()), Some(endpoint)) => self.call(client, endpoint, head, body).await,
             (Ok(()), None) => assets::find(path),
         };
-        let (status, content_type, body) = match content {
-            Ok(Content::Bytes(content_type, bytes)) => (StatusCode::OK, content_type, Body { bytes, gzip: false }),
-            Ok(Content::Json(value)) => {
-                let gzip = head.accepts_gzip;
-                (StatusCode::OK, JSON, self.compute(move || serialize(&value, gzip)).await)
-            }
+        let (status, content_type, body) = match self.encode(content, head.accepts_gzip).await {
+            Ok((content_type, body)) => (StatusCode::OK, content_type, body),
             Err(error) if endpoint.is_some() => {
                 (error.status, JSON, json!({ "error": error.message }).to_string().into())
             }
@@ -169,6 +165,17 @@ impl Console {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Corelog-Session"));
         }
         response
+    }
+
+    /// The type and the body of a response.
+    async fn encode(&self, content: Result<Content>, gzip: bool) -> Result<(&'static str, Body)> {
+        match content? {
+            Content::Bytes(content_type, bytes) => Ok((content_type, Body { bytes, gzip: false })),
+            Content::Json(value) => {
+                let (bytes, gzip) = self.compute(move || serialize(&value, gzip)).await;
+                Ok((JSON, Body { bytes: self.memory.hold(bytes)?, gzip }))
+            }
+        }
     }
 
     async fn call(&self, client: &Client, endpoint: &str, head: &Head, body: &[u8]) -> Result<Content> {
@@ -206,13 +213,14 @@ impl Console {
     }
 }
 
-fn serialize(value: &Value, gzip: bool) -> Body {
+/// The bytes, and whether they are compressed.
+fn serialize(value: &Value, gzip: bool) -> (Vec<u8>, bool) {
     let text = value.to_string();
     if gzip && text.len() >= COMPRESSED_BYTES_MIN {
         let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
         if let Ok(bytes) = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()) {
-            return Body { bytes: bytes.into(), gzip };
+            return (bytes, true);
         }
     }
-    text.into()
+    (text.into(), false)
 }

@@ -36,7 +36,7 @@ use super::machine::MachineFacts;
 use super::text::{Kind, Text};
 use super::{Admin, Phase};
 use corelog_base::request_budget::RequestBudgetUsage;
-use corelog_base::services::ServiceKind;
+use corelog_base::services::{ServiceBudget, ServiceKind};
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, TimestampMs};
 use corelog_config::{MetricNames, Role};
@@ -96,6 +96,7 @@ pub(super) struct Snapshot {
     request_budget: RequestBudgetUsage,
     quotas: QuotaUsage,
     state_budget: StateBudget,
+    service_budget: ServiceBudget,
     failed_services: Vec<(ServiceKind, String)>,
     audit: AuditCounts,
     registry: Option<corelog_registry::Facts>,
@@ -149,6 +150,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
             request_budget: shared.request_budget.usage(),
             quotas,
             state_budget: shared.state_budget.clone(),
+            service_budget: shared.service_budget.clone(),
             failed_services,
             audit,
             registry,
@@ -228,6 +230,7 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     quotas::write(&snapshot.quotas, &mut out);
     registry::write(snapshot.registry.as_ref(), &mut out);
     services::write_failures(&snapshot.failed_services, &mut out);
+    services::write_shares(&snapshot.service_budget, snapshot.remote.as_ref(), &mut out);
     state::write(&snapshot.state_budget, &mut out);
     out.counter("corelog_audit_lines_total", "Lines written to the audit log.", snapshot.audit.written);
     out.counter("corelog_audit_lines_lost_total", "Audit lines that could not be written.", snapshot.audit.lost);

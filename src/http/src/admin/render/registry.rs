@@ -14,7 +14,7 @@ const GAUGES: [FamilyOf<Facts, u64>; 7] = [
         it.totals.versions as u64
     }),
     ("corelog_registry_used_bytes", "Estimated memory of the schemas and their settings.", |it| it.totals.bytes as u64),
-    ("corelog_registry_limit_bytes", "The value of corelog.registry.max.bytes.", |it| it.bytes_max as u64),
+    ("corelog_registry_limit_bytes", "The limit of corelog.registry.max.bytes.", |it| it.bytes_max as u64),
     ("corelog_registry_skipped_records", "Records of _schemas that are malformed or contradict earlier ones.", |it| {
         it.totals.skipped_records
     }),

@@ -145,6 +145,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         request_budget: Default::default(),
         quotas: QuotaUsage::default(),
         state_budget: StateBudget::new(1 << 20),
+        service_budget: ServiceBudget::new(1 << 20, 1024, &ServiceKind::ALL),
         failed_services: Vec::new(),
         audit: AuditCounts::default(),
         registry: Some(Default::default()),

@@ -14,12 +14,16 @@ const OTHER_FILES: u64 = 52;
 /// Rings, event descriptors and a listener.
 const FILES_PER_SHARD: u64 = 6;
 /// However low the limit of open files is: with fewer nothing would get done.
-const OPEN_FILES_MIN: u64 = 32;
+const OPEN_FILES_MIN: usize = 32;
 
-/// How many files logs may hold open under a limit of `nofile` descriptors: three quarters, as connections need some too.
-pub fn budget(nofile: u64, shards: usize) -> usize {
-    let budget = (nofile.saturating_sub(OTHER_FILES + FILES_PER_SHARD * shards as u64) / 4 * 3).max(OPEN_FILES_MIN);
-    usize::try_from(budget).unwrap_or(usize::MAX)
+/// What logs, connections and services divide under a limit of `nofile` descriptors.
+pub fn usable_descriptors(nofile: u64, shards: usize) -> usize {
+    usize::try_from(nofile.saturating_sub(OTHER_FILES + FILES_PER_SHARD * shards as u64)).unwrap_or(usize::MAX)
+}
+
+/// How many files logs may hold open: three quarters of the broker's `descriptors`, as connections need some too.
+pub fn budget(descriptors: usize) -> usize {
+    (descriptors / 4 * 3).max(OPEN_FILES_MIN)
 }
 
 /// What one core's logs hold open.
@@ -118,6 +122,7 @@ mod tests {
 
     #[test]
     fn the_budget_leaves_descriptors_for_connections() {
+        let budget = |nofile, shards| budget(usable_descriptors(nofile, shards));
         assert_eq!(budget(20_000, 2), 14_952);
         assert_eq!(budget(1024, 2), 720);
         assert_eq!(budget(1024, 128), 153);
@@ -126,7 +131,7 @@ mod tests {
 
     #[test]
     fn writes_of_all_cores_together_find_their_descriptors() {
-        let max = budget(1024, 2);
+        let max = budget(usable_descriptors(1024, 2));
         assert_eq!(writes_max(max, 0, 2), 405);
         for open in 0..2 * max {
             let all = open.min(scarce_from(max)) + 2 * writes_max(max, open, 2);

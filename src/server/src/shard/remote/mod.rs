@@ -32,6 +32,7 @@ pub(super) use verify::verify_before;
 use super::Shard;
 use crate::partition::Partition;
 use corelog_base::local::Lock;
+use corelog_base::services::ServiceKind;
 use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_config::ConfigError;
@@ -93,7 +94,8 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     if shard.shared.config.remote_log.is_none() || shard.is_controller() {
         return Ok(());
     }
-    let config = StorageConfig::from_settings(&shard.shared.config.settings)?;
+    let mut config = StorageConfig::from_settings(&shard.shared.config.settings)?;
+    config.memory_bytes = shard.shared.service_budget.of(ServiceKind::TieredStorage).memory.limit();
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());

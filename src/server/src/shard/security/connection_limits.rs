@@ -61,6 +61,8 @@ struct Open {
     exempt: usize,
     by_ip: HashMap<IpAddr, usize>,
     by_listener: HashMap<Arc<str>, usize>,
+    /// The descriptors of the listeners of services, which no setting raises.
+    caps: HashMap<Arc<str>, usize>,
     /// When the next connection was due if all came evenly: of each listener, and of the broker.
     due: HashMap<Arc<str>, Instant>,
     due_at_broker: Instant,
@@ -101,6 +103,7 @@ impl ConnectionLimits {
             exempt: 0,
             by_ip: HashMap::new(),
             by_listener: HashMap::new(),
+            caps: HashMap::new(),
             due: HashMap::new(),
             due_at_broker: Instant::default(),
             acceptors: Vec::new(),
@@ -119,6 +122,11 @@ impl ConnectionLimits {
         let mut open = self.lock();
         open.bounds = bounds;
         open.ring();
+    }
+
+    /// Keeps `listener` within `connections_max`, whatever the settings.
+    pub fn cap_listener(&self, listener: &str, connections_max: usize) {
+        self.lock().caps.insert(listener.into(), connections_max);
     }
 
     /// One more who takes in connections; `bell` is rung when its connection that waits should ask again.
@@ -190,7 +198,8 @@ impl Open {
         let own = self.bounds.of_listener(listener);
         let protected = self.bounds.protects(listener);
         let of_listener = self.by_listener.get(listener).copied().unwrap_or(0);
-        if of_listener >= own.max || (!protected && self.total >= self.bounds.settings.broker.max) {
+        let max = self.caps.get(listener).map_or(own.max, |cap| own.max.min(*cap));
+        if of_listener >= max || (!protected && self.total >= self.bounds.settings.broker.max) {
             return Some(Instant(u64::MAX));
         }
         let due = self.due.get(listener).copied().unwrap_or_default();

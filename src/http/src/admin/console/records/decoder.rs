@@ -2,6 +2,8 @@
 //! belongs on the blocking pool.
 
 use bytes::Bytes;
+use corelog_base::services::BUDGET_KEY;
+use corelog_base::state_budget::Budget;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::varint;
 use corelog_protocol::MessageKind;
@@ -56,6 +58,8 @@ pub enum Schemas {
         topic: Arc<str>,
         /// A producer can name any id, and a decoded record shows the names in its schema.
         permissions: Permissions,
+        /// For a record while it is decoded.
+        memory: Budget,
     },
 }
 
@@ -116,7 +120,7 @@ impl Decoder<'_> {
         let internal = |(name, json): (&str, String)| Decoded { json, format: name.into(), schema: None };
         match self.schemas {
             Schemas::None => None,
-            Schemas::Registry { .. } => self.decode_by_schema(record, part),
+            Schemas::Registry { memory, .. } => self.decode_by_schema(record, part, memory),
             _ if bytes.len() > INTERNAL_BYTES_MAX => Some(Err("it is larger than 1 MiB".into())),
             Schemas::RemoteLog => remote_log_record(bytes).filter(|_| part == Part::Value).map(internal).map(Ok),
             Schemas::Coordinator(log) => {
@@ -139,7 +143,12 @@ impl Decoder<'_> {
         known.may_add.get_or_insert_with(answer).1
     }
 
-    fn decode_by_schema(&mut self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, String>> {
+    fn decode_by_schema(
+        &mut self,
+        record: &Record<'_>,
+        part: Part,
+        memory: &Budget,
+    ) -> Option<Result<Decoded, String>> {
         let framed = framed(record, part)?;
         // A 64-bit number usually begins with a zero byte too, and its next four bytes can be any schema's id.
         let may_be_number = part.of(record)?.len() == size_of::<i64>() && matches!(framed.id, SchemaId::Id(_));
@@ -148,12 +157,17 @@ impl Decoder<'_> {
             return (!may_be_number).then(why);
         };
         let stored = known.stored.clone();
-        let (json, bytes) = match known.parsed.as_ref().map(|schema| schema.to_json(&framed, JsonStyle::Plain)) {
-            Ok(Ok(json)) => {
+        let decode = |schema: &Arc<Schema>| {
+            let _charge = memory.try_charge(schema.decoding_bytes(&framed))?;
+            Some(schema.to_json(&framed, JsonStyle::Plain))
+        };
+        let (json, bytes) = match known.parsed.as_ref().map(decode) {
+            Ok(None) => (Err(format!("decoding it takes more memory than the console has; raise {BUDGET_KEY}")), 0),
+            Ok(Some(Ok(json))) => {
                 let bytes = json.len();
                 (Ok(json), bytes)
             }
-            Ok(Err(why)) => (Err(why.to_string()), if why.is_limit() { JSON_BYTES_MAX } else { 0 }),
+            Ok(Some(Err(why))) => (Err(why.to_string()), if why.is_limit() { JSON_BYTES_MAX } else { 0 }),
             Err(why) => (Err(why.clone()), 0),
         };
         self.decoded_bytes += bytes;
@@ -162,7 +176,7 @@ impl Decoder<'_> {
     }
 
     fn find(&mut self, id: SchemaId, part: Part) -> Option<&mut Known> {
-        let Schemas::Registry { image, topic, permissions } = self.schemas else { return None };
+        let Schemas::Registry { image, topic, permissions, .. } = self.schemas else { return None };
         let key = (id, part == Part::Key);
         if !self.known.contains_key(&key) {
             let subject = || format!("{topic}-{}", part.name());

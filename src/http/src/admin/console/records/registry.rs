@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// While the leader of the registry's topic is away, the schemas that this broker has are used.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// One record may take such a part of the share. The allocator keeps freed memory for each thread that has decoded one.
+const DECODING_PARTS: usize = 4;
 
 /// All that has been registered so far. `None` if the cluster has no registry's topic, or the user may not see it.
 pub async fn registry_image(caller: &Caller<'_>) -> Result<Option<Arc<Image>>> {
@@ -40,6 +42,8 @@ impl Schemas {
             return Ok(schemas);
         }
         let Some(image) = registry_image(caller).await? else { return Ok(Self::None) };
-        Ok(Self::Registry { image, topic: topic.into(), permissions: caller.permissions.clone() })
+        let (permissions, share) = (caller.permissions.clone(), &caller.console.memory.0);
+        let memory = share.part("decoding", share.limit() / DECODING_PARTS);
+        Ok(Self::Registry { image, topic: topic.into(), permissions, memory })
     }
 }

@@ -3,23 +3,7 @@
 use super::{Caller, Content, Error, Head, Result};
 use crate::admin::console::partitions::{EARLIEST, LATEST};
 use crate::admin::console::records::{Page, Part, RECORDS_PER_PAGE, Reader, Schemas, whole_part};
-use bytes::Bytes;
 use serde_json::{Value, json};
-use std::sync::Arc;
-
-/// Each stays in memory until its client has taken it.
-const DOWNLOADS_MAX: usize = 4;
-
-struct Download {
-    bytes: Vec<u8>,
-    _slot: Arc<()>,
-}
-
-impl AsRef<[u8]> for Download {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
 
 /// One page: from `offset` or `time`, or the offsets `before` one, or the newest.
 pub(super) async fn list(caller: &Caller<'_>, head: &Head) -> Result<Value> {
@@ -64,11 +48,7 @@ pub(super) async fn download(caller: &Caller<'_>, head: &Head) -> Result<Content
         return Err(missing());
     }
     let _turn = caller.console.reading.lock().await;
-    if Arc::strong_count(&caller.console.downloads) > DOWNLOADS_MAX {
-        return Err(Error::unavailable("Too many downloads are in progress. Try again in a moment."));
-    }
     let fetched = reader.fetch_batches(offset).await?;
     let bytes = caller.compute(move || whole_part(&fetched, offset, part, &schemas)).await.ok_or_else(missing)?;
-    let download = Download { bytes, _slot: caller.console.downloads.clone() };
-    Ok(Content::Bytes("application/octet-stream", Bytes::from_owner(download)))
+    Ok(Content::Bytes("application/octet-stream", caller.console.memory.hold(bytes)?))
 }
