@@ -31,6 +31,7 @@ pub mod file;
 pub mod file_identity;
 pub mod fs;
 pub mod gssapi;
+pub mod isolation;
 pub mod mailbox;
 pub mod net;
 pub mod ownership;

@@ -59,6 +59,10 @@ struct Group {
 thread_local! {
     /// The index of this thread's group, and the number of groups. Threads that are not shards use the first group.
     static GROUP: Cell<(usize, usize)> = const { Cell::new((0, 1)) };
+    /// The pool that this thread belongs to.
+    static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
+    /// While an isolated job runs: gives its waiter another result.
+    static ON_PANIC: Cell<Option<Job>> = const { Cell::new(None) };
 }
 
 /// Makes the calling thread use the pools of shard `index` of `shards`.
@@ -109,6 +113,10 @@ impl Pool {
         }
         let mut state = self.lock();
         state.jobs.push_back(job);
+        self.wake_or_start_thread(state);
+    }
+
+    fn wake_or_start_thread(&'static self, mut state: MutexGuard<'_, State>) {
         if state.idle < state.jobs.len() && state.threads < self.threads_max {
             state.threads += 1;
             let number = state.threads;
@@ -138,7 +146,8 @@ impl Pool {
         }
     }
 
-    fn run(&self) {
+    fn run(&'static self) {
+        POOL.set(Some(self));
         super::process::cores::run_anywhere_or_on(&[], 0);
         if self.gives_way {
             super::process::cores::give_way();
@@ -188,12 +197,6 @@ pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send 
     run_on(&Group::current().background, job)
 }
 
-/// Runs `job` on two threads that give way and take no other jobs: for the patterns of clients.
-/// The caller bounds how many jobs wait.
-pub fn blocking_for_patterns<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(Pool::for_patterns(), job)
-}
-
 /// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
 pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     run_on(&Group::current().requests, job)
@@ -210,21 +213,79 @@ pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Se
     run_on(&Group::current().reads, job)
 }
 
-fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+/// The threads that can run an [isolated](super::isolation) job.
+#[derive(Clone, Copy, Debug)]
+pub enum Threads {
+    /// Those of [`blocking`].
+    General,
+    /// Those of [`blocking_in_background`].
+    Background,
+    /// Those of [`blocking_for_requests`].
+    Requests,
+    /// Two that give way and take no other jobs: for the patterns of clients. The caller bounds how many jobs wait.
+    Patterns,
+}
+
+/// Runs `job`. If it panics, the result is that of `on_panic`.
+pub(super) fn run_isolated<T: Send + 'static>(
+    threads: Threads,
+    job: impl FnOnce() -> T + Send + 'static,
+    on_panic: impl FnOnce() -> T + Send + 'static,
+) -> Blocking<T> {
+    let pool = match threads {
+        Threads::General => &Group::current().general,
+        Threads::Background => &Group::current().background,
+        Threads::Requests => &Group::current().requests,
+        Threads::Patterns => Pool::for_patterns(),
+    };
     let outcome = Arc::new(Mutex::new(Outcome::Running(None)));
+    let shared = outcome.clone();
+    run_into(pool, outcome, move || {
+        ON_PANIC.set(Some(Box::new(move || deliver(&shared, Outcome::Done(on_panic())))));
+        let value = job();
+        ON_PANIC.take();
+        value
+    })
+}
+
+/// For the panic hook, which runs before the process aborts. In an isolated job it never returns: the waiter gets its
+/// result, the pool gets another thread, and this one sleeps for good.
+pub(super) fn park_if_isolated(log: impl FnOnce()) {
+    let Some((pool, on_panic)) = POOL.get().zip(ON_PANIC.take()) else { return };
+    log();
+    on_panic();
+    let mut state = pool.lock();
+    state.threads -= 1;
+    pool.wake_or_start_thread(state);
+    loop {
+        std::thread::park();
+    }
+}
+
+fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    run_into(pool, Arc::new(Mutex::new(Outcome::Running(None))), job)
+}
+
+fn run_into<T: Send + 'static>(
+    pool: &'static Pool,
+    outcome: Arc<Mutex<Outcome<T>>>,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Blocking<T> {
     let shared = outcome.clone();
     pool.submit(Box::new(move || {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
         let done = result.map_or(Outcome::Panicked, Outcome::Done);
-        let deliver = move || {
-            let before = std::mem::replace(&mut *shared.lock().unwrap_or_else(PoisonError::into_inner), done);
-            if let Outcome::Running(Some(waker)) = before {
-                waker.fire();
-            }
-        };
-        if sim::is_active() { sim::finish_blocking(Box::new(deliver)) } else { deliver() }
+        let finish = move || deliver(&shared, done);
+        if sim::is_active() { sim::finish_blocking(Box::new(finish)) } else { finish() }
     }));
     Blocking(outcome)
+}
+
+fn deliver<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) {
+    let before = std::mem::replace(&mut *outcome.lock().unwrap_or_else(PoisonError::into_inner), done);
+    if let Outcome::Running(Some(waker)) = before {
+        waker.fire();
+    }
 }
 
 impl<T> Future for Blocking<T> {
@@ -261,7 +322,7 @@ mod tests {
                 std::thread::current().id()
             };
             let gates = vec![gate.clone(); THREADS_MAX + 1];
-            let jobs = gates.into_iter().map(|gate| blocking_for_patterns(move || waiting(gate))).collect();
+            let jobs = gates.into_iter().map(|gate| run_on(Pool::for_patterns(), move || waiting(gate))).collect();
             blocking_in_background(|| ()).await;
             blocking(move || {
                 *gate.0.lock().unwrap() = true;

@@ -55,6 +55,7 @@ fn weight(service: ServiceKind) -> usize {
         ServiceKind::Mqtt => 4,
         ServiceKind::Registry | ServiceKind::TieredStorage => 2,
         ServiceKind::Console => 1,
+        ServiceKind::Patterns => 0,
     }
 }
 
@@ -65,6 +66,7 @@ fn descriptors_of(service: ServiceKind, all: usize) -> usize {
         ServiceKind::Console => (all / 16).min(128),
         // The requests that `remote_storage` has in progress at most.
         ServiceKind::TieredStorage => (all / 4).min(192),
+        ServiceKind::Patterns => 0,
     }
 }
 

@@ -17,11 +17,13 @@ pub enum ServiceKind {
     Console,
     /// Tiered storage, and its catalog.
     TieredStorage,
+    /// The matching of the regular expressions that Kafka clients send. It is part of the broker, and has no share.
+    Patterns,
 }
 
 impl ServiceKind {
     /// All kinds, in the order of their discriminants.
-    pub const ALL: [Self; 4] = [Self::Registry, Self::Mqtt, Self::Console, Self::TieredStorage];
+    pub const ALL: [Self; 5] = [Self::Registry, Self::Mqtt, Self::Console, Self::TieredStorage, Self::Patterns];
 
     /// Its name in metrics and in `/health`.
     pub const fn name(self) -> &'static str {
@@ -30,6 +32,7 @@ impl ServiceKind {
             Self::Mqtt => "mqtt",
             Self::Console => "console",
             Self::TieredStorage => "tiered_storage",
+            Self::Patterns => "patterns",
         }
     }
 }

@@ -16,6 +16,7 @@ use corelog_base::services::ServiceKind;
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::envelope::Origin;
 use corelog_config::RegistryConfig;
+use corelog_ring::isolation::{Isolation, IsolationError, Threads};
 use corelog_ring::{clock, runtime};
 use corelog_server::local::{Approval, LocalNode, NodeClient, SchemaRegistry, ValidationError, ValidationRequest};
 use follower::Follower;
@@ -37,6 +38,7 @@ pub struct Registry {
     client: NodeClient,
     config: RegistryConfig,
     follower: OnceCell<Rc<Follower>>,
+    isolation: Isolation,
     /// Queries, changes and validations each take one thread of the pool at most.
     reading: Lock,
     writing: Lock,
@@ -84,6 +86,7 @@ impl Registry {
                 client: NodeClient::new(node, "registry"),
                 config: RegistryConfig::of(&node.shared().config.settings),
                 follower: OnceCell::new(),
+                isolation: Isolation::new(ServiceKind::Registry, &node.shared().service_health),
                 reading: Lock::default(),
                 writing: Lock::default(),
                 validating: Lock::default(),
@@ -146,7 +149,7 @@ impl Registry {
         let (request, deadline) = (Arc::new((caller, query, options)), after(READ_TIMEOUT));
         let answer = |image: Arc<Image>| {
             let request = request.clone();
-            compute(&self.reading, move || {
+            self.compute(&self.reading, move || {
                 let (caller, query, options) = &*request;
                 caller.timed(|budget| Reader { image: &image, rights: caller, budget, options }.answer(query))
             })
@@ -156,6 +159,21 @@ impl Registry {
             Err(error) if error.is_miss() && !is_current => answer(self.follower().catch_up(deadline).await?).await?,
             answered => answered,
         }
+    }
+
+    /// Runs `job` off the core when it is its turn.
+    async fn compute<T: Send + 'static>(&self, turns: &Lock, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let _turn = before(after(READ_TIMEOUT), turns.lock()).await.ok_or_else(busy)?;
+        self.isolate(job).await
+    }
+
+    /// For every job that may parse a schema.
+    async fn isolate<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        self.isolation.run(Threads::Requests, job).await.map_err(|error| match error {
+            // Not a status after which clients send the same schema again.
+            IsolationError::Panicked => crate::Error::invalid_schema(error.to_string()),
+            IsolationError::Disabled => crate::Error::new(crate::code::BUSY, format!("The registry's {error}.")),
+        })
     }
 
     /// Counts a response of the listener.
@@ -200,12 +218,6 @@ impl SchemaRegistry for Registry {
 
 fn after(timeout: Duration) -> Instant {
     clock::mono().plus(timeout)
-}
-
-/// Runs `job` on the blocking pool when it is its turn.
-async fn compute<T: Send + 'static>(turns: &Lock, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let _turn = before(after(READ_TIMEOUT), turns.lock()).await.ok_or_else(busy)?;
-    Ok(runtime::blocking_for_requests(job).await)
 }
 
 fn busy() -> crate::Error {

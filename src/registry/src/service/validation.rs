@@ -1,6 +1,6 @@
 //! Whether the schemas that a batch names are registered for its topic. A partition asks once for each schema.
 
-use super::{Registry, compute};
+use super::Registry;
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::image::Image;
@@ -29,7 +29,7 @@ impl Registry {
         let judge = async |image: Arc<Image>| {
             let (approval, request) = (follower.approval(), request.clone());
             let check = move || Budget::run(clock::mono, |budget| Ok(errors(&image, budget, &request)));
-            let errors = compute(&self.validating, check).await.map_err(unavailable)?.map_err(|_| too_slow())?;
+            let errors = self.compute(&self.validating, check).await.map_err(unavailable)?.map_err(|_| too_slow())?;
             if errors.is_empty() { Ok(approval) } else { Err(ValidationError::Invalid(errors)) }
         };
         match judge(follower.loaded(request.deadline).await.map_err(unavailable)?).await {

@@ -4,7 +4,7 @@
 //! epoch, and only if its log ends where that image does. So no two decisions are made on the same state.
 
 use super::topic::{self, unless_changed};
-use super::{RETRY_BACKOFF, Registry, after, busy, compute};
+use super::{RETRY_BACKOFF, Registry, after, busy};
 use crate::TOPIC;
 use crate::caller::Caller;
 use crate::changes::{Change, Decider, Decision};
@@ -99,7 +99,7 @@ impl Registry {
                     .registered(request, *normalize)
             })
         };
-        compute(&self.reading, search).await?
+        self.compute(&self.reading, search).await?
     }
 
     async fn attempt(self: &Rc<Self>, caller: &Caller, change: &Arc<Change>, deadline: Instant) -> Attempt {
@@ -204,7 +204,7 @@ impl Registry {
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))
         };
-        runtime::blocking_for_requests(decide).await
+        self.isolate(decide).await?
     }
 
     /// Once, until the settings have been right again.

@@ -24,6 +24,7 @@ const BATCH_BYTES: usize = 16 << 10;
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// ... and at the latest after this time.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
+const PANIC_CHARS_MAX: usize = 500;
 /// See [`set_log`].
 const TICK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -68,9 +69,15 @@ pub fn last_words(text: &str) {
     ERRORS.flush();
 }
 
-/// A panic's message goes the way of [`last_words`], so that it cannot hold up the end of the process.
+/// A panic's message goes the way of [`last_words`], so that it cannot hold up the end of the process. That of
+/// an [isolated](crate::isolation) job is logged, and the process goes on.
 pub fn report_panics() {
     std::panic::set_hook(Box::new(|info| {
+        crate::pool::park_if_isolated(|| {
+            // The message may quote input of any length.
+            let panic: String = info.to_string().chars().take(PANIC_CHARS_MAX).collect();
+            tracing::error!(panic, "a parser has panicked, which fails its request; please report this");
+        });
         let thread = std::thread::current();
         let backtrace = std::backtrace::Backtrace::capture();
         let backtrace = match backtrace.status() {

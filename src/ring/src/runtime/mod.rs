@@ -10,9 +10,7 @@ use super::timer::Sleep;
 use corelog_base::Instant;
 use std::time::Duration;
 
-pub use super::pool::{
-    Blocking, blocking, blocking_for_deletions, blocking_for_patterns, blocking_for_requests, blocking_in_background,
-};
+pub use super::pool::{Blocking, blocking, blocking_for_deletions, blocking_for_requests, blocking_in_background};
 pub use config::RingConfig;
 pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
 pub use threads::{Cores, block_on_test, block_on_test_with, run_cores, run_unpinned};

@@ -4,6 +4,7 @@ use super::{Client, LocalNode};
 use crate::api::{ConnectionInfo, Login};
 use corelog_base::local::Lock;
 use corelog_config::SecurityProtocol;
+use corelog_ring::isolation::{Isolation, IsolationError, Threads};
 use corelog_ring::runtime;
 use corelog_security::sasl::{Identity, SaslListener, Session};
 use corelog_security::{Principal, sasl_client};
@@ -76,6 +77,16 @@ impl Service {
     pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let _turn = self.computing.lock().await;
         if self.is_background { runtime::blocking_in_background(job).await } else { runtime::blocking(job).await }
+    }
+
+    /// As [`Self::compute`], for a job that parses users' input.
+    pub async fn isolate<T: Send + 'static>(
+        &self,
+        isolation: &Isolation,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, IsolationError> {
+        let _turn = self.computing.lock().await;
+        isolation.run(if self.is_background { Threads::Background } else { Threads::General }, job).await
     }
 
     fn connection(&self, peer: SocketAddr, principal: Principal) -> ConnectionInfo {

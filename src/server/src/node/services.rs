@@ -5,13 +5,14 @@ use super::bind::{self, Held};
 use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
 use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, open_files_budget, quota_registry};
 use corelog_base::request_budget::RequestBudget;
-use corelog_base::services::{BUDGET_KEY, ServiceBudget, ServiceKind};
+use corelog_base::services::{BUDGET_KEY, ServiceBudget, ServiceHealth, ServiceKind};
 use corelog_base::state_budget::{self, StateBudget};
 use corelog_base::{BrokerId, Uuid};
 use corelog_config::{Config, ConsoleConfig, LiveSettings, RegistryConfig, Role};
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log_dirs::Opened;
+use corelog_ring::isolation::Isolation;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::process;
 use corelog_ring::process::limits;
@@ -88,6 +89,7 @@ impl Server {
         let service_budget = ServiceBudget::new(memory_limit(&config, BUDGET_KEY), descriptors, &services_on(&config));
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
+        let service_health = ServiceHealth::default();
         let services = SharedServices {
             replica_faults: Default::default(),
             stray_logs: Default::default(),
@@ -105,10 +107,11 @@ impl Server {
             fetch_sessions: slots(config.network.fetch_session_cache_slots),
             share_sessions: slots(config.share.sessions_max),
             pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
+            pattern_isolation: Isolation::new(ServiceKind::Patterns, &service_health),
             subscription_patterns: Arc::default(),
             state_budget: StateBudget::new(memory_limit(&config, state_budget::KEY)),
             service_budget,
-            service_health: Default::default(),
+            service_health,
             moves: MoveLimits::default(),
             remote_logs: Default::default(),
             quotas: quota_registry(&config),
@@ -133,6 +136,7 @@ fn services_on(config: &Config) -> Vec<ServiceKind> {
     let is_loopback = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let is_on = |service: &ServiceKind| match service {
         ServiceKind::Registry => is_broker && RegistryConfig::of(&config.settings).listener.is_some(),
+        ServiceKind::Patterns => false,
         ServiceKind::Mqtt => is_broker && config.mqtt.is_some(),
         ServiceKind::TieredStorage => is_broker && config.remote_log.is_some(),
         ServiceKind::Console => (config.admin_listener.as_ref())

@@ -15,6 +15,7 @@ use corelog_base::{BrokerId, Uuid};
 use corelog_config::{Config, TopicDefaults, dynamic};
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::MetadataImage;
+use corelog_ring::isolation::Isolation;
 use corelog_ring::mailbox::Sender;
 use corelog_security::audit::AuditLog;
 use corelog_security::outbound::Outbound;
@@ -87,6 +88,8 @@ pub struct SharedServices {
     pub share_sessions: Arc<Slots>,
     /// Slots for ListTransactions requests with a pattern, which are matched off the cores.
     pub pattern_listings: Arc<Slots>,
+    /// Compiles and matches the patterns of clients.
+    pub pattern_isolation: Isolation,
     /// The compiled patterns of consumer groups.
     pub subscription_patterns: Arc<Re2Cache>,
     /// The memory of requests in progress.

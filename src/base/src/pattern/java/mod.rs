@@ -153,8 +153,12 @@ impl JavaRegex {
 
     fn regex_for(&self, text: &str, searches: bool) -> Result<&Regex, MatchError> {
         let variant = Variant { searches, has_context: self.has_context_assertions && text.chars().any(is_context) };
-        let compile = || build(&parser::translate(&self.pattern, variant)?.text);
-        let compiled = self.compiled[usize::from(searches)][usize::from(variant.has_context)].get_or_init(compile);
+        let cell = &self.compiled[usize::from(searches)][usize::from(variant.has_context)];
+        let compiled = cell.get().unwrap_or_else(|| {
+            // Outside the cell's lock, which a thread that is parked after a panic would never release.
+            let compiled = parser::translate(&self.pattern, variant).and_then(|translation| build(&translation.text));
+            cell.get_or_init(|| compiled)
+        });
         compiled.as_ref().map_err(|error| self.failure(error))
     }
 

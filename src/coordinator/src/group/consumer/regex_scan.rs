@@ -53,6 +53,12 @@ pub struct ScanOutcome {
 }
 
 impl RegexScan {
+    /// The outcome of a look-up that could not be run. All patterns keep their topics.
+    pub fn unresolved(&self) -> ScanOutcome {
+        let topics = self.patterns.iter().map(|pattern| (pattern.clone(), None)).collect();
+        ScanOutcome { group: self.group.clone(), topics, version: self.image.offset().0, began: self.began }
+    }
+
     /// Blocking.
     pub fn run(self, cache: &Re2Cache, mut left: ScanLimits) -> ScanOutcome {
         let (mut topics, mut first_failure) = (Vec::new(), None);

@@ -69,6 +69,12 @@ impl<'a> Caller<'a> {
         self.service.compute(job).await
     }
 
+    /// The same for a job that parses records or schemas, whose panic fails only this request.
+    pub async fn isolate<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let result = self.service.isolate(&self.console.isolation, job).await;
+        result.map_err(|error| Error::new(http::StatusCode::INTERNAL_SERVER_ERROR, format!("Cannot decode: {error}.")))
+    }
+
     pub fn node_id(&self) -> BrokerId {
         self.node.shared().identity.node_id
     }

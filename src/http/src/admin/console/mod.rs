@@ -25,6 +25,7 @@ use caller::Caller;
 use corelog_base::local::Lock;
 use corelog_base::services::ServiceKind;
 use corelog_config::ConsoleConfig;
+use corelog_ring::isolation::Isolation;
 use corelog_ring::runtime;
 use corelog_security::Principal;
 use corelog_server::local::Service;
@@ -70,6 +71,7 @@ pub(super) struct Console {
     service: Service,
     /// Its jobs give way to the cores, and never delay those of the other pages.
     search_service: Service,
+    isolation: Isolation,
     search_pace: records::Pace,
     searches: RefCell<records::Searches<records::Search>>,
     /// Records that are being decoded are charged to the same budget.
@@ -105,6 +107,7 @@ impl Console {
             reading: Lock::default(),
             service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),
             search_service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID).in_background(),
+            isolation: Isolation::new(ServiceKind::Console, &admin.node.shared().service_health),
             searches: RefCell::default(),
             memory: BodyMemory(admin.node.share(ServiceKind::Console).memory.clone()),
         });

@@ -11,7 +11,7 @@ use corelog_coordinator::transaction::{Answer, Filter, Request, Transactions, Tx
 use corelog_protocol::Str;
 use corelog_protocol::messages::list_transactions_response::TransactionState;
 use corelog_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use corelog_ring::runtime;
+use corelog_ring::isolation::{IsolationError, Threads};
 use corelog_security::acl::Operation::Describe;
 use corelog_security::acl::ResourceType::TransactionalId;
 use std::collections::BTreeSet;
@@ -70,7 +70,7 @@ async fn list_matching(
     let slot = ctx.shard.shared.pattern_listings.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let mut listed = list(ctx, request).await?;
     let (requester, image) = (ctx.acl_requester(), ctx.shard.image());
-    runtime::blocking_for_patterns(move || {
+    let matched = ctx.shard.shared.pattern_isolation.run(Threads::Patterns, move || {
         // The job goes on if the client disconnects, and keeps the slot until it ends.
         let _slot = slot;
         // First, or the error for too much effort would tell of ids that the client may not see.
@@ -78,8 +78,11 @@ async fn list_matching(
             listed.retain(|state| authorizer.allows(Describe, TransactionalId, &state.transactional_id));
         }
         matching(listed, &pattern, EFFORT_MAX).ok_or(ErrorCode::InvalidRegularExpression)
-    })
-    .await
+    });
+    matched.await.map_err(|error| match error {
+        IsolationError::Panicked => ErrorCode::InvalidRegularExpression,
+        IsolationError::Disabled => ErrorCode::UnknownServerError,
+    })?
 }
 
 /// Those whose whole id matches. `None` if the pattern takes more than `effort_max`.

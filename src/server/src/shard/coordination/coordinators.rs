@@ -15,6 +15,7 @@ use corelog_coordinator::transaction::Transactions;
 use corelog_coordinator::{Coordinator, CoordinatorConfig, Machine};
 use corelog_metadata::MetadataDelta;
 use corelog_record::Compression;
+use corelog_ring::isolation::Threads;
 use corelog_ring::{clock, process, runtime};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -81,9 +82,13 @@ impl Hosted for Groups {
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
-        let cache = shard.shared.subscription_patterns.clone();
-        let outcome = runtime::blocking_for_patterns(move || scan.run(&cache, ScanLimits::default()));
-        runtime::spawn(async move { coordinator.report(Request::RegexScanned(outcome.await), clock::now()) }).detach();
+        let (cache, unresolved) = (shard.shared.subscription_patterns.clone(), scan.unresolved());
+        let outcome =
+            shard.shared.pattern_isolation.run(Threads::Patterns, move || scan.run(&cache, ScanLimits::default()));
+        runtime::spawn(async move {
+            coordinator.report(Request::RegexScanned(outcome.await.unwrap_or(unresolved)), clock::now())
+        })
+        .detach();
     }
 }
 

@@ -52,7 +52,7 @@ impl<'a> Reader<'a> {
                 break;
             }
             let (fetched, schemas) = (self.fetch_with_outcomes(page.remaining.start).await?, schemas.clone());
-            page = self.caller.console.compute(move || page.add(&fetched, &schemas).map(|()| page)).await?;
+            page = self.caller.isolate(move || page.add(&fetched, &schemas).map(|()| page)).await??;
         }
         Ok(page)
     }

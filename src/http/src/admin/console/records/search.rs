@@ -264,7 +264,9 @@ impl Search {
             let deadline = clock::mono().plus(SLICE);
             (scan.add(&fetched.records, &filter, &schemas, &|| clock::mono() >= deadline), scan)
         };
-        let (problem, scan) = caller.compute(job).await;
+        let scanned = caller.isolate(job).await;
+        let (problem, scan) =
+            scanned.map_err(|error| self.warn(format!("Some records are missing. {}", error.message))).ok()?;
         if let Some(why) = problem {
             self.warn(format!("Records of partition {partition} were skipped: {why}."));
         }

@@ -79,7 +79,7 @@ async fn by_schema(caller: &Caller<'_>, subject: String, json: String) -> Result
         let payload = schema.encode(&json, None).map_err(|why| invalid(why.to_string()))?;
         Ok(payload.with_prefix(SchemaId::Id(latest.schema.id())))
     };
-    caller.compute(encode).await
+    caller.isolate(encode).await?
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

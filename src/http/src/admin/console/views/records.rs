@@ -49,6 +49,6 @@ pub(super) async fn download(caller: &Caller<'_>, head: &Head) -> Result<Content
     }
     let _turn = caller.console.reading.lock().await;
     let fetched = reader.fetch_batches(offset).await?;
-    let bytes = caller.compute(move || whole_part(&fetched, offset, part, &schemas)).await.ok_or_else(missing)?;
+    let bytes = caller.isolate(move || whole_part(&fetched, offset, part, &schemas)).await?.ok_or_else(missing)?;
     Ok(Content::Bytes("application/octet-stream", caller.console.memory.hold(bytes)?))
 }

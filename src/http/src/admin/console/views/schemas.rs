@@ -65,7 +65,7 @@ pub(super) async fn describe(caller: &Caller<'_>, head: &Head) -> Result<Value> 
         view["compared"] = other.map(|other| compare(&image, version, other)).into();
         Ok(view)
     };
-    caller.compute(render).await
+    caller.isolate(render).await?
 }
 
 /// The registry's verdict on the field `schema` as the subject's next version.
