@@ -82,7 +82,8 @@ impl FetchedBatch {
 }
 
 /// Iterates over the records field of a fetch response. It ends before a batch that is cut off, and goes on after one that
-/// is unreadable: the caller decides whether that one may be skipped.
+/// is unreadable: the caller decides whether that one may be skipped. While an aborted transaction is open it ends
+/// there instead, so fetch again from [`Self::position`].
 #[derive(Debug)]
 pub struct FetchedBatches {
     rest: Bytes,
@@ -191,6 +192,11 @@ impl Iterator for FetchedBatches {
         };
         // A damaged last offset would skip intact batches, so it counts only if the number of records confirms it.
         self.position = end.map_or(Offset(self.position.0.saturating_add(1)), |end| end.max(self.position));
+        let has_begun = |(first, _): &(i64, i64)| *first < self.position.0;
+        if batch.is_err() && (!self.aborting.is_empty() || self.aborted.last().is_some_and(has_begun)) {
+            // It may have been the abort marker. Only the next response tells whether the transaction goes on.
+            self.rest.clear();
+        }
         Some(batch.map_err(|cause| UnreadableBatch { offset, cause }))
     }
 }

@@ -23,17 +23,36 @@ fn read(batches: &mut FetchedBatches) -> (Vec<i64>, usize) {
     (offsets, unreadable)
 }
 
+fn batch(offset: i64, producer: i64, marker: Option<ControlType>) -> Vec<u8> {
+    let mut batch =
+        BatchBuilder::new(Offset(offset)).producer(ProducerId(producer), ProducerEpoch(0), 0).transactional();
+    match marker {
+        Some(kind) => batch.append_control(TimestampMs(1), kind, &[0; 6]),
+        None => batch.append(TimestampMs(1), Some(b"a"), None, &[]),
+    }
+    batch.build().to_vec()
+}
+
+#[test]
+fn damage_in_an_aborted_transaction_hides_no_committed_record_and_shows_no_aborted_one() {
+    for (damaged, first) in [(0, 0), (1, 0), (2, 0), (2, 2)] {
+        let markers = [None, None, Some(ControlType::Abort), None, Some(ControlType::Commit)];
+        let mut log = Vec::from_iter((0..).zip(markers).map(|(offset, marker)| batch(offset, 7, marker)));
+        *log[damaged].last_mut().unwrap() ^= 1;
+        let (mut from, mut offsets) = (first, Vec::new());
+        while from < log.len() {
+            let aborted = Vec::from_iter((from <= 2).then_some((0, 7)));
+            let mut batches =
+                FetchedBatches::new(log[from..].concat().into(), Offset(from as i64), 1000).with_aborted(aborted);
+            offsets.extend(read(&mut batches).0);
+            from = batches.position().0 as usize;
+        }
+        assert_eq!(offsets, [3], "batch {damaged} is damaged");
+    }
+}
+
 #[test]
 fn aborted_records_markers_and_a_cut_batch_are_left_out() {
-    let batch = |offset, producer, marker: Option<ControlType>| {
-        let mut batch =
-            BatchBuilder::new(Offset(offset)).producer(ProducerId(producer), ProducerEpoch(0), 0).transactional();
-        match marker {
-            Some(kind) => batch.append_control(TimestampMs(1), kind, &[0; 6]),
-            None => batch.append(TimestampMs(1), Some(b"a"), None, &[]),
-        }
-        batch.build().to_vec()
-    };
     let abort = batch(3, 7, Some(ControlType::Abort));
     let log = [batch(0, 8, None), batch(1, 7, None), batch(2, 9, None), abort, batch(4, 7, None)];
     let mut batches = fetched(&[log.concat(), plain(5, 1)[..65].to_vec()]).with_aborted(vec![(2, 9), (1, 7)]);
