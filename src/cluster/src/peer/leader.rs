@@ -76,8 +76,16 @@ impl Leader {
     }
 
     pub fn in_topic(topic: &TopicImage, partition: i32) -> Option<Self> {
-        let (id, state) = (TopicIdPartition { topic_id: topic.id, partition }, topic.partition(partition)?);
-        Some(Self { id, topic: Str::from(&*topic.name), broker: state.leader, epoch: state.leader_epoch })
+        Self::all_in_topic(topic, [partition]).next()
+    }
+
+    /// Those of `partitions` that exist. They share one copy of the topic's name.
+    pub fn all_in_topic(topic: &TopicImage, partitions: impl IntoIterator<Item = i32>) -> impl Iterator<Item = Self> {
+        let name = Str::from(&*topic.name);
+        partitions.into_iter().filter_map(move |partition| {
+            let (id, state) = (TopicIdPartition { topic_id: topic.id, partition }, topic.partition(partition)?);
+            Some(Self { id, topic: name.clone(), broker: state.leader, epoch: state.leader_epoch })
+        })
     }
 
     /// For a caller that keeps an image for long: only another leader fails its requests.

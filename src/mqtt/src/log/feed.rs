@@ -163,7 +163,7 @@ impl Feed {
 
     fn partitions<'a>(&self, image: &'a TopicImage) -> impl Iterator<Item = Leader> + use<'a> {
         let partitions = image.partitions.iter().take(if self.start == Start::State { 1 } else { usize::MAX });
-        partitions.filter_map(|(index, _)| Leader::in_topic(image, *index))
+        Leader::all_in_topic(image, partitions.map(|(index, _)| *index))
     }
 
     async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {

@@ -181,7 +181,7 @@ fn requests(topics: &[Arc<TopicImage>], node: BrokerId, detail: Detail) -> BTree
     let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
     for topic in topics {
         let remote = topic.partitions.iter().filter(|(_, it)| ![node, BrokerId::NONE].contains(&it.leader));
-        for leader in remote.filter_map(|(index, _)| Leader::in_topic(topic, *index)) {
+        for leader in Leader::all_in_topic(topic, remote.map(|(index, _)| *index)) {
             by_leader.entry(leader.broker).or_default().push(leader.in_any_epoch());
         }
     }

@@ -1,11 +1,10 @@
 //! The high watermarks of partitions that other brokers lead, for the lag of groups.
 
-use super::remote_leader;
 use crate::shard::Shard;
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, TopicPartition};
 use corelog_cluster::peer::leader::{Leader, OffsetSpec, list_offsets_request};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,17 +21,20 @@ pub async fn remote_end_offsets(
     }
     let image = shard.image();
     let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
-    for name in partitions {
-        let leader = image.topic_by_name(&name.topic).and_then(|topic| Leader::in_topic(topic, name.partition));
-        if leader.is_some_and(|leader| leader.broker != shard.shared.identity.node_id) {
-            ends.insert(name, None);
+    let mut partitions = Vec::from_iter(BTreeSet::from_iter(partitions));
+    let is_remote = |name: &TopicPartition| {
+        let state = image.topic_by_name(&name.topic).and_then(|topic| topic.partition(name.partition));
+        state.is_some_and(|state| state.leader != shard.shared.identity.node_id)
+    };
+    partitions.retain(is_remote);
+    for names in partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let Some(topic) = image.topic_by_name(&names[0].topic) else { continue };
+        for leader in Leader::all_in_topic(topic, names.iter().map(|name| name.partition)) {
+            by_leader.entry(leader.broker).or_default().push(leader.in_any_epoch());
         }
     }
-    for leader in ends.keys().filter_map(|name| Leader::in_topic(image.topic_by_name(&name.topic)?, name.partition)) {
-        if let Some(broker) = remote_leader(shard, &leader.id) {
-            by_leader.entry(broker).or_default().push(leader.in_any_epoch());
-        }
-    }
+    by_leader.remove(&BrokerId::NONE);
+    ends.extend(partitions.into_iter().map(|name| (name, None)));
     let request = |partitions| list_offsets_request(partitions, OffsetSpec::HighWatermark, timeout);
     let requests: Vec<_> = by_leader.iter().map(|(&broker, partitions)| (broker, request(partitions))).collect();
     let sent = requests

@@ -9,12 +9,12 @@
 use crate::partition::{Fetched, Partition};
 use crate::shard::Shard;
 use bytes::Bytes;
-use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_cluster::peer::leader::{FetchOptions, Leader, fetch_request};
 use corelog_log::ReadError;
 use corelog_log::recovery::repair::starts_with_intact_batch;
 use corelog_log::recovery::stray_source::StraySearch;
 use corelog_protocol::Records;
-use corelog_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use corelog_protocol::messages::fetch_response::PartitionData;
 use corelog_record::BatchHeader;
 use corelog_ring::runtime;
@@ -65,15 +65,9 @@ pub(super) async fn ask(shard: &Shard, broker: BrokerId, id: TopicIdPartition, w
 }
 
 async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Offset) -> Option<PartitionData> {
-    let partition = FetchPartition {
-        partition: id.partition,
-        fetch_offset: offset.0,
-        partition_max_bytes: FETCH_BYTES,
-        ..Default::default()
-    };
-    let topic = FetchTopic { topic_id: id.topic_id, partitions: vec![partition].into(), ..Default::default() };
-    let rack_id = format!("{RACK_PREFIX}{broker}").into();
-    let request = FetchRequest { topics: vec![topic].into(), rack_id, ..Default::default() };
+    let replica = Leader { id, topic: Default::default(), broker, epoch: LeaderEpoch::UNKNOWN };
+    let mut request = fetch_request(&[(&replica, offset)], FetchOptions::of_bytes(FETCH_BYTES));
+    (request.rack_id, request.min_bytes, request.max_bytes) = (format!("{RACK_PREFIX}{broker}").into(), 0, i32::MAX);
     // A broker that is gone would cost a timeout.
     shard.with_image(|image| image.broker(broker).is_some_and(|it| !it.fenced)).then_some(())?;
     let timeout = shard.live().replication.socket_timeout;

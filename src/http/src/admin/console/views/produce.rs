@@ -7,16 +7,15 @@ use crate::admin::console::caller::CHANGE_TIMEOUT_MS;
 use crate::admin::console::partitions::leader_of;
 use crate::admin::console::records::{Part, registry_image};
 use corelog_base::{BrokerId, Offset, java_hash};
+use corelog_cluster::peer::leader::produce_request;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
-use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use corelog_record::BatchBuilder;
 use corelog_registry::Subject;
 use corelog_schema::wire::SchemaId;
 use corelog_security::acl::Operation;
 use serde_json::{Value, json};
-
-const ALL_REPLICAS: i16 = -1;
+use std::time::Duration;
 
 /// Returns the record's partition and offset.
 pub(super) async fn send(caller: &Caller<'_>, form: &Form) -> Result<Value> {
@@ -27,11 +26,8 @@ pub(super) async fn send(caller: &Caller<'_>, form: &Form) -> Result<Value> {
     let mut batch = BatchBuilder::new(Offset(0));
     let headers = headers(form.text("headers").unwrap_or_default());
     batch.append(caller.node.now().wall, key.as_deref(), value.as_deref(), &headers);
-    let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()) }].into();
-    let topic_data = vec![TopicProduceData { name: (*topic.name).into(), topic_id: topic.id, partition_data }].into();
-    let request =
-        ProduceRequest { transactional_id: None, acks: ALL_REPLICAS, timeout_ms: CHANGE_TIMEOUT_MS, topic_data };
-    let response = caller.change(leader_of(&topic, index)?.broker, &request).await?;
+    let (leader, timeout) = (leader_of(&topic, index)?, Duration::from_millis(CHANGE_TIMEOUT_MS as u64));
+    let response = caller.change(leader.broker, &produce_request(&[(leader, batch.build())], timeout)).await?;
     let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
     let result = result.ok_or(Error::unavailable("The leader's response was empty."))?;
     let [key_bytes, value_bytes] = [key, value].map(|bytes| bytes.map(|bytes| bytes.len()));
