@@ -3,6 +3,7 @@
 use crate::error::SchemaError;
 use crate::json::{Json, Object};
 use crate::limits::{Budget, EXPANDED_BYTES_MAX, NAME_BYTES_MAX};
+use percent_encoding::percent_decode_str;
 use std::collections::HashMap;
 use std::ptr;
 use std::rc::Rc;
@@ -69,7 +70,8 @@ impl<'a> Documents<'a> {
         Ok(match fragment.strip_prefix('/') {
             Some(pointer) => {
                 // Generators give nested schemas ids, and still write pointers from the document's root.
-                let (pointer, fallback) = (percent_decoded(pointer), address.is_empty().then_some(scope.document));
+                let (pointer, fallback) =
+                    (percent_decode_str(pointer).decode_utf8_lossy(), address.is_empty().then_some(scope.document));
                 resource.into_iter().chain(fallback).find_map(|start| follow(start, &pointer))
             }
             None if fragment.is_empty() => resource,
@@ -161,15 +163,4 @@ fn follow<'a>(resource: &'a Json, pointer: &str) -> Option<&'a Json> {
     };
     let in_definitions = || pointer.strip_prefix("$defs/")?.split('/').try_fold(step(resource, "definitions")?, step);
     pointer.split('/').try_fold(resource, step).or_else(in_definitions)
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(byte.unwrap_or(b'%'));
-        bytes.extend_from_slice(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

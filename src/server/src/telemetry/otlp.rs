@@ -1,7 +1,12 @@
 //! OpenTelemetry's `MetricsData` as clients push it: protobuf, of which gauges, sums and the sums and counts of
 //! histograms are read (opentelemetry-proto, metrics v1).
+//!
+//! The messages below leave out their repeated fields, which are read one element at a time. Decoded at once, two bytes of
+//! a push could take a hundred.
 
 use super::series::Series;
+use prost::encoding::{DecodeContext, bytes, decode_key, skip_field};
+use prost::{DecodeError, Message};
 
 /// A value that is told.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,34 +30,81 @@ pub(super) const LABELS_MAX: usize = 64;
 pub(super) const LABEL_BYTES_MAX: usize = 1 << 10;
 /// Points and labels that are read of one push; the rest is left out.
 pub(super) const ITEMS_MAX: usize = 50_000;
-const AGGREGATION_DELTA: u64 = 1;
+const AGGREGATION_DELTA: i32 = 1;
 
-/// A field of a message.
-enum Field<'a> {
-    Number(u64),
-    Fixed64(u64),
-    Bytes(&'a [u8]),
-    Fixed32,
+/// The numbers of the repeated fields.
+const RESOURCE_METRICS: u32 = 1;
+const SCOPE_METRICS: u32 = 2;
+const METRICS: u32 = 2;
+const DATA_POINTS: u32 = 1;
+const NUMBER_ATTRIBUTES: u32 = 7;
+const HISTOGRAM_ATTRIBUTES: u32 = 9;
+
+#[derive(Message)]
+struct Metric {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "vec", optional, tag = "5")]
+    gauge: Option<Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "7")]
+    sum: Option<Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "9")]
+    histogram: Option<Vec<u8>>,
 }
+
+/// `Sum` and `Histogram`.
+#[derive(Message)]
+struct Aggregation {
+    #[prost(int32, tag = "2")]
+    temporality: i32,
+    #[prost(bool, tag = "3")]
+    is_monotonic: bool,
+}
+
+#[derive(Message)]
+struct NumberDataPoint {
+    #[prost(double, optional, tag = "4")]
+    as_double: Option<f64>,
+    #[prost(sfixed64, optional, tag = "6")]
+    as_int: Option<i64>,
+}
+
+#[derive(Message)]
+struct HistogramDataPoint {
+    #[prost(fixed64, optional, tag = "4")]
+    count: Option<u64>,
+    #[prost(double, optional, tag = "5")]
+    sum: Option<f64>,
+}
+
+#[derive(Message)]
+struct KeyValue {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(message, required, tag = "2")]
+    value: AnyValue,
+}
+
+#[derive(Message)]
+struct AnyValue {
+    #[prost(string, optional, tag = "1")]
+    text: Option<String>,
+    #[prost(bool, optional, tag = "2")]
+    flag: Option<bool>,
+    #[prost(int64, optional, tag = "3")]
+    integer: Option<i64>,
+    #[prost(double, optional, tag = "4")]
+    double: Option<f64>,
+}
+
+type Decoded<T = ()> = Result<T, DecodeError>;
 
 /// Hands each point to `take`.
 pub fn read(data: &[u8], take: &mut dyn FnMut(Point)) -> Result<(), Malformed> {
     let reader = &mut Reader { take, items_left: ITEMS_MAX };
-    each(data, &mut |number, resource| match (number, resource) {
-        (1, Field::Bytes(resource)) => each(resource, &mut |number, scope| match (number, scope) {
-            (2, Field::Bytes(scope)) => each(scope, &mut |number, metric| match (number, metric) {
-                (2, Field::Bytes(bytes)) => reader.metric(bytes),
-                _ => Ok(()),
-            }),
-            _ => Ok(()),
-        }),
-        _ => Ok(()),
-    })
+    let mut read_scope = |scope: &[u8]| each(scope, METRICS, &mut |metric| reader.metric(metric));
+    each(data, RESOURCE_METRICS, &mut |resource| each(resource, SCOPE_METRICS, &mut read_scope)).map_err(|_| Malformed)
 }
-
-const GAUGE: u64 = 5;
-const SUM: u64 = 7;
-const HISTOGRAM: u64 = 9;
 
 struct Reader<'a> {
     take: &'a mut dyn FnMut(Point),
@@ -60,84 +112,45 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn metric(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
-        let (mut name, mut data) = (&[][..], None);
-        each(bytes, &mut |number, field| {
-            match (number, field) {
-                (1, Field::Bytes(text)) => name = text,
-                (kind @ (GAUGE | SUM | HISTOGRAM), Field::Bytes(bytes)) => data = Some((kind, bytes)),
-                _ => {}
+    fn metric(&mut self, bytes: &[u8]) -> Decoded {
+        let Metric { name, gauge, sum, histogram } = Metric::decode(bytes)?;
+        let data = histogram.as_deref().or(sum.as_deref()).or(gauge.as_deref());
+        let Some(data) = data.filter(|_| name.len() <= NAME_BYTES_MAX) else { return Ok(()) };
+        let Aggregation { temporality, is_monotonic } = Aggregation::decode(if gauge.is_some() { &[] } else { data })?;
+        let is_delta = temporality == AGGREGATION_DELTA;
+        each(data, DATA_POINTS, &mut |point| {
+            let Some(items_left) = self.items_left.checked_sub(1) else { return Ok(()) };
+            self.items_left = items_left;
+            let (attributes, values) = if histogram.is_some() {
+                let HistogramDataPoint { count, sum } = HistogramDataPoint::decode(point)?;
+                (HISTOGRAM_ATTRIBUTES, &[(".count", count.map(|count| count as f64)), (".sum", sum)][..])
+            } else {
+                let NumberDataPoint { as_double, as_int } = NumberDataPoint::decode(point)?;
+                (NUMBER_ATTRIBUTES, &[("", as_double.or(as_int.map(|value| value as f64)))][..])
+            };
+            let Some(labels) = self.labels(point, attributes)? else { return Ok(()) };
+            for (suffix, value) in values {
+                let Some(value) = value.filter(|value| !value.is_nan()) else { continue };
+                let is_counter = is_monotonic || histogram.is_some();
+                let series = Series { name: format!("{name}{suffix}"), labels: labels.clone(), is_counter };
+                (self.take)(Point { series, value, is_delta });
             }
             Ok(())
-        })?;
-        let name = text_of(name)?;
-        let Some((kind, bytes)) = data.filter(|_| name.len() <= NAME_BYTES_MAX) else { return Ok(()) };
-        let (mut is_delta, mut monotonic) = (false, false);
-        each(bytes, &mut |number, field| {
-            match (number, field) {
-                (2, Field::Number(temporality)) => is_delta = temporality == AGGREGATION_DELTA,
-                (3, Field::Number(flag)) => monotonic = flag != 0,
-                _ => {}
-            }
-            Ok(())
-        })?;
-        each(bytes, &mut |number, field| match (number, field) {
-            (1, Field::Bytes(point)) if self.items_left > 0 => {
-                self.items_left -= 1;
-                match kind {
-                    HISTOGRAM => self.histogram(name, point, is_delta),
-                    _ => self.number(name, point, kind == SUM && is_delta, kind == SUM && monotonic),
-                }
-            }
-            _ => Ok(()),
         })
     }
 
-    fn number(&mut self, name: &str, bytes: &[u8], is_delta: bool, is_counter: bool) -> Result<(), Malformed> {
-        let mut value = None;
-        each(bytes, &mut |number, field| {
-            match (number, field) {
-                (4, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
-                (6, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
-                _ => {}
-            }
-            Ok(())
-        })?;
-        if let (Some(labels), Some(value)) = (self.labels(bytes, 7)?, value.filter(|value| !value.is_nan())) {
-            (self.take)(Point { series: Series { name: name.to_owned(), labels, is_counter }, value, is_delta });
-        }
-        Ok(())
-    }
-
-    fn histogram(&mut self, name: &str, bytes: &[u8], is_delta: bool) -> Result<(), Malformed> {
-        let (mut count, mut sum) = (None, None);
-        each(bytes, &mut |number, field| {
-            match (number, field) {
-                (4, Field::Fixed64(bits)) => count = Some(bits as f64),
-                (5, Field::Fixed64(bits)) => sum = Some(f64::from_bits(bits)),
-                _ => {}
-            }
-            Ok(())
-        })?;
-        let Some(labels) = self.labels(bytes, 9)? else { return Ok(()) };
-        for (what, value) in [("count", count), ("sum", sum)] {
-            let Some(value) = value.filter(|value| !value.is_nan()) else { continue };
-            let series = Series { name: format!("{name}.{what}"), labels: labels.clone(), is_counter: true };
-            (self.take)(Point { series, value, is_delta });
-        }
-        Ok(())
-    }
-
-    /// The labels in the fields `labels_number` of a point, sorted; `None` where they exceed a limit.
-    fn labels(&mut self, point: &[u8], labels_number: u64) -> Result<Option<Vec<(String, String)>>, Malformed> {
+    /// The labels in the field `number` of a point, sorted; `None` where they exceed a limit.
+    fn labels(&mut self, point: &[u8], number: u32) -> Decoded<Option<Vec<(String, String)>>> {
         let (mut labels, mut bytes, mut fits) = (Vec::new(), 0, true);
-        each(point, &mut |number, field| {
-            if let (true, Field::Bytes(encoded)) = (number == labels_number && fits, field) {
-                let (name, value) = label(encoded)?;
-                bytes += name.len() + value.len();
+        each(point, number, &mut |encoded| {
+            if fits {
+                let KeyValue { key, value: AnyValue { text, flag, integer, double } } = KeyValue::decode(encoded)?;
+                let value = text.or(flag.map(|it| it.to_string())).or(integer.map(|it| it.to_string()));
+                let value = value.or(double.map(|it| it.to_string())).unwrap_or_default();
+                bytes += key.len() + value.len();
                 fits = self.items_left > 0 && labels.len() < LABELS_MAX && bytes <= LABEL_BYTES_MAX;
                 self.items_left = self.items_left.saturating_sub(1);
-                labels.push((name.to_owned(), value));
+                labels.push((key, value));
             }
             Ok(())
         })?;
@@ -146,75 +159,17 @@ impl Reader<'_> {
     }
 }
 
-fn label(bytes: &[u8]) -> Result<(&str, String), Malformed> {
-    let (mut name, mut value) = (&[][..], None);
-    each(bytes, &mut |number, field| match (number, field) {
-        (1, Field::Bytes(text)) => {
-            name = text;
-            Ok(())
+/// Visits the elements of the repeated message field `wanted`.
+fn each(mut message: &[u8], wanted: u32, visit: &mut dyn FnMut(&[u8]) -> Decoded) -> Decoded {
+    let mut element = Vec::new();
+    while !message.is_empty() {
+        let (number, wire_type) = decode_key(&mut message)?;
+        if number == wanted {
+            bytes::merge(wire_type, &mut element, &mut message, DecodeContext::default())?;
+            visit(&element)?;
+        } else {
+            skip_field(wire_type, number, &mut message, DecodeContext::default())?;
         }
-        (2, Field::Bytes(any)) => each(any, &mut |number, field| {
-            value = Some((number, field));
-            Ok(())
-        }),
-        _ => Ok(()),
-    })?;
-    let value = match value {
-        Some((1, Field::Bytes(text))) => text_of(text)?.to_owned(),
-        Some((2, Field::Number(flag))) => (flag != 0).to_string(),
-        Some((3, Field::Number(number))) => (number as i64).to_string(),
-        Some((4, Field::Fixed64(bits))) => f64::from_bits(bits).to_string(),
-        _ => String::new(),
-    };
-    Ok((text_of(name)?, value))
-}
-
-fn text_of(bytes: &[u8]) -> Result<&str, Malformed> {
-    std::str::from_utf8(bytes).map_err(|_| Malformed)
-}
-
-/// Each field of a message, in its order.
-fn each<'a>(
-    mut bytes: &'a [u8],
-    take: &mut dyn FnMut(u64, Field<'a>) -> Result<(), Malformed>,
-) -> Result<(), Malformed> {
-    while !bytes.is_empty() {
-        let key = varint(&mut bytes)?;
-        let field = match key & 7 {
-            0 => Field::Number(varint(&mut bytes)?),
-            1 => Field::Fixed64(u64::from_le_bytes(*cut::<8>(&mut bytes)?)),
-            2 => {
-                let len = usize::try_from(varint(&mut bytes)?).map_err(|_| Malformed)?;
-                let (value, rest) = bytes.split_at_checked(len).ok_or(Malformed)?;
-                bytes = rest;
-                Field::Bytes(value)
-            }
-            5 => {
-                cut::<4>(&mut bytes)?;
-                Field::Fixed32
-            }
-            _ => return Err(Malformed),
-        };
-        take(key >> 3, field)?;
     }
     Ok(())
-}
-
-fn cut<'a, const N: usize>(bytes: &mut &'a [u8]) -> Result<&'a [u8; N], Malformed> {
-    let (value, rest) = bytes.split_first_chunk::<N>().ok_or(Malformed)?;
-    *bytes = rest;
-    Ok(value)
-}
-
-fn varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first().ok_or(Malformed)?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f) << shift;
-        if *byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(Malformed)
 }

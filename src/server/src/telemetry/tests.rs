@@ -122,6 +122,21 @@ fn whatever_the_bytes_they_are_read_or_refused() {
 }
 
 #[test]
+fn histograms_and_gauges_are_read_and_deep_nesting_is_refused() {
+    let read = |kind: u8, point: &[u8]| {
+        let metric = message(&[(1, b"m"), (kind, &message(&[(1, point)]))]);
+        let mut found = Vec::new();
+        let take = &mut |it: otlp::Point| found.push((it.series.name, it.value, it.series.is_counter));
+        otlp::read(&message(&[(1, &message(&[(2, &message(&[(2, &metric)]))]))]), take).map(|()| found)
+    };
+    let histogram = [&[4 << 3 | 1][..], &3_u64.to_le_bytes(), &[5 << 3 | 1], &1.5_f64.to_le_bytes()].concat();
+    assert_eq!(read(9, &histogram), Ok(vec![("m.count".into(), 3.0, true), ("m.sum".into(), 1.5, true)]));
+    assert_eq!(read(5, &[&[6 << 3 | 1][..], &(-2_i64).to_le_bytes()].concat()), Ok(vec![("m".into(), -2.0, false)]));
+    let start_group = 15 << 3 | 3;
+    assert_eq!(read(5, &vec![start_group; 1 << 20]), Err(otlp::Malformed));
+}
+
+#[test]
 fn only_subscribed_metrics_are_kept() {
     let mut telemetry = Telemetry::new(CONFIG, Budget::default());
     let both = [sum("org.sent", 1.0), sum("com.sent", 1.0)].concat();
@@ -170,7 +185,7 @@ fn a_push_unpacks_to_at_most_four_times_its_limit() {
     use corelog_record::{Compression, test_support::pack};
     let mut telemetry = Telemetry::new(CONFIG, Budget::default());
     let mut give = |bytes: usize, ms| {
-        let packed = pack(Compression::Gzip, &vec![0; bytes]);
+        let packed = pack(Compression::Gzip, &[3 << 3, 0].repeat(bytes / 2));
         telemetry.push(client(1), 1, asked(7), &Push { compression: 1, ..push(7, &packed) }, at(ms))
     };
     assert_eq!((give(4000, 0), give(4002, 1000)), (Ok(()), Err(ErrorCode::InvalidRecord)));
