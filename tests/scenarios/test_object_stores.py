@@ -122,7 +122,7 @@ def test_the_requests_for_google_cloud_storage_on_a_stand_in(minio, make_broker,
         eventually(lambda: proxy.authorization == "Bearer second", "the new token is used", WITHIN)
 
 
-@pytest.mark.parametrize("store_wants", ["a checksum", "no checksum"])
+@pytest.mark.parametrize("store_wants", ["a checksum", "no checksum", "no unknown header"])
 def test_uploads_go_on_after_failures_where_deletions_are_denied(minio, make_broker, store_wants):
     bucket, failures = minio.bucket(), itertools.count()
 
@@ -133,7 +133,7 @@ def test_uploads_go_on_after_failures_where_deletions_are_denied(minio, make_bro
 
     def check_upload(headers):
         if ("x-amz-checksum-sha256" in headers) != (store_wants == "a checksum"):
-            return (400, "InvalidRequest") if store_wants == "a checksum" else (501, "NotImplemented")
+            return {"a checksum": (400, "InvalidRequest"), "no checksum": (501, "NotImplemented")}.get(store_wants, (400, "InvalidArgument"))
 
     with Proxy(minio) as proxy:
         proxy.fault, proxy.check_upload = fault, check_upload

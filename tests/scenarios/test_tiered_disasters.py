@@ -155,6 +155,53 @@ def test_a_restored_backup_goes_on_after_the_uploaded_records(make_node, root, t
     same_topic(topic, started(last)).check_records(10)
 
 
+def test_a_copy_that_took_writes_and_then_the_store_hides_no_uploaded_record(make_node, root):
+    original, copy = started(make_node()), make_node()
+    topic = Topic(original, "t").write(20).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    as_printed("rehearse", copy, root)
+    topic.write(30).wait_until_remote()
+    original.broker.kill()
+    same_topic(topic, started(copy), 20).write(1)
+    copy.broker.stop()
+    as_printed("take-ownership", copy)
+    same_topic(topic, started(copy)).check_records()
+    assert list(copy.broker.data.glob("*-stray")), "the copy's own record is kept"
+
+
+def test_the_backup_of_a_rehearsal_asks_the_original_owner(make_node, root, tmp_path):
+    original, copy, second = started(make_node()), make_node(), make_node()
+    topic = Topic(original, "t").write(20).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    as_printed("rehearse", copy, root)
+    same_topic(topic, started(copy))
+    run([CORELOG, "backup", "-c", properties_file(copy), tmp_path / "backup"])
+    assert "owner still runs" in run([CORELOG, "restore", "-c", properties_file(second), tmp_path / "backup"]).out
+
+
+@pytest.mark.parametrize("is_last_segment_damaged", [False, True])
+def test_a_lost_directory_with_a_raised_log_start_reuses_no_offset(make_node, root, is_last_segment_damaged):
+    node = started(make_node())
+    topic = Topic(node, "t").write(40).wait_until_remote()
+    partitions = [{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Offset": 10}]}]
+    assert node.ask(21, 2, Topics=partitions, TimeoutMs=30000)["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+    node.broker.stop()
+    shutil.rmtree(node.broker.data / "t-0")
+    if is_last_segment_damaged:
+        next(root.glob(f"t-*/0/{30:020}-*.indexes")).unlink()
+    same_topic(topic, started(node)).write(10).wait_until_remote()
+    assert read(node, "t") == {offset: value(offset) for offset in range(10, 50)}
+
+
+def test_the_owner_goes_on_after_its_metadata_topic_was_deleted_on_purpose(make_node, root):
+    node = started(make_node())
+    topic = Topic(node, "t").write(10).wait_until_remote()
+    topic.delete()
+    wait_for(lambda: not topic.objects(root), "the objects are deleted")
+    assert node.ask(20, 5, TopicNames=["__remote_log_metadata"], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+    Topic(node, "later").write(10).wait_until_remote().check_records()
+
+
 def test_a_start_on_empty_disks_leaves_the_catalog_alone(make_node, root):
     node, new = started(make_node()), make_node()
     topic = Topic(node, "t", retention_ms=987654321).write(20).wait_until_remote()
@@ -207,11 +254,13 @@ def test_a_quiet_partition_is_uploaded_by_the_clock_and_its_age_is_reported(make
     wait_for(lambda: topic.segment_starts(root) == [0] and health(node.broker)["remote_storage"]["copy_lag_ms"] == 0, "the upload")
 
 
-def test_a_segment_that_cannot_be_read_back_stays_on_the_disk(make_node, root):
+@pytest.mark.parametrize("suffix, kept_bytes", [("log", None), ("log", 100), ("indexes", None)])
+def test_a_segment_that_cannot_be_read_back_stays_on_the_disk(make_node, root, suffix, kept_bytes):
     node = started(make_node())
     topic = Topic(node, "t").write(30)
     wait_for(lambda: topic.segment_starts(root) == [0, 10], "the uploads")
-    next(root.glob(f"t-*/0/{10:020}-*.log")).unlink()
+    damaged = next(root.glob(f"t-*/0/{10:020}-*.{suffix}"))
+    os.truncate(damaged, kept_bytes) if kept_bytes else damaged.unlink()
     assert topic.configure(local_retention_ms=1) == 0
     wait_for_error(node, "cannot read back")
     topic.wait_for_offset(EARLIEST_LOCAL, 10)
@@ -236,6 +285,12 @@ def test_a_broker_with_another_prefix_or_another_key_uploads_nothing(make_node, 
     assert topic.segment_starts(root) == [0] and not topic.objects(other)
     node.broker.restart(**keys)
     topic.wait_until_remote().check_records()
+    node.broker.stop()
+    node.broker.start(**key_pair("third"))
+    wait_for_error(node, "another key")
+    node.broker.stop()
+    as_printed("take-ownership", node)
+    Topic(started(node), "anew").write(10).wait_until_remote().check_records()
 
 
 def as_doctor(node):

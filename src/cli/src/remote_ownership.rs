@@ -27,6 +27,17 @@ pub(crate) fn mark_as_copy(config: &Config, is_restored: bool, source: Option<St
     write_file(config, &OwnerFile { generation: READ_ONLY, is_restored, source })
 }
 
+/// The cluster whose store the node reads, if it is a copy under another id.
+pub(crate) fn source_of_copy(config: &Config) -> Option<String> {
+    config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()??.source)
+}
+
+/// Makes the node's leaders compare their logs with the store.
+pub(crate) fn mark_as_behind(config: &Config) -> Result<(), String> {
+    let file = config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()?);
+    file.map_or(Ok(()), |file| write_file(config, &OwnerFile { is_restored: true, ..file }))
+}
+
 fn write_file(config: &Config, file: &OwnerFile) -> Result<(), String> {
     for dir in config.log_dirs.iter().filter(|_| config.role != Role::Controller) {
         let written = file.write(dir).and_then(|()| copy_owner(dir, &dir.join(remote_owner::FILE)));
@@ -103,7 +114,7 @@ pub(crate) fn take_ownership(config: &Config) -> Result<String, String> {
         lock_for_command(dir).map_err(|error| format!("Cannot lock {}: {error}. Stop the node first", dir.display()))
     };
     let _locks = config.log_dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
-    let source = config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()??.source).unwrap_or(cluster_id);
+    let source = source_of_copy(config).unwrap_or(cluster_id);
     let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
     Ok(block_on(node.take(false))?.map(owns).unwrap_or_default())
 }

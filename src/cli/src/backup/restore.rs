@@ -3,7 +3,7 @@
 use super::manifest::Manifest;
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
-use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store};
+use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store, source_of_copy};
 use clap::Args;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_config::Config;
@@ -57,7 +57,7 @@ pub fn restore(
     // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
     for meta_properties in [false, true] {
         if meta_properties && is_tiered {
-            mark_as_copy(config, true, None)?;
+            mark_as_copy(config, true, source_of_copy(config))?;
         }
         for (index, files) in manifest.dirs.iter().enumerate().rev() {
             let (from, to) = (log_dir_in(backup, index), &dirs[index]);
@@ -77,7 +77,8 @@ pub fn restore(
         return Ok(restored);
     }
     let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
-    let node = Restored { config, storage: open_store(config), source: Some(&cluster_id), may_be_behind: true };
+    let source = source_of_copy(config).unwrap_or(cluster_id);
+    let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
     Ok(format!("{restored} {}", block_on(node.settle(arguments.ownership, progress))?).trim_end().to_owned())
 }
 

@@ -2,7 +2,7 @@
 
 use corelog_base::{Offset, TopicIdPartition, Uuid};
 use corelog_remote_storage::catalog::{BrokerCatalog, ClusterCatalog, Stored};
-use corelog_remote_storage::{ErrorKind, Pending, RemoteStorage, SegmentMetadata, StorageError};
+use corelog_remote_storage::{ErrorKind, ListedSegment, Pending, RemoteStorage, SegmentMetadata, StorageError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const REQUESTS_AT_ONCE: usize = 64;
@@ -19,6 +19,8 @@ pub(super) struct Content {
     /// What all brokers have written, merged.
     pub brokers: BrokerCatalog,
     pub topics: BTreeMap<(String, Uuid), TopicSegments>,
+    /// Of all complete segments, also the damaged ones.
+    pub segment_ids: BTreeSet<Uuid>,
     /// The start offsets of the segments that lack an object.
     pub incomplete: BTreeMap<TopicIdPartition, Vec<Offset>>,
     /// The records of `_schemas`.
@@ -64,7 +66,12 @@ pub(super) async fn read(
     Ok(content)
 }
 
-async fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
+/// Whether segments were completed after those with the ids `known`.
+pub(super) async fn has_grown(storage: &RemoteStorage, known: &BTreeSet<Uuid>) -> Result<bool, StorageError> {
+    Ok(list_segments(storage).await?.iter().any(|it| it.is_complete && !known.contains(&it.segment.id)))
+}
+
+async fn list_segments(storage: &RemoteStorage) -> Result<Vec<ListedSegment>, StorageError> {
     let topics = storage.list_topics().await?;
     let mut partitions = Vec::new();
     let mut listings = Requests::new(&topics, |(name, id)| storage.list_partitions(name, *id));
@@ -75,12 +82,19 @@ async fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result
     let mut segments = Vec::new();
     let mut listings = Requests::new(&partitions, |(name, partition)| storage.list_segments(name, *partition));
     while let Some((_, listed)) = listings.next().await {
-        for listed in listed? {
-            if listed.is_complete {
-                segments.push(listed.segment);
-            } else {
-                content.incomplete.entry(listed.segment.partition).or_default().push(listed.segment.start_offset);
-            }
+        segments.extend(listed?);
+    }
+    Ok(segments)
+}
+
+async fn read_segments(storage: &RemoteStorage, content: &mut Content) -> Result<(), StorageError> {
+    let mut segments = Vec::new();
+    for listed in list_segments(storage).await? {
+        if listed.is_complete {
+            content.segment_ids.insert(listed.segment.id);
+            segments.push(listed.segment);
+        } else {
+            content.incomplete.entry(listed.segment.partition).or_default().push(listed.segment.start_offset);
         }
     }
     let mut manifests = Requests::new(&segments, |segment| storage.read_metadata(segment.clone()));

@@ -11,7 +11,7 @@ mod plan;
 mod report;
 mod write;
 
-use crate::remote_ownership::{OwnershipArguments, Restored};
+use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_behind};
 use clap::Args;
 use corelog_config::{Config, Role};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY};
@@ -71,9 +71,10 @@ pub async fn restore(
         write::check_unused(config)?;
     }
     let storage = RemoteStorage::start(store).await.map_err(|error| error.to_string())?;
-    let content =
+    let mut content =
         bucket::read(&storage, arguments.source_cluster.as_deref(), arguments.catalog_before.unwrap_or(i64::MAX))
             .await?;
+    let segment_ids = std::mem::take(&mut content.segment_ids);
     let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted).await?;
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
@@ -83,8 +84,12 @@ pub async fn restore(
     } else {
         let cluster_id = write::write(config, &plan)?;
         let source = plan.source.as_ref().map(|(id, _)| &**id);
-        let node = Restored { config, storage: Ok(storage), source, may_be_behind: false };
+        let node = Restored { config, storage: Ok(storage.clone()), source, may_be_behind: false };
         let owner = node.settle(ownership, progress).await?;
+        // The former owner has gone on uploading while the bucket was read.
+        if !ownership.read_only && bucket::has_grown(&storage, &segment_ids).await.unwrap_or(true) {
+            mark_as_behind(config)?;
+        }
         format!("{} {owner}", report::next_steps(config, url, &cluster_id)).trim_end().to_owned()
     };
     Ok(format!("{}\n{outcome}", report::describe(&plan, clock::now().wall)))

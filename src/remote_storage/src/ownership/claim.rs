@@ -70,8 +70,13 @@ pub async fn check(storage: &RemoteStorage, claim: Claim<'_>, may_claim: bool) -
     let confirm =
         |owner: Option<&Owner>| owner.filter(|it| judge(it, claim, keys).is_ok()).map(|it| confirmed(it, &unclaimed));
     let mut owner = match update(storage, &name, confirm).await {
-        // S3 denies the read of a missing object to those who may not list.
-        Err(error) if error.kind == ErrorKind::Misconfigured && claim.generation.is_none() => None,
+        Err(error) if error.kind == ErrorKind::Misconfigured => match read(storage, &name).await {
+            // A store that denies deletions may deny overwrites too.
+            Ok(Some((owner, _))) if owner.incarnation.is_some() => Some(owner),
+            // S3 denies the read of a missing object to those who may not list.
+            Err(_) if claim.generation.is_none() => None,
+            _ => return Err(error),
+        },
         owner => owner?,
     };
     if owner.is_none() && may_claim {
@@ -82,6 +87,13 @@ pub async fn check(storage: &RemoteStorage, claim: Claim<'_>, may_claim: bool) -
         owner = update(storage, &name, confirm).await?;
     }
     Ok(standing(owner, claim, keys))
+}
+
+/// For an owner that has seen the deletion of `__remote_log_metadata`. The cluster goes on with the topic's next id.
+pub async fn end_incarnation(storage: &RemoteStorage, cluster_id: &str, generation: u32, deleted: Uuid) -> Result<()> {
+    let is_own = |owner: &&Owner| owner.generation == generation && owner.incarnation == Some(deleted.to_string());
+    let end = |owner: Option<&Owner>| owner.filter(is_own).map(|owner| Owner { incarnation: None, ..owner.clone() });
+    update(storage, &object(cluster_id), end).await.map(drop)
 }
 
 /// As [`check`] for a tool, which knows no incarnation and changes nothing.

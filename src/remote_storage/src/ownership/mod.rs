@@ -4,12 +4,12 @@
 //! [`take`]. The invariants:
 //! - A generation never falls, and only `take` raises it.
 //! - In one generation at most one incarnation of one cluster id is the owner.
-//! - The key under an id never changes.
+//! - The key under an id changes only when an operator takes the store.
 
 mod claim;
 mod takeover;
 
-pub use claim::{Claim, NotOwner, Standing, check, examine};
+pub use claim::{Claim, NotOwner, Standing, check, end_incarnation, examine};
 pub use takeover::{Takeover, take};
 
 use crate::catalog::{self, escaped};
@@ -37,7 +37,8 @@ struct Owner {
     /// The id of the first cluster. Its restores have the same.
     origin: String,
     generation: u32,
-    /// The id of `__remote_log_metadata`, which a start on empty disks changes. Unset until a restored broker has started.
+    /// The id of `__remote_log_metadata`, which a start on empty disks changes. Unset until a restored broker has started,
+    /// and after that topic's deletion.
     incarnation: Option<String>,
     /// Fingerprints by the id of the key pair.
     keys: BTreeMap<String, String>,

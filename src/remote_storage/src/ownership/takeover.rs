@@ -42,13 +42,15 @@ pub async fn take(storage: &RemoteStorage, takeover: Takeover<'_>) -> Result<Opt
         }
         _ => latest.map_or(FIRST_GENERATION, |latest| latest.generation).saturating_add(1),
     };
+    // An operator's order also replaces a key that was recorded by mistake.
+    let own_keys = storage.key_fingerprints().clone().into_iter().filter(|_| !takeover.unless_running);
     let next = Owner {
         version: FORMAT_VERSION,
         cluster_id: takeover.cluster_id.to_owned(),
         origin: latest.map_or(takeover.source.unwrap_or(takeover.cluster_id), |latest| &latest.origin).to_owned(),
         generation,
         incarnation: None,
-        keys: related.values().flat_map(|owner| owner.keys.clone()).collect(),
+        keys: related.values().flat_map(|owner| owner.keys.clone()).chain(own_keys).collect(),
         check_interval_ms: 0,
         asked: 0,
         answered: 0,

@@ -148,11 +148,14 @@ impl Downloads {
         self.find_segment(segment).value().await?.ok_or_else(StorageError::stopped)
     }
 
-    /// Reads the manifest, its key and the start of the records from the store, whatever the cache has.
+    /// Reads the manifest, its key and the last byte of each other object from the store, whatever the cache has.
     pub async fn verify(&self, segment: &RemoteSegment) -> Result<()> {
         let open = self.load_segment(segment).await?;
-        if open.chunks.segment_bytes > 0 {
-            self.store.get_range(&open.key.object(LOG), 0..1).await?;
+        let log_end = open.chunks.stored_range(&(0..open.chunks.count())).end;
+        let indexes = open.indexes.iter().flatten().filter(|range| range.size > 0);
+        let indexes_end = indexes.map(|range| u64::from(range.position) + u64::from(range.size)).max().unwrap_or(0);
+        for (suffix, end) in [(LOG, log_end), (INDEXES, indexes_end)].into_iter().filter(|(_, end)| *end > 0) {
+            self.store.get_range(&open.key.object(suffix), end - 1..end).await?;
         }
         Ok(())
     }

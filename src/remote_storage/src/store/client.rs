@@ -37,7 +37,7 @@ pub(super) enum Extension {
 
 pub(super) struct Client {
     objects: Arc<dyn ObjectStore>,
-    /// Takes over once the store has refused a checksum header, as some with S3's interface do.
+    /// Takes over once the store has refused a checksum header, as some with S3's interface do, until it fails too.
     pub without_checksums: Option<Arc<dyn ObjectStore>>,
     refuses_checksums: AtomicBool,
     /// Of new objects.
@@ -53,15 +53,28 @@ impl Client {
         Self { objects, without_checksums, refuses_checksums, attributes, extension, explainer }
     }
 
-    fn writer(&self) -> &dyn ObjectStore {
+    async fn write<'a, T>(
+        &'a self,
+        key: &str,
+        request: impl FnOnce(&'a dyn ObjectStore) -> BoxFuture<'a, object_store::Result<T>>,
+    ) -> Result<T> {
         let plain = self.without_checksums.as_deref().filter(|_| self.refuses_checksums.load(Ordering::Relaxed));
-        plain.unwrap_or(&*self.objects)
+        let result = self.explained(Action::Write, key, request(plain.unwrap_or(&*self.objects))).await;
+        if plain.is_some() && result.is_err() {
+            self.refuses_checksums.store(false, Ordering::Relaxed);
+        }
+        result
+    }
+
+    /// Whether the store may not know a header of the request.
+    fn is_unsupported(&self, error: &object_store::Error) -> bool {
+        let cause = self.explainer.cause(error);
+        let codes = ["InvalidArgument", "InvalidRequest", "InvalidPart", "NotImplemented", "Unsupported"];
+        cause.starts_with("501 ") || (cause.starts_with("400 ") && codes.iter().any(|code| cause.contains(code)))
     }
 
     fn explain(&self, action: Action, key: &str, error: &object_store::Error) -> StorageError {
-        let text = error.to_string().to_ascii_lowercase();
-        let is_unsupported = ["unsupported", "not supported", "notimplemented"].iter().any(|word| text.contains(word));
-        if is_unsupported && action == Action::Write {
+        if action == Action::Write && self.is_unsupported(error) {
             self.refuses_checksums.store(true, Ordering::Relaxed);
         }
         self.explainer.explain(action, key, error)
@@ -116,22 +129,20 @@ impl Client {
 
     pub async fn put(&self, key: &str, payload: PutPayload) -> Result<()> {
         let (path, options) = (self.path(key)?, self.attributes.clone().into());
-        self.explained(Action::Write, key, self.writer().put_opts(&path, payload, options)).await.map(drop)
+        self.write(key, |objects| objects.put_opts(&path, payload, options)).await.map(drop)
     }
 
     pub async fn put_if(&self, key: &str, payload: PutPayload, expected: Option<Version>) -> Result<bool> {
         use object_store::Error::{AlreadyExists, Precondition};
         let (path, mode) = (self.path(key)?, expected.map_or(PutMode::Create, PutMode::Update));
         let options = PutOptions { mode, ..self.attributes.clone().into() };
-        let request = async {
-            match self.writer().put_opts(&path, payload.clone(), options).await {
-                Ok(_) => Ok(Some(true)),
-                Err(AlreadyExists { .. } | Precondition { .. }) => Ok(Some(false)),
-                Err(error) if self.lacks_conditional_writes(&error) => Ok(None),
-                Err(error) => Err(error),
-            }
+        let request = async |objects: &dyn ObjectStore| match objects.put_opts(&path, payload.clone(), options).await {
+            Ok(_) => Ok(Some(true)),
+            Err(AlreadyExists { .. } | Precondition { .. }) => Ok(Some(false)),
+            Err(error) if self.lacks_conditional_writes(&error) => Ok(None),
+            Err(error) => Err(error),
         };
-        match self.explained(Action::Write, key, Box::pin(request)).await? {
+        match self.write(key, |objects| Box::pin(request(objects))).await? {
             Some(is_written) => Ok(is_written),
             None => self.put(key, payload).await.map(|()| true),
         }
@@ -141,7 +152,8 @@ impl Client {
     fn lacks_conditional_writes(&self, error: &object_store::Error) -> bool {
         let cause = self.explainer.cause(error);
         matches!(self.extension, Extension::Directory(_))
-            || ["400 ", "501 ", "ETag required", "Version required"].iter().any(|start| cause.starts_with(start))
+            || self.is_unsupported(error)
+            || ["ETag required", "Version required"].iter().any(|start| cause.starts_with(start))
     }
 
     pub async fn bucket_setting(&self, name: &str) -> Result<Option<String>> {
@@ -151,7 +163,7 @@ impl Client {
 
     pub async fn begin_upload(&self, key: &str) -> Result<Box<dyn MultipartUpload>> {
         let (path, options) = (self.path(key)?, self.attributes.clone().into());
-        self.explained(Action::Write, key, self.writer().put_multipart_opts(&path, options)).await
+        self.write(key, |objects| objects.put_multipart_opts(&path, options)).await
     }
 
     pub async fn delete(&self, key: &str) -> Result<()> {

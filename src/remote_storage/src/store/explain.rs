@@ -78,6 +78,8 @@ impl Explainer {
             } else if has(&["400 "]) && text.contains("object lock") {
                 let key = format!("{prefix}storage.aws.checksum.check.enabled");
                 (ErrorKind::Misconfigured, format!("Object Lock demands a checksum: do not set {key} to false"))
+            } else if has(&["BlobImmutableDueTo"]) {
+                (ErrorKind::Misconfigured, "An immutability policy or a legal hold protects the object".to_owned())
             } else if has(&["RequestTimeTooSkewed"]) {
                 (ErrorKind::Misconfigured, "Correct this machine's clock".to_owned())
             } else if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })

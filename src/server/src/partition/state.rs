@@ -150,7 +150,7 @@ impl State {
 
     /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored.
     fn may_be_behind_remote_tier(&self, registration: &PartitionRegistration) -> bool {
-        let may_be_emptied = self.log.end_offset() == Offset::ZERO && registration.leader_epoch.0 > 0;
+        let may_be_emptied = self.log.end_offset() == self.log.start_offset() && registration.leader_epoch.0 > 0;
         let is_unclean = registration.recovery == LeaderRecoveryState::Recovering;
         self.log.config().tiered.is_some()
             && self.isr().is_none()

@@ -8,8 +8,8 @@ use crate::partition::Partition;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Log;
 use corelog_log::reading::upload::{UploadFiles, UploadSource};
-use corelog_log_dirs::random_uuid;
-use corelog_remote_log::{SegmentState, encode_segment};
+use corelog_log_dirs::{random_uuid, tiered};
+use corelog_remote_log::{PartitionSegments, SegmentState, encode_segment};
 use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetadata};
 use corelog_ring::runtime;
 use futures_lite::future::or;
@@ -235,9 +235,18 @@ impl Manager {
         Ok(true)
     }
 
-    /// Nobody has recorded the segment as finished, so its objects can go even if the metadata topic takes no writes.
-    /// What is left is found again by its record.
+    /// A new leader may have found the segment in the store, so it goes only with its topic, or if another broker has deleted it
+    /// before its objects were there. What is left is found again by its record.
     async fn discard(&self, segment: RemoteSegment) {
+        let (Metadata { shard, logs }, id) = (&self.metadata, segment.partition);
+        let is_deleted = |segments: &PartitionSegments| {
+            segments.get(segment.id).is_none_or(|it| it.state != SegmentState::CopyStarted && !it.is_finished())
+        };
+        if shard.with_image(|image| image.topic(id.topic_id).is_some_and(|it| tiered::is_tiered(image, &it.name)))
+            && !(self.metadata.catch_up(id).await.is_ok() && logs.index().segments(id).is_some_and(is_deleted))
+        {
+            return;
+        }
         let is_marked = self.metadata.update(&[&segment], SegmentState::DeleteStarted).await.is_ok();
         if self.metadata.logs.storage.delete_segment(segment.clone()).await.is_ok() && is_marked {
             drop(self.metadata.update(&[&segment], SegmentState::DeleteFinished).await);

@@ -14,7 +14,7 @@ use corelog_log::tiered::RemotePrefix;
 use corelog_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use corelog_remote_storage::{IndexType, RemoteSegment};
+use corelog_remote_storage::{ErrorKind, IndexType, RemoteSegment, StorageError};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -61,7 +61,7 @@ async fn build_prefix(
         if !is_shared.map_err(|error| format!("OffsetForLeaderEpoch failed: {error}"))? || end <= position.offset {
             continue;
         }
-        return read_prefix(logs, &segment, log_start, end).await;
+        return read_prefix(logs, &segment, log_start, end).await.map_err(|error| error.to_string());
     }
     let (shared, topic) = (logs.clone(), request.name.topic.clone());
     // The leader may know the segment only from its snapshot.
@@ -78,12 +78,12 @@ pub(super) async fn read_prefix(
     segment: &RemoteSegment,
     log_start: Offset,
     end: Offset,
-) -> Result<RemotePrefix, String> {
-    let read = async |index| logs.storage.read_index(segment.clone(), index).await.map_err(|error| error.to_string());
+) -> Result<RemotePrefix, StorageError> {
+    let read = |index| logs.storage.read_index(segment.clone(), index);
     let (epochs, producers) = (read(IndexType::LeaderEpoch).await?, read(IndexType::ProducerSnapshot).await?);
     let epochs = Epochs::decode(&String::from_utf8_lossy(&epochs)).filter(|_| snapshot::entries(&producers).is_some());
-    let epochs =
-        epochs.ok_or_else(|| format!("the indexes of remote segment {} are malformed", segment.start_offset))?;
+    let malformed = || format!("the indexes of remote segment {} are malformed", segment.start_offset);
+    let epochs = epochs.ok_or_else(|| StorageError::new(ErrorKind::Corrupt, malformed()))?;
     Ok(RemotePrefix { log_start, end, epochs, producer_snapshot: producers.to_vec() })
 }
 

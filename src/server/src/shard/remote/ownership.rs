@@ -3,14 +3,14 @@
 
 use super::metadata::Metadata;
 use super::online_dirs;
-use corelog_base::Instant;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
+use corelog_base::{Instant, Uuid};
 use corelog_log_dirs::remote_owner::OwnerFile;
 use corelog_log_dirs::tiered;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::REMOTE_GENERATION;
-use corelog_remote_storage::ErrorKind;
 use corelog_remote_storage::ownership::{self, Claim, NotOwner, READ_ONLY, Standing};
+use corelog_remote_storage::{ErrorKind, StorageError};
 use corelog_ring::{clock, runtime};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -31,6 +31,8 @@ struct State {
     /// Every log directory has that file. Until then a disk may be new, and `__remote_log_metadata` may have lost records.
     is_saved: bool,
     last: Option<Check>,
+    /// The id of `__remote_log_metadata` with which this process was the owner.
+    incarnation: Option<Uuid>,
     /// In a row, while tiered storage is in use.
     failures: u32,
 }
@@ -52,7 +54,7 @@ impl Ownership {
         let files = runtime::blocking(move || Vec::from_iter(dirs.iter().map(read))).await;
         let file = files.iter().flatten().max_by_key(|file| (file.generation, file.is_restored)).cloned();
         let is_saved = files.iter().all(Option::is_some);
-        Self(Mutex::new(State { file, is_saved, last: None, failures: 0 }))
+        Self(Mutex::new(State { file, is_saved, last: None, incarnation: None, failures: 0 }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -177,21 +179,35 @@ impl Metadata {
         result
     }
 
-    async fn check(&self, is_in_use: bool) -> Result<Standing, corelog_remote_storage::StorageError> {
+    async fn check(&self, is_in_use: bool) -> Result<Standing, StorageError> {
         let (storage, ownership) = (&self.logs.storage, &self.logs.ownership);
         let incarnation = self.shard.with_image(|image| image.topic_by_name(REMOTE_LOG_METADATA_TOPIC).map(|it| it.id));
+        let cluster_id = &self.shard.shared.identity.cluster_id;
+        let deleted = ownership.state().incarnation.filter(|owned| Some(*owned) != incarnation);
+        if let Some((deleted, generation)) = deleted.zip(ownership.generation()) {
+            ownership::end_incarnation(storage, cluster_id, generation, deleted).await?;
+            ownership.state().incarnation = None;
+        }
         let Some(incarnation) = incarnation else { return Ok(Standing::Unclaimed) };
         if ownership.generation().is_none() {
             let generation = self.shard.with_image(generation_of_peers);
             ownership.state().file = generation.map(|generation| OwnerFile { generation, ..Default::default() });
         }
-        let cluster_id = &self.shard.shared.identity.cluster_id;
         let claim = Claim {
             cluster_id,
             incarnation,
             generation: ownership.generation(),
             check_interval: self.check_interval(),
         };
+        let standing = self.check_claim(claim, is_in_use).await?;
+        if matches!(standing, Standing::Owner { .. }) {
+            ownership.state().incarnation = Some(incarnation);
+        }
+        Ok(standing)
+    }
+
+    async fn check_claim(&self, claim: Claim<'_>, is_in_use: bool) -> Result<Standing, StorageError> {
+        let storage = &self.logs.storage;
         let standing = ownership::check(storage, claim, false).await?;
         if standing != Standing::Unclaimed || !is_in_use {
             return Ok(standing);

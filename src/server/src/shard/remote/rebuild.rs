@@ -4,7 +4,7 @@ use super::metadata::Metadata;
 use corelog_base::local::join_all;
 use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_remote_log::{LogEnd, SegmentState, encode_segment, encode_update};
-use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentMetadata};
+use corelog_remote_storage::{ErrorKind, ListedSegment, RemoteSegment, SegmentMetadata};
 use corelog_ring::clock;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,16 +51,22 @@ impl Metadata {
     ) -> Result<(), String> {
         if self.shard.remote.rebuilds.is_due(id, missing) {
             self.catch_up(id).await?;
-            self.rebuild(id, &topic, log_start).await?.unrecorded.map_or(Ok(()), Err)?;
+            let stored = self.logs.storage.list_segments(&topic, id).await.map_err(|error| error.to_string())?;
+            self.rebuild(id, &topic, log_start, stored).await?.unrecorded.map_or(Ok(()), Err)?;
             self.shard.remote.rebuilds.0.borrow_mut().insert(id, (missing, clock::mono()));
         }
         Ok(())
     }
 
     /// Segments before `log_start` stay unknown, so that nothing deletes them. Without a ready index nothing is recorded.
-    pub(super) async fn rebuild(&self, id: TopicIdPartition, topic: &str, log_start: Offset) -> Result<Listed, String> {
-        let all = self.logs.storage.list_segments(topic, id).await.map_err(|error| error.to_string())?;
-        let complete = Vec::from_iter(all.into_iter().filter(|it| it.is_complete).map(|it| it.segment));
+    pub(super) async fn rebuild(
+        &self,
+        id: TopicIdPartition,
+        topic: &str,
+        log_start: Offset,
+        stored: Vec<ListedSegment>,
+    ) -> Result<Listed, String> {
+        let complete = Vec::from_iter(stored.into_iter().filter(|it| it.is_complete).map(|it| it.segment));
         let unrecorded = self.logs.index().segments(id).is_none().then(|| "the metadata has not been read".to_owned());
         let mut listed = Listed { start: complete.first().map(|it| it.start_offset), last_unknown: None, unrecorded };
         let mut recorded = 0;

@@ -2,14 +2,18 @@
 
 use super::follower::read_prefix;
 use super::metadata::Metadata;
+use super::verify::verify_before;
 use super::with_lineage;
 use crate::partition::Partition;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Truncation;
+use corelog_log::format::snapshot;
+use corelog_log::tiered::RemotePrefix;
 use corelog_remote_log::{LogEnd, Segment, SegmentState};
 use corelog_remote_storage::ownership::{NotOwner, Standing};
 use corelog_remote_storage::{ErrorKind, RemoteSegment};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -24,12 +28,12 @@ pub struct ResumeRequest {
     log_start: Offset,
     /// No other replica can have records that the store has lost.
     is_only_replica: bool,
-    /// List the store if `__remote_log_metadata` cannot be read.
-    may_skip_metadata: bool,
+    /// Earlier attempts have failed for a while. It goes on without `__remote_log_metadata`, or without a damaged segment's indexes.
+    is_overdue: bool,
 }
 
 impl ResumeRequest {
-    pub fn of(partition: &Partition, is_only_replica: bool, may_skip_metadata: bool) -> Self {
+    pub fn of(partition: &Partition, is_only_replica: bool, is_overdue: bool) -> Self {
         Self {
             id: partition.id,
             end: partition.log_end(),
@@ -38,7 +42,7 @@ impl ResumeRequest {
             is_tiered: partition.is_tiered(),
             log_start: partition.start_offset(),
             is_only_replica,
-            may_skip_metadata,
+            is_overdue,
         }
     }
 }
@@ -64,15 +68,14 @@ pub(in crate::shard) async fn find_resume_point(
     let (Some(logs), id) = (shard.shared.remote_logs.get().filter(|_| request.is_tiered), request.id) else {
         return Ok(ResumePoint::default());
     };
-    let shared = logs.clone();
+    let (shared, end) = (logs.clone(), request.end.offset);
     let find = shard.call(CONTROLLER, move |shard| async move {
         Metadata { shard, logs: shared }.find_resume_point(&request).await
     });
     let mut point = find.await.map_err(|_| "the broker is stopping")??;
     if let Some(Truncation::StartAfter(prefix)) = &point.truncation {
-        let covers = with_lineage(shard, logs, id, |log, lineage| {
-            lineage.covered_end(log.local_start_offset()) >= log.end_offset()
-        });
+        verify_before(shard, id, end).await;
+        let covers = with_lineage(shard, logs, id, |log, _| log.verified_end() >= log.end_offset());
         let is_listed = shard.partition(&id).is_some_and(|it| it.local_start_offset() >= prefix.log_start);
         point.has_local_records = is_listed && covers.unwrap_or(false);
     }
@@ -83,7 +86,7 @@ impl Metadata {
     async fn find_resume_point(&self, request: &ResumeRequest) -> Result<ResumePoint, String> {
         let (id, mut log_start) = (request.id, request.log_start);
         let is_caught_up = match self.catch_up(id).await {
-            Err(error) if !request.may_skip_metadata => return Err(error),
+            Err(error) if !request.is_overdue => return Err(error),
             read => read.is_ok(),
         };
         // Only the store tells whether a former leader has completed such an upload.
@@ -93,8 +96,15 @@ impl Metadata {
         let is_metadata_enough = is_complete && !request.is_restored && self.logs.ownership.is_settled();
         let mut last_unknown = None;
         if !is_metadata_enough && self.is_own_store().await? {
-            let listed = self.rebuild(id, &request.topic, log_start).await?;
-            if request.is_restored || request.is_only_replica {
+            let stored = match self.logs.storage.list_segments(&request.topic, id).await {
+                // Kafka and release 0.2.0 work without the right to list.
+                Err(error) if error.kind == ErrorKind::Misconfigured && is_complete && !request.is_restored => {
+                    Vec::new()
+                }
+                listing => listing.map_err(|error| error.to_string())?,
+            };
+            let listed = self.rebuild(id, &request.topic, log_start, stored).await?;
+            if request.is_restored || request.is_only_replica || request.end.offset == log_start {
                 log_start = self.first_stored(id, log_start, listed.start).await?;
             }
             last_unknown = listed.last_unknown;
@@ -107,20 +117,47 @@ impl Metadata {
         });
         let last = last_known.into_iter().chain(last_unknown).max_by_key(|(end, _)| *end);
         let uploaded_epoch = last.as_ref().and_then(|(end, _)| end.epoch);
+        // A copy writes in a far later epoch, which does not make its history the true one.
+        let is_behind =
+            |end: LogEnd| request.end.is_behind(end) || (request.is_restored && request.end.offset < end.offset);
         let truncation = match last {
-            Some((end, segment)) if request.end.is_behind(end) => {
-                let mut prefix = read_prefix(&self.logs, &segment, log_start, end.offset).await?;
-                // The epochs begin at the log start offset of the upload.
-                prefix.log_start =
-                    prefix.epochs.entries().first().map_or(log_start, |first| first.start.max(log_start));
-                Some(Truncation::StartAfter(Box::new(prefix)))
+            Some((end, segment)) if is_behind(end) => {
+                Some(Truncation::StartAfter(Box::new(self.prefix(request, &segment, log_start..end.offset).await?)))
             }
-            None if request.end.offset == Offset::ZERO && deleted_end > Offset::ZERO => {
-                Some(Truncation::StartAt(deleted_end))
+            None if request.end.offset < deleted_end.max(log_start) => {
+                Some(Truncation::StartAt(deleted_end.max(log_start)))
             }
             _ => None,
         };
         Ok(ResumePoint { truncation, has_local_records: false, uploaded_epoch, log_start })
+    }
+
+    /// The state after `last`, which ends `offsets`.
+    async fn prefix(
+        &self,
+        request: &ResumeRequest,
+        last: &RemoteSegment,
+        offsets: Range<Offset>,
+    ) -> Result<RemotePrefix, String> {
+        let Range { start: log_start, end } = offsets;
+        match read_prefix(&self.logs, last, log_start, end).await {
+            Ok(prefix) => {
+                // The epochs begin at the log start offset of the upload.
+                let first = prefix.epochs.entries().first().map_or(log_start, |first| first.start);
+                Ok(RemotePrefix { log_start: first.max(log_start), ..prefix })
+            }
+            Err(error) if request.is_overdue && matches!(error.kind, ErrorKind::Corrupt | ErrorKind::NotFound) => {
+                tracing::error!(topic = %request.topic, "going on after {last} without its producers and open transactions: {error}");
+                // The next scan takes the epochs from the segments' metadata.
+                Ok(RemotePrefix {
+                    log_start,
+                    end,
+                    epochs: Default::default(),
+                    producer_snapshot: snapshot::encode(&Default::default()),
+                })
+            }
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     /// False for a copy or a replaced cluster: the store's later segments are those of another history.

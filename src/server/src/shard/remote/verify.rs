@@ -2,6 +2,7 @@
 //! may have another store or another key, and the object may have been removed since.
 
 use super::metadata::Metadata;
+use super::scan::refresh;
 use super::{on_owner, with_lineage};
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::join_all;
@@ -11,7 +12,7 @@ use std::rc::Rc;
 
 const SEGMENTS_PER_JOB: usize = 16;
 
-/// For a repair. The log's verified end tells how far it got.
+/// For a repair or a resuming leader. The log's verified end tells how far it got.
 pub(in crate::shard) async fn verify_before(shard: &Rc<Shard>, id: TopicIdPartition, end: Offset) {
     let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
     let verify = shard.call(CONTROLLER, move |shard| async move {
@@ -27,6 +28,9 @@ impl Metadata {
         let Self { shard, logs } = self;
         let shared = logs.clone();
         let chosen = on_owner(shard, id, move |owner, partition| {
+            if let Some(segments) = shared.index().segments(id) {
+                partition.with_log(|log| refresh(log, segments));
+            }
             let high_watermark = partition.high_watermark();
             let chosen = with_lineage(owner, &shared, id, |log, lineage| {
                 let wanted = end.map(|end| log.verified_end()..end);

@@ -81,10 +81,10 @@ fn waiting_in(shard: &Shard, id: TopicIdPartition, epoch: LeaderEpoch) -> Option
 }
 
 /// Gives up without an error when the partition changes meanwhile.
-async fn attempt(shard: &Rc<Shard>, id: TopicIdPartition, may_skip_metadata: bool) -> Result<(), String> {
+async fn attempt(shard: &Rc<Shard>, id: TopicIdPartition, is_overdue: bool) -> Result<(), String> {
     let request = waiting(shard, id).filter(|(partition, _)| !partition.is_truncating()).map(|(partition, epoch)| {
         let is_only_replica = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1));
-        (ResumeRequest::of(&partition, is_only_replica, may_skip_metadata), epoch)
+        (ResumeRequest::of(&partition, is_only_replica, is_overdue), epoch)
     });
     let Some((request, elected_in)) = request else { return Ok(()) };
     let point = find_resume_point(shard, request.clone()).await?;
