@@ -8,56 +8,34 @@
 //! [`sim::run`]. Tasks, files, sockets and listeners have a variant for each body, and free functions ask `sim` first.
 //! A new function that a running broker calls must do the same.
 
-mod activity;
-mod ahead;
-pub mod allocator;
-pub mod append;
 mod backend;
-pub mod buffer;
-mod buffer_pool;
-pub mod bulk;
-mod catch_up;
 pub mod clock;
 mod cold;
-mod cold_chunks;
-pub mod copy;
-mod descriptor;
-mod doorbell;
+mod cross_core;
 mod epoll;
 pub mod errno;
-#[cfg(any(test, feature = "test-support"))]
-pub mod fault;
 pub mod file;
-pub mod file_identity;
 pub mod fs;
 pub mod gssapi;
-pub mod mailbox;
+mod machine;
+mod memory;
 pub mod net;
-pub mod ownership;
-mod packing;
-pub mod parallel;
-mod passing;
-pub mod plain;
-mod pool;
-pub mod prefetch;
-pub mod probe;
 pub mod process;
 mod reactor;
-mod read_failures;
-mod residency;
 pub mod retry;
-pub mod rotating_file;
 pub mod runtime;
-pub mod selftest;
 pub mod sim;
-pub mod stats;
-pub mod terminal;
-mod timer;
-mod turns;
 mod uring;
-mod warm;
-pub mod watchdog;
 
-pub use append::AppendPath;
 pub use backend::Backend;
-pub use residency::Residency;
+pub use cold::residency::Residency;
+pub use cross_core::mailbox;
+#[cfg(any(test, feature = "test-support"))]
+pub use file::fault;
+pub use file::{append, append::AppendPath, watchdog};
+pub use fs::{bulk, copy, file_identity, ownership, rotating_file};
+pub use machine::{probe, selftest};
+pub use memory::{allocator, buffer, prefetch};
+pub use net::plain;
+pub use process::terminal;
+pub use runtime::{parallel, stats};

@@ -2,9 +2,9 @@
 
 use super::calls;
 use super::poller::Poller;
-use crate::doorbell::Doorbell;
-use crate::pool;
+use crate::cross_core::doorbell::Doorbell;
 use crate::reactor::{Core, FileCall, Outcome, Request, SocketCall};
+use crate::runtime;
 use corelog_base::Instant;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -104,7 +104,7 @@ impl Driver {
 
     fn start_on_file(&self, core: &Core, id: u64, fd: RawFd, call: FileCall) {
         let (finish, doorbell) = (self.finish.clone(), core.doorbell.clone());
-        pool::run_file_call(move || {
+        runtime::run_file_call(move || {
             if finish.send((id, calls::perform(fd, call))).is_ok() {
                 doorbell.ring();
             }

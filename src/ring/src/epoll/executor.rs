@@ -2,7 +2,7 @@
 //! which they were woken, and a new task is polled at once unless a background task is involved.
 
 use crate::clock;
-use crate::doorbell::Doorbell;
+use crate::cross_core::doorbell::Doorbell;
 use crate::reactor::Core;
 use corelog_base::{Instant, local};
 use futures_lite::future::BoxedLocal;

@@ -4,7 +4,7 @@
 //! reused or duplicated descriptor never has a stale registration. A connection's receive stays registered between requests.
 
 use crate::clock;
-use crate::doorbell::Doorbell;
+use crate::cross_core::doorbell::Doorbell;
 use crate::reactor::SocketCall;
 use corelog_base::Instant;
 use nix::errno::Errno;

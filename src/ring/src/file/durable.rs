@@ -5,9 +5,10 @@
 
 use super::{File, OpenMode};
 use crate::buffer::Buffer;
-use crate::descriptor::Descriptor;
+use crate::file::descriptor::Descriptor;
 use crate::reactor::{Core, FileCall, Keep, SendParts};
-use crate::{AppendPath, clock, errno, pool};
+use crate::runtime;
+use crate::{AppendPath, clock, errno};
 use bytes::Bytes;
 use std::io;
 use std::path::Path;
@@ -176,7 +177,7 @@ impl DurableFile {
             }
         }
         let file = self.file.clone();
-        pool::blocking(move || file.write_at(&bytes, position)).await
+        runtime::blocking(move || file.write_at(&bytes, position)).await
     }
 }
 

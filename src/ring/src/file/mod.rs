@@ -1,18 +1,24 @@
 //! Files: positioned reads and writes, blocking for recovery and asynchronous for the shards.
 
+pub mod append;
+pub(crate) mod descriptor;
 mod durable;
+#[cfg(any(test, feature = "test-support"))]
+pub mod fault;
 mod read;
+mod read_failures;
 mod recent_writes;
+pub mod watchdog;
 mod write;
 
 use super::append::Device;
-use super::cold_chunks::ColdChunks;
-use super::descriptor::Descriptor;
 use super::errno;
 use super::file_identity::{FileIdentity, identity_of};
 use super::fs::FsKind;
 use super::reactor::{Core, FileCall, Keep, Owner, Request};
-use super::read_failures::ReadCheck;
+use crate::cold::chunks::ColdChunks;
+use crate::file::descriptor::Descriptor;
+use crate::file::read_failures::ReadCheck;
 pub use durable::{BLOCK_BYTES, Blocks, DurableFile, DurableWriteError};
 use nix::sys::statfs;
 use recent_writes::FileTail;

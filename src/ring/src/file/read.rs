@@ -2,8 +2,8 @@
 
 use super::{ColdBytes, File, RWF_DONTCACHE};
 use crate::buffer::Buffer;
-use crate::descriptor::Descriptor;
 use crate::errno;
+use crate::file::descriptor::Descriptor;
 use crate::reactor::{Core, FileCall, Keep};
 use bytes::Bytes;
 use std::io;
@@ -13,7 +13,7 @@ impl File {
     /// Reads `len` bytes from `pos`, fewer only at the end of the file. Bytes in the page cache are copied at
     /// once; what is not there is read through the ring, so that the shard does not wait for the disk.
     pub async fn read(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        if let Some(bytes) = crate::ahead::peek(self, pos, len) {
+        if let Some(bytes) = crate::cold::ahead::peek(self, pos, len) {
             return Ok(bytes);
         }
         let mut buffer = Buffer::with_capacity(len);

@@ -2,8 +2,8 @@
 
 use super::File;
 use crate::AppendPath;
-use crate::descriptor::Descriptor;
 use crate::errno;
+use crate::file::descriptor::Descriptor;
 use crate::process::limits;
 use crate::reactor::{Core, FileCall, IOVECS_MAX, Keep, SendParts};
 use crate::watchdog;
@@ -170,7 +170,7 @@ impl File {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) if errno::is_without_worker(&e) => {
                     let file = self.clone();
-                    return crate::pool::blocking(move || file.sync_data()).await;
+                    return crate::runtime::blocking(move || file.sync_data()).await;
                 }
                 Err(e) => return errno::of_sync(Err(e)),
             }

@@ -4,7 +4,7 @@
 //! it, so that a frame can always be completed. While frames wait, the others must arrive within a deadline.
 
 use crate::clock;
-use crate::doorbell::RemoteWaker;
+use crate::cross_core::doorbell::RemoteWaker;
 use corelog_base::Instant;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

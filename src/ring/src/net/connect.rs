@@ -16,7 +16,7 @@ use std::time::Duration;
 /// An address that stays silent for this long is given up for the name's next one.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_secs(1);
 /// A lookup cannot be cancelled, so a silent name server would otherwise occupy the whole blocking pool.
-const LOOKUPS_MAX: usize = crate::pool::THREADS_MAX / 2;
+const LOOKUPS_MAX: usize = crate::runtime::POOL_THREADS_MAX / 2;
 const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// After this the name's previous addresses are used. A name server that is slower than the callers' deadlines would
 /// otherwise prevent every connection.

@@ -6,6 +6,7 @@ mod connect;
 mod kernel_tls;
 mod large;
 mod listener;
+pub mod plain;
 mod receive;
 mod send;
 mod stream;

@@ -1,9 +1,9 @@
 //! Sending a range of a file: from the page cache where it is, without stalling the core where it is not.
 
 use super::stream::Stream;
-use crate::ahead;
 use crate::buffer::Buffer;
 use crate::clock;
+use crate::cold::ahead;
 use crate::errno;
 use crate::file::{ColdBytes, File};
 use crate::reactor::{Core, FileCall, Keep, Op, Owner, Request, SocketCall};

@@ -12,6 +12,7 @@ pub mod output;
 pub mod quotas;
 pub mod signals;
 pub mod sink;
+pub mod terminal;
 
 pub use kernel::{KernelVersion, kernel_version};
 pub use signals::{Signal, Signals};

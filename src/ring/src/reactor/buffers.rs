@@ -8,7 +8,7 @@
 //! buffers are short or a connection already holds its share: nobody can starve the others by holding on.
 
 use super::Mapping;
-use crate::doorbell::Doorbell;
+use crate::cross_core::doorbell::Doorbell;
 use crate::net::{Chunk, ChunkMemory};
 use crate::uring::BufferRing;
 use std::cell::{Cell, RefCell};

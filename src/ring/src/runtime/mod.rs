@@ -1,23 +1,42 @@
 //! One pinned thread and executor per core; tasks, timers and the blocking pool.
 
+pub(crate) mod activity;
 mod config;
+pub(crate) mod packing;
+pub mod parallel;
+mod pool;
+pub mod stats;
 mod task;
 mod threads;
+pub(crate) mod timer;
+pub(crate) mod turns;
 
 use super::reactor::Core;
-use super::sim;
-use super::timer::Sleep;
+use super::{process, sim};
+use crate::cross_core::doorbell;
+use crate::runtime::timer::Sleep;
 use corelog_base::Instant;
 use std::time::Duration;
 
-pub use super::pool::{
+pub use config::RingConfig;
+pub(crate) use pool::THREADS_MAX as POOL_THREADS_MAX;
+pub use pool::{
     Blocking, blocking, blocking_for_deletions, blocking_for_patterns, blocking_for_requests, blocking_in_background,
 };
-pub use config::RingConfig;
 pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
 pub use threads::{Cores, block_on_test, block_on_test_with, run_cores, run_unpinned};
 #[cfg(any(test, feature = "test-support"))]
 pub use threads::{on_each_backend, on_each_backend_with};
+
+/// Runs a file call of the epoll backend on the blocking pool.
+pub(crate) fn run_file_call(call: impl FnOnce() + Send + 'static) {
+    pool::run_file_call(call);
+}
+
+/// Like [`blocking`], on the threads for cold reads.
+pub(crate) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+    pool::blocking_for_reads(job)
+}
 
 /// Completes after `d`.
 pub fn sleep(d: Duration) -> Sleep {

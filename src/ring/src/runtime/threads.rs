@@ -1,10 +1,11 @@
 //! The threads that run cores.
 
 use super::RingConfig;
-use crate::packing::{Packing, Place};
 use crate::process::{cores, limits, numa};
 use crate::reactor::Core;
-use crate::{Backend, epoll, pool, probe, sim, uring};
+use crate::runtime::packing::{Packing, Place};
+use crate::runtime::pool;
+use crate::{Backend, epoll, probe, sim, uring};
 use corelog_base::local;
 use std::io;
 use std::sync::{Arc, mpsc};

@@ -4,7 +4,7 @@
 use super::cpu::{CoreCounts, CpuClock};
 use super::machine::Process;
 use super::{Socket, world};
-use crate::packing::Load;
+use crate::runtime::packing::Load;
 use corelog_base::{Instant, local};
 use futures_lite::future::BoxedLocal;
 use std::cmp::Reverse;

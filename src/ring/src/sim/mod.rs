@@ -26,7 +26,7 @@ pub use machine::{Crash, Machine, cores_ended};
 pub(super) use mount::finish_blocking;
 pub(super) use network::{Listener, Socket};
 
-use super::timer::Timers;
+use crate::runtime::timer::Timers;
 use corelog_base::{Instant, TimestampMs};
 use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;

@@ -1,7 +1,7 @@
 //! One core's ring: submitting, reaping, sleeping.
 
 use super::{BufferRing, entry};
-use crate::doorbell::Doorbell;
+use crate::cross_core::doorbell::Doorbell;
 use crate::reactor::{Core, Outcome, Request};
 use io_uring::{IoUring, Probe, cqueue, opcode, squeue, types};
 use std::cell::{Cell, RefCell};
