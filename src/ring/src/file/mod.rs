@@ -209,10 +209,12 @@ impl File {
 
     /// Cuts or extends (with a hole). Blocking.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.cuts.fetch_add(1, Ordering::Release);
         self.0.cold.truncate(len);
         self.0.tail.forget();
-        self.0.file.set_len(len)
+        let result = self.0.file.set_len(len);
+        // Counted last. Otherwise another core could read ahead the old bytes and keep them under the new count.
+        self.0.cuts.fetch_add(1, Ordering::Release);
+        result
     }
 
     /// Changes whenever bytes that were there may have been replaced by others.
