@@ -8,7 +8,7 @@
 #   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
 #   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
-#   scripts/test.sh packages [ARGS...]     only the .deb, the contents of the image, install.sh --home and promtool
+#   scripts/test.sh packages [ARGS...]     only the files of a release, the contents of the image, install.sh --home and promtool
 #   BROKER=apache-kafka scripts/test.sh clients    the same scenarios on Apache Kafka, to prove the scenarios
 # A suite that cannot run, and a test that is ignored or skipped, is a failure.
 set -uo pipefail
@@ -59,7 +59,7 @@ missing_packages() { # Debian packages of the commands that are missing
   has curl || want+=(curl ca-certificates)
   has openssl || want+=(openssl)
   has chromium || want+=(chromium)
-  has dpkg-shlibdeps || want+=(dpkg-dev)
+  has rpmbuild || want+=(rpm)
   [ -x /usr/sbin/debootstrap ] || want+=(debootstrap)
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run

@@ -21,7 +21,7 @@ is_ours() { [[ -L $1 && $(readlink "$1") == *share/corelog/tools/* ]]; }
 link() {
   local up=${1//[^\/]/} at=$prefix/$1
   # Debian's zsh does not read site-functions below /usr/share.
-  [ "$prefix" != /usr ] || at=${at/site-functions/vendor-completions}
+  [[ $prefix != /usr || ! -e /etc/debian_version ]] || at=${at/site-functions/vendor-completions}
   [[ -e $tools/$1 && ! -e $at && ! -L $at ]] || return 0
   [ -d "${at%/*}" ] || mkdir -p "${at%/*}"
   ln -s "${up//\//../}share/corelog/tools/$1" "$at"

@@ -39,10 +39,15 @@ def cargo(*arguments: str) -> str:
     return subprocess.run(["cargo", *arguments, "--locked"], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def linked_crates() -> list[Crate]:
+def dependency_tree() -> list[tuple[int, str, str]]:
+    """The depth, name and version of each linked crate, with its dependencies after it."""
     # `cargo metadata` alone would count the dependencies that only the tests' features enable.
-    tree = cargo("tree", "-p", "corelog", "-e", "normal,no-proc-macro", "--prefix", "none", *(f"--target={it}" for it in TARGETS))
-    linked = set(re.findall(r"^(\S+) v(\S+)", tree, re.M))
+    tree = cargo("tree", "-p", "corelog", "-e", "normal,no-proc-macro", "--prefix", "depth", *(f"--target={it}" for it in TARGETS))
+    return [(int(depth), name, version) for depth, name, version in re.findall(r"^(\d+)(\S+) v(\S+)", tree, re.M)]
+
+
+def linked_crates() -> list[Crate]:
+    linked = {(name, version) for _, name, version in dependency_tree()}
     packages = json.loads(cargo("metadata", "--format-version=1", *(f"--filter-platform={it}" for it in TARGETS)))["packages"]
     return sorted(
         Crate(it["name"], it["version"], it["license"] or "none", ", ".join(it["authors"]), Path(it["manifest_path"]).parent)

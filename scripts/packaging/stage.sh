@@ -1,21 +1,23 @@
 #!/usr/bin/env bash
-# Lays out what every installation has, for the package, the image and install.sh.
+# Lays out what every installation has, for the packages, the archive, the image and install.sh.
 #   stage.sh BINARY DIR     creates DIR/bin and DIR/share; all links are relative
+# The binary writes the man pages. EMULATOR is the command that runs one of another architecture.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 BINARY DIR" >&2; exit 2; }
 binary=$(realpath -e "$1") prefix=$2 share=$2/share/corelog
 checkout=$(readlink -f "$(dirname "$0")/../..")
+read -ra emulator <<<"${EMULATOR:-}"
 umask 022
 
 install -D "$binary" "$prefix/bin/corelog"
 install -D -t "$share/scripts" "$checkout"/scripts/{kafka-*,corelog-env,tune,install}.sh
-install -D -t "$share/scripts/packaging" "$checkout"/scripts/packaging/{link-tools,next-steps}.sh
+install -D -t "$share/scripts/packaging" "$checkout"/scripts/packaging/{link-tools,next-steps,set-up-service}.sh
 ln -s ../../../bin/corelog "$share/scripts/corelog"
 cp -r --no-preserve=mode "$checkout/tuning" "$share/tuning"
 cp -r --no-preserve=mode "$checkout/docs" "$share/doc"
 install -m 644 -t "$share/doc" "$checkout/LICENSE"
 
-"$binary" shell-files "$prefix/share"
+"${emulator[@]}" "$binary" shell-files "$prefix/share"
 gzip -9n "$prefix"/share/man/man1/*.1
 
 # Files with Kafka's names stay in a directory of our own; link-tools.sh publishes those that are free.
@@ -24,7 +26,7 @@ for dir in bash-completion/completions zsh/site-functions fish/vendor_completion
   mkdir -p "$share/tools/share/$dir"
   mv "$prefix/share/$dir"/*kafka-* "$share/tools/share/$dir"
 done
-"$binary" scripts | while IFS=$'\t' read -r script kind subcommand _; do
+"${emulator[@]}" "$binary" scripts | while IFS=$'\t' read -r script kind subcommand _; do
   for name in "$script" "${script%.sh}"; do
     case $kind:$name in
       tool:*)

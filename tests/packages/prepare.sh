@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes what the tests in this directory need: prepare.sh TOOLS BINARY. All but the package is kept for the next run.
+# Makes what the tests in this directory need: prepare.sh TOOLS BINARY. All but the release's files are kept for the next run.
 set -euo pipefail
 tools=$1 binary=$2
 root=(); [ "$(id -u)" -eq 0 ] || root=(sudo)
@@ -14,6 +14,10 @@ if [ ! -x "$tools/promtool" ] || [ ! -x "$tools/prometheus" ]; then (
   mv usr/bin/promtool usr/bin/prometheus "$tools"
 ) fi
 
+rm -rf "$tools/release"
+"$(dirname "$0")/../../scripts/packaging/release.sh" --binary "$binary" --output "$tools/release"
+ln -f "$tools"/release/*.deb "$tools/corelog.deb"
+
 [ "$(id -u)" -eq 0 ] || exit 0 # the tests in a bare root are left out
 if [ ! -d "$tools/bare-root" ]; then
   rm -rf "$tools/bare-root.new"
@@ -24,4 +28,3 @@ if [ ! -d "$tools/bare-root" ]; then
 fi
 "$(dirname "$0")/prepare-systemd.sh" "$tools"
 "$(dirname "$0")/drop-in-layer.sh" "$tools"
-"$(dirname "$0")/../../scripts/packaging/deb.sh" --binary "$binary" --output "$tools/corelog.deb"

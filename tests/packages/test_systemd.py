@@ -1,4 +1,4 @@
-"""The package and install.sh under a real systemd, in a container of systemd-nspawn with a network of its own."""
+"""The packages and install.sh under a real systemd, in a container of systemd-nspawn with a network of its own."""
 
 import os
 import re
@@ -25,7 +25,7 @@ mkdir upper work root
 mount -t overlay overlay -o "lowerdir=$TOOLS/systemd-root,upperdir=upper,workdir=work" root
 exec systemd-nspawn --quiet --directory root --private-network --register no --keep-unit --link-journal no --console pipe \
   --bind-ro "$TOOLS/corelog.deb:/corelog.deb" --bind-ro "$CHECKOUT:/checkout" --bind-ro "$CORELOG:/corelog" \
-  --kill-signal KILL --boot -- --unit basic.target
+  --bind-ro "$TOOLS/release:/release" --kill-signal KILL --boot -- --unit basic.target
 """
 HELPERS = r"""
 server='--bootstrap-server localhost:9092'
@@ -130,6 +130,26 @@ def test_the_service_serves_reloads_survives_a_kill_stops_and_is_purged(service)
     service("test -e /var/lib/corelog/.kafka_cleanshutdown; sed -i '$d' /etc/corelog/*; systemctl reset-failed; systemctl start corelog")
     assert service("dpkg --purge corelog >&2; show LoadState; show ActiveState") == "not-found\ninactive\n"
     service("test ! -e /etc/corelog; grep -q two /var/lib/corelog/t-0/*.log")
+
+
+def test_the_rpm_starts_a_node_and_no_upgrade_or_removal_touches_data(machine: Machine) -> None:
+    # This root's libraries are Debian's packages, which rpm does not know.
+    install = "rpm --upgrade --nodeps /release/*.rpm"
+    listing = "find /usr /etc/systemd ! -type d | sort"
+    before = machine(listing)
+    assert "corelog serves localhost:9092" in machine(install)
+    pid = machine("write one; rpm --verify --nodeps corelog; show MainPID")
+
+    # The scripts of the old package run after those of the new one, and must not undo them.
+    machine.add_properties("# mine")
+    assert "was not restarted" in machine(install.replace("--upgrade", "--reinstall"))
+    assert machine("systemctl reload corelog; write two; show MainPID") == pid
+    assert machine("records 2; show UnitFileState") == "one\ntwo\nenabled\n"
+
+    assert machine("rpm --erase corelog >&2; show LoadState; show ActiveState") == "not-found\ninactive\n"
+    assert machine(listing) == before
+    machine(f"grep '# mine' {PROPERTIES}; cd /var/lib/corelog; test -e .kafka_cleanshutdown; grep -q two t-0/*.log")
+    assert "neither formatted nor started: CORELOG_SETUP is no" in machine(f"CORELOG_SETUP=no {install}")
 
 
 def test_commands_find_the_service_unless_the_directory_has_a_node(service):
