@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The checks of a release that CI does not run, because they need the network or another compiler.
-#   release-checks.sh [advisories] [oldest-rust]     by default both
+# The checks of a release that CI does not run, because they need the network or a build of their own.
+#   release-checks.sh [advisories] [oldest-rust] [loom]     by default all
 # ADVISORY_DB names a copy of the RustSec database, for a machine that cannot fetch it.
 set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/../.."
@@ -18,10 +18,16 @@ oldest_rust() {
   rustup run "$version" cargo check --locked --bin corelog --target-dir "${CARGO_TARGET_DIR:-target}/oldest-rust"
 }
 
-[ $# -gt 0 ] || set -- advisories oldest-rust
+loom() {
+  # A filter that matches no test would pass.
+  cargo test --locked -p corelog-ring --features loom --lib cross_core::models |
+    awk '{ print } /^test result: ok\. [1-9]/ { ran = 1 } END { exit !ran }'
+}
+
+[ $# -gt 0 ] || set -- advisories oldest-rust loom
 failed=0
 for check; do
-  case $check in advisories | oldest-rust) ;; *) echo "usage: $0 [advisories] [oldest-rust]" >&2; exit 2 ;; esac
+  case $check in advisories | oldest-rust | loom) ;; *) echo "usage: $0 [advisories] [oldest-rust] [loom]" >&2; exit 2 ;; esac
   if "${check/-/_}"; then echo "passed: $check"; else echo "FAILED: $check"; failed=1; fi
 done
 exit $failed

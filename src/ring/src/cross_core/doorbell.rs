@@ -5,9 +5,10 @@
 //! together. glommio's own cross-thread wakes are looked at only when its scheduler comes
 //! round to them, which takes milliseconds on a busy core: that is why they are not used.
 
+use super::sync::{AtomicBool, Mutex};
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::task::{Context, Waker};
 
 /// One core's bell. Shared by everyone who may have to wake that core.

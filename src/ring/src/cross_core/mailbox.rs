@@ -3,11 +3,12 @@
 //! The queue is a mutex around a vector which the receiver takes whole: one lock per turn of the receiver, not
 //! per message. It has no bound of its own: what may be sent is bounded by its senders (requests in flight).
 
-use crate::cross_core::doorbell::RemoteWaker;
+use super::doorbell::RemoteWaker;
+use super::sync::{AtomicUsize, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll};
 
 struct State<T> {

@@ -2,3 +2,6 @@
 
 pub(crate) mod doorbell;
 pub mod mailbox;
+#[cfg(all(test, feature = "loom"))]
+mod models;
+pub(crate) mod sync;

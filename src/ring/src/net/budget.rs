@@ -5,11 +5,12 @@
 
 use crate::clock;
 use crate::cross_core::doorbell::RemoteWaker;
+use crate::cross_core::sync::{AtomicUsize, Mutex, MutexGuard};
 use corelog_base::Instant;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ impl Budget {
     }
 
     /// A frame of `len` bytes begins to be received.
-    pub(super) fn begin(self: &Arc<Self>, len: usize, is_response: bool) -> Ticket {
+    pub(crate) fn begin(self: &Arc<Self>, len: usize, is_response: bool) -> Ticket {
         let mut state = self.lock();
         state.next += 1;
         let number = state.next;
@@ -99,7 +100,7 @@ impl Budget {
 }
 
 /// A large frame while it is being received.
-pub(super) struct Ticket {
+pub(crate) struct Ticket {
     budget: Arc<Budget>,
     number: u64,
     is_ordinary: bool,
@@ -123,7 +124,7 @@ impl Ticket {
     }
 
     /// Ready with the bytes the next receive may take, when the frame may go on.
-    pub(super) fn poll_piece(&self, cx: &Context<'_>) -> Poll<usize> {
+    pub(crate) fn poll_piece(&self, cx: &Context<'_>) -> Poll<usize> {
         let is_half_empty = self.budget.used() < self.budget.limit / 2;
         if !is_half_empty && !self.may_go_on(cx) {
             self.paused_at.set(self.paused_at.get().or_else(|| Some(clock::mono())));
@@ -158,7 +159,7 @@ impl Ticket {
     }
 
     /// An empty charge for the frame's buffer.
-    pub(super) fn charge(&self) -> Charge {
+    pub(crate) fn charge(&self) -> Charge {
         Charge { budget: self.budget.clone(), number: self.number, is_ordinary: self.is_ordinary, bytes: 0 }
     }
 }

@@ -9,13 +9,14 @@
 
 use super::Mapping;
 use crate::cross_core::doorbell::Doorbell;
+use crate::cross_core::sync::{AtomicBool, Mutex};
 use crate::net::{Chunk, ChunkMemory};
 use crate::uring::BufferRing;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 
 /// Chunks up to this size are copied: that costs less than a lease and frees the buffer at once.
 const COPIED_BYTES_MAX: usize = 512;

@@ -11,6 +11,8 @@ mod workers;
 
 pub(crate) use self::core::Core;
 pub(crate) use buffers::Lease;
+#[cfg(all(test, feature = "loom"))]
+pub(crate) use buffers::ReceiveBuffers;
 pub(crate) use mapping::Mapping;
 pub(crate) use op::{Completion, IOVECS_MAX, Keep, Op, Owner, SendParts};
 pub(crate) use request::{FileCall, Outcome, Request, SocketCall};
