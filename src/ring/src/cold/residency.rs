@@ -122,6 +122,7 @@ fn judge(cachestat: Option<u64>, mincore: impl FnOnce() -> Option<u64>) -> (Opti
 mod tests {
     use super::*;
     use crate::cold::uncached::tests::{cold_file, retry_after_reclaim};
+    use crate::process::{KernelVersion, kernel_version};
 
     #[test]
     fn whoever_sees_pages_is_right_and_where_nobody_tells_all_is_taken_to_be_there() {
@@ -144,6 +145,11 @@ mod tests {
             assert_eq!(file.mincore(0, 1 << 20), Some(0));
             let mut some = [0; 100_000];
             file.read_at(&mut some, 300_000).unwrap();
+            let is_older_than_cachestat = kernel_version() < Some(KernelVersion { major: 6, minor: 5 });
+            if is_older_than_cachestat && file.cachestat(0, 1).is_none() {
+                assert_eq!(file.mincore(300_000, 100_000), Some(pages_of(300_000, 100_000)));
+                return assert_eq!(file.residency(), Residency::Mincore);
+            }
             for (pos, len) in [(0, 1 << 20), (300_000, 100_000), (310_001, 5000), (0, 4096)] {
                 let pages = file.mincore(pos, len);
                 assert!(pages.is_some() && pages == file.cachestat(pos, len), "{pos} {len}: {pages:?}");
