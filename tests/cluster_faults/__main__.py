@@ -27,7 +27,7 @@ RECOVERY = 150
 
 
 def arguments():
-    parser = argparse.ArgumentParser(prog="scripts/cluster-faults.sh", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/dev/cluster-faults.sh", description=__doc__)
     parser.add_argument("--seconds", type=float, default=300, help="go on this long, and until each fault has occurred (300)")
     parser.add_argument("--seed", type=int, default=os.environ.get("SEED", random.randrange(1 << 32)))
     parser.add_argument("--java-brokers", type=int, choices=range(4), default=1, help="of three brokers (1)")

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Connect, MirrorMaker and Streams of Apache Kafka, for the long compatibility runs (scripts/compat.sh). -->
+<!-- Connect, MirrorMaker and Streams of Apache Kafka, for the long compatibility runs (scripts/dev/compat.sh). -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>corelog</groupId>

@@ -1,4 +1,4 @@
-"""The same random requests to Apache Kafka and to corelog, the answers compared field by field (scripts/differential.sh).
+"""The same random requests to Apache Kafka and to corelog, the answers compared field by field (scripts/dev/differential.sh).
 
 `generate` makes sequences of requests (`scripted` those of a protocol in its order); what one broker gave out (topic ids,
 member ids, producer ids) stands in them by name, and `names` puts in each broker's own. `side` asks one broker, and takes

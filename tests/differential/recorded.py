@@ -1,4 +1,4 @@
-"""What Apache Kafka answered: `recorded.json.gz`, written by `scripts/differential.sh record`."""
+"""What Apache Kafka answered: `recorded.json.gz`, written by `scripts/dev/differential.sh record`."""
 
 import gzip
 import json

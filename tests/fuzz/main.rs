@@ -1,4 +1,4 @@
-//! The short form of `scripts/fuzz.sh`: each target on its seeds and on seeded mutations of them, without coverage.
+//! The short form of `scripts/dev/fuzz.sh`: each target on its seeds and on seeded mutations of them, without coverage.
 
 mod targets;
 

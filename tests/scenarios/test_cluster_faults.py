@@ -1,4 +1,4 @@
-"""The short form of `scripts/cluster-faults.sh`, and proof that its checker finds each kind of anomaly."""
+"""The short form of `scripts/dev/cluster-faults.sh`, and proof that its checker finds each kind of anomaly."""
 
 import sys
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""Short form of `scripts/differential.sh`: what Apache Kafka 4.3.1 answered to some hundred sequences of requests, asked of
+"""Short form of `scripts/dev/differential.sh`: what Apache Kafka 4.3.1 answered to some hundred sequences of requests, asked of
 corelog alone."""
 
 import pytest

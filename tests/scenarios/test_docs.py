@@ -92,14 +92,14 @@ def test_the_index_lists_every_page():
 def test_the_compatibility_page_has_the_text_of_its_template():
     parts = re.split(r"@[A-Z]+@", (ROOT / "tests" / "compat" / "page.md").read_text())
     page = (DOCS / "start" / "COMPATIBILITY.md").read_text()
-    assert re.fullmatch(".*".join(map(re.escape, parts)), page, re.DOTALL), "edit the template, and run scripts/compat.sh"
+    assert re.fullmatch(".*".join(map(re.escape, parts)), page, re.DOTALL), "edit the template, and run scripts/dev/compat.sh"
 
 
 def test_the_reference_is_what_the_program_generates(tmp_path):
-    run([sys.executable, str(ROOT / "scripts" / "reference.py"), str(tmp_path)])
+    run([sys.executable, str(ROOT / "scripts/dev/reference.py"), str(tmp_path)])
     assert set(os.listdir(tmp_path)) == set(os.listdir(DOCS / "reference")) - {"GLOSSARY.md"}
     for page in tmp_path.iterdir():
-        assert (DOCS / "reference" / page.name).read_text().splitlines() == page.read_text().splitlines(), "run scripts/reference.py"
+        assert (DOCS / "reference" / page.name).read_text().splitlines() == page.read_text().splitlines(), "run scripts/dev/reference.py"
 
 
 def test_metrics_named_in_pages_exist():

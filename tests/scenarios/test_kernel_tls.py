@@ -1,5 +1,5 @@
 """`corelog.ssl.kernel.enable` with OpenSSL, librdkafka, franz-go and Java: fetches, key updates, alerts, re-authentication and
-a change of cores. On a kernel without TLS this tests the fall-back; `scripts/test-kernel-tls.sh` runs it on one that has it."""
+a change of cores. On a kernel without TLS this tests the fall-back; `scripts/dev/test-kernel-tls.sh` runs it on one that has it."""
 
 import os
 import re

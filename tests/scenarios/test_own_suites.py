@@ -1,4 +1,4 @@
-"""Short form of the long matrices (`scripts/compat.sh`): kafka-python's own tests of consumer and producer, unchanged."""
+"""Short form of the long matrices (`scripts/dev/compat.sh`): kafka-python's own tests of consumer and producer, unchanged."""
 
 from compat.test_kafka_python import run_suite, start
 
