@@ -1,5 +1,6 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
 # Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
+# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it.
 ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 
@@ -7,15 +8,24 @@ FROM ${BUILD_IMAGE} AS build
 WORKDIR /corelog
 COPY . .
 RUN cargo build --locked --release --bin corelog \
- && strip target/release/corelog \
- && scripts/packaging/stage.sh target/release/corelog /staged
+ && strip target/release/corelog
+
+# A build context of the same name replaces this stage, and nothing is compiled.
+FROM scratch AS binary
+COPY --from=build /corelog/target/release/corelog /corelog
+
+FROM ${BASE_IMAGE} AS staged
+COPY . /checkout
+COPY --from=binary /corelog /ready/corelog
+# A downloaded file may have lost its mode.
+RUN chmod 755 /ready/corelog && /checkout/scripts/packaging/stage.sh /ready/corelog /staged
 
 FROM ${BASE_IMAGE} AS installed
 # For OAuth providers and for GSSAPI.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 \
  && rm -rf /var/lib/apt/lists/*
-COPY --from=build /staged /usr
+COPY --from=staged /staged /usr
 COPY scripts/packaging/container/setup.sh /usr/share/corelog/scripts/packaging/
 RUN /usr/share/corelog/scripts/packaging/setup.sh
 
