@@ -4,12 +4,12 @@
 //! Nothing is unwound or freed, so such a job must hold no lock while it parses, and only a few may panic. A stack overflow
 //! and a failed allocation are no panics: check depth and size first. A parked thread also keeps the hook from being replaced.
 
-use crate::pool::{self, Blocking};
+use crate::runtime::pool::{self, Blocking};
 use corelog_base::services::{Failure, ServiceHealth, ServiceKind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-pub use crate::pool::Threads;
+pub use crate::runtime::pool::Threads;
 
 /// Each keeps its thread and its memory until the process ends.
 const PANICS_MAX: usize = 8;
