@@ -206,7 +206,7 @@ def main() -> None:
     options = parser.parse_args()
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    options.connected = min(options.devices, int(files * 0.45))
+    options.connected = min(options.devices, int(files * 0.7))
     if options.connected < options.devices:
         print(f"The limit on open files is {files:,}: raise it with ulimit -n for more than {options.connected:,} devices.")
     both = ["corelog", "mosquitto"]

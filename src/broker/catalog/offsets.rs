@@ -31,7 +31,7 @@ impl LedPartitions<'_> {
     pub async fn list(&self, topics: impl Iterator<Item = &TopicImage>, spec: OffsetSpec) -> Result<Vec<Listed>> {
         let mut led = topics.flat_map(|topic| {
             let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == self.id);
-            led.filter_map(|(index, _)| Leader::in_topic(topic, *index)).map(Leader::in_any_epoch)
+            Leader::all_in_topic(topic, led.map(|(index, _)| *index)).map(Leader::in_any_epoch)
         });
         let mut listed = Vec::new();
         loop {

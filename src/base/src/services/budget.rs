@@ -34,7 +34,7 @@ impl ServiceBudget {
             ServiceShare {
                 is_on: on.contains(&service),
                 memory: Budget::default().part(service.name(), limit),
-                descriptors: descriptors_of(service, descriptors).max(DESCRIPTORS_MIN),
+                descriptors: descriptors_of(service, descriptors, on).max(DESCRIPTORS_MIN),
             }
         }))
     }
@@ -59,9 +59,13 @@ fn weight(service: ServiceKind) -> usize {
     }
 }
 
-fn descriptors_of(service: ServiceKind, all: usize) -> usize {
+fn descriptors_of(service: ServiceKind, all: usize, on: &[ServiceKind]) -> usize {
     match service {
-        ServiceKind::Mqtt => all / 2,
+        // Release 0.2.0 had no limit, so devices get all that the broker and the other services can spare.
+        ServiceKind::Mqtt => {
+            let others = on.iter().filter(|it| **it != service).map(|it| descriptors_of(*it, all, on));
+            (all - all / 4).saturating_sub(others.sum())
+        }
         ServiceKind::Registry => (all / 16).min(1024),
         ServiceKind::Console => (all / 16).min(128),
         // The requests that `remote_storage` has in progress at most.
@@ -87,12 +91,12 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_keeps_the_descriptors_of_services_that_are_off_and_an_eighth_of_all() {
+    fn the_broker_keeps_the_descriptors_of_services_that_are_off_and_a_quarter_of_all() {
         assert_eq!(ServiceBudget::new(0, 1000, &[]).descriptors(), 0);
-        assert_eq!(ServiceBudget::new(0, 1000, &[Mqtt]).descriptors(), 500);
+        assert_eq!(ServiceBudget::new(0, 1000, &[Mqtt]).descriptors(), 750);
         for all in [128, 1000, 20_000, 1 << 20] {
             assert!(
-                ServiceBudget::new(0, all, &[Registry, Mqtt, Console, TieredStorage]).descriptors() <= all - all / 8
+                ServiceBudget::new(0, all, &[Registry, Mqtt, Console, TieredStorage]).descriptors() <= all - all / 4
             );
         }
     }
