@@ -189,8 +189,7 @@ def test_a_lost_directory_with_a_raised_log_start_reuses_no_offset(make_node, ro
     shutil.rmtree(node.broker.data / "t-0")
     if is_last_segment_damaged:
         next(root.glob(f"t-*/0/{30:020}-*.indexes")).unlink()
-    same_topic(topic, started(node)).write(10).wait_until_remote()
-    assert read(node, "t") == {offset: value(offset) for offset in range(10, 50)}
+    same_topic(topic, started(node)).write(10).wait_until_remote().check_records(10)
 
 
 def test_the_owner_goes_on_after_its_metadata_topic_was_deleted_on_purpose(make_node, root):

@@ -38,7 +38,7 @@ impl Disaster {
             0 if !cluster.is_standalone() && cluster.nodes.iter().all(keeps_metadata) => Some(Self::EmptyBrokers),
             1 => Some(Self::EmptyCluster),
             // A voter with a new disk is not in the older quorum.
-            2 if !cluster.has_emptied_voter.get() => Some(Self::OlderQuorum(older)),
+            2 if !cluster.is_standalone() && !cluster.has_emptied_voter.get() => Some(Self::OlderQuorum(older)),
             3 => Some(Self::Successor),
             _ => None,
         }

@@ -12,7 +12,7 @@ use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::backup::{BackupHold, LogState, Staging, staging_dir};
 use corelog_log::removal::disk;
-use corelog_log_dirs::{KNOWN_DIRS, all_dirs};
+use corelog_log_dirs::{KNOWN_DIRS, all_dirs, remote_owner};
 use corelog_metadata::store::disk_marker::DISK_MARKER;
 use corelog_metadata::store::{METADATA_PARTITION_DIR, QUORUM_STATE, SnapshotId};
 use corelog_ring::copy::DirLock;
@@ -187,7 +187,9 @@ fn stage(dir: &Path, id: Uuid, logs: &[Captured], has_metadata: bool) -> io::Res
         }
     }
     staging.copy(META_PROPERTIES)?;
-    for name in [KNOWN_DIRS, "bootstrap.checkpoint"].into_iter().filter(|name| fs::exists(&dir.join(name))) {
+    for name in
+        [KNOWN_DIRS, "bootstrap.checkpoint", remote_owner::FILE].into_iter().filter(|name| fs::exists(&dir.join(name)))
+    {
         staging.copy(name)?;
     }
     logs.iter().try_for_each(|(.., log)| staging.add_log(log))?;

@@ -242,7 +242,8 @@ impl Manager {
         let is_deleted = |segments: &PartitionSegments| {
             segments.get(segment.id).is_none_or(|it| it.state != SegmentState::CopyStarted && !it.is_finished())
         };
-        if shard.with_image(|image| image.topic(id.topic_id).is_some_and(|it| tiered::is_tiered(image, &it.name)))
+        if shard
+            .with_image(|image| image.topic_by_id(&id.topic_id).is_some_and(|it| tiered::is_tiered(image, &it.name)))
             && !(self.metadata.catch_up(id).await.is_ok() && logs.index().segments(id).is_some_and(is_deleted))
         {
             return;
