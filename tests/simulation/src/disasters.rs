@@ -12,6 +12,7 @@ use crate::{disks, outage, tiered};
 use corelog::base::ErrorCode;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::remote_ownership::OwnershipArguments;
+use corelog::remote_storage::Faults;
 use corelog::ring::fs;
 use corelog::ring::sim::Crash;
 use std::path::{Path, PathBuf};
@@ -45,6 +46,7 @@ impl Disaster {
     }
 
     pub async fn strike(self, cluster: &Cluster) {
+        cluster.store.iter().for_each(|store| store.set_faults(Faults::default()));
         let uploaded = Uploaded::now(cluster);
         match self {
             Self::EmptyBrokers => {

@@ -241,6 +241,11 @@ impl Metadata {
     fn check_partitions(&self, nodes: &[Node]) {
         let has_had_fault =
             |id: &BrokerId| nodes.iter().any(|it| it.id == *id && (it.has_had_disk_fault.get() || it.has_had_loss()));
+        // As in Kafka, a registration keeps its last directory when that fails.
+        let may_have_no_disk = |id: &BrokerId| {
+            nodes.iter().any(|it| it.id == *id && it.has_had_disk_error.get())
+                && self.image().broker(*id).is_some_and(|it| it.log_dirs.len() == 1)
+        };
         for (id, state) in self.image().partitions() {
             let is_lost = |id: BrokerId| state.directory_of(id) == Uuid::LOST;
             let is_online =
@@ -255,7 +260,9 @@ impl Metadata {
                 && match state.leader {
                     // A rebuilt replica joins the ISR while it is reported as lost. It may lead after its next report.
                     BrokerId::NONE if !state.isr.is_empty() => state.isr.iter().all(has_had_fault),
-                    BrokerId::NONE => !state.elr.iter().any(|id| self.is_active(*id) && is_online(id)),
+                    BrokerId::NONE => {
+                        !state.elr.iter().any(|id| self.is_active(*id) && is_online(id) && !may_have_no_disk(id))
+                    }
                     leader => state.isr.contains(&leader) && !is_lost(leader),
                 };
             assert!(is_valid, "{} is in an invalid state: {state:?}", self.name_of(id));

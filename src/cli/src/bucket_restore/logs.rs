@@ -9,9 +9,17 @@ use corelog_remote_storage::catalog::BrokerCatalog;
 use corelog_remote_storage::{ErrorKind, IndexType, RemoteStorage, SegmentMetadata, StorageError};
 use std::collections::BTreeMap;
 
+/// The bytes may have been changed on their way, and a segment that is skipped stays lost.
+const READS_MAX: usize = 3;
+
 /// Any other error may pass, so it ends the restore.
 fn is_damage(error: &StorageError) -> bool {
     matches!(error.kind, ErrorKind::Corrupt | ErrorKind::NotFound)
+}
+
+async fn read_indexes(storage: &RemoteStorage, of: &SegmentMetadata) -> Result<LastIndexes, StorageError> {
+    let read = |index| storage.read_index(of.segment.clone(), index);
+    LastIndexes::decode(&read(IndexType::LeaderEpoch).await?, &read(IndexType::ProducerSnapshot).await?)
 }
 
 impl Plan {
@@ -62,6 +70,11 @@ impl Plan {
     ) -> Result<RemoteLog, StorageError> {
         let mut damaged = Vec::new();
         loop {
+            for _ in 1..READS_MAX {
+                if let Some(last) = last_segment(&segments).filter(|_| indexes.as_ref().is_err_and(is_damage)) {
+                    indexes = read_indexes(storage, last).await;
+                }
+            }
             let error = match indexes {
                 Err(error) if is_damage(&error) => error,
                 intact => return Ok(RemoteLog::new(segments, Some(intact?), &damaged, log_start)),
@@ -72,9 +85,7 @@ impl Plan {
             let Some(last) = last_segment(&segments) else {
                 return Ok(RemoteLog::new(segments, None, &damaged, log_start));
             };
-            let read = |index| storage.read_index(last.segment.clone(), index);
-            let (history, snapshot) = (read(IndexType::LeaderEpoch).await, read(IndexType::ProducerSnapshot).await);
-            indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
+            indexes = read_indexes(storage, last).await;
         }
     }
 

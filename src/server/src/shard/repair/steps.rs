@@ -8,7 +8,7 @@ use crate::shard::stop::{RELEASE_TRIES, into_log};
 use crate::shard::{Shard, removal};
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::replication::{Repair, ReplicaFault};
-use corelog_ring::runtime;
+use corelog_ring::{fs, runtime};
 use std::rc::Rc;
 
 /// The caller keeps new metadata from the cores meanwhile.
@@ -117,7 +117,12 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
     until_idle(shard, id).await;
     shard.maintenance.cleaner.forget(&id);
     let (dirs, discarded) = (shard.shared.log_dirs.clone(), name.clone());
-    match runtime::blocking(move || dirs.discard(id, &discarded)).await {
+    let set_aside = move || {
+        // On a disk that fails as a whole the log may be intact, and no new one could be written.
+        dirs.of_partition(&discarded).map_or(Ok(()), |dir| fs::sync_dir(dir.path()))?;
+        dirs.discard(id, &discarded)
+    };
+    match runtime::blocking(set_aside).await {
         Ok(None) => true,
         Ok(Some(path)) => {
             tracing::warn!(
