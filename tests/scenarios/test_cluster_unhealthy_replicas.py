@@ -308,6 +308,17 @@ def test_a_wrong_checksum_that_stops_a_new_follower_moves_the_leadership(cluster
     assert not any(b"flipped" in batch for batch in cluster[1].batches("flipped"))
 
 
+def test_followers_reach_the_end_of_a_leader_whose_last_batch_is_on_no_replica(cluster):
+    with_segments(cluster, "gap-at-end", replicas=[1, 2], min_insync_replicas=2)
+    cluster[2].stop()
+    assert cluster.produce("gap-at-end", [b"only the leader has this"], acks=1) == 0
+    segment = max(cluster[1].partition_dir("gap-at-end").glob("*.log"))
+    overwrite(segment, segment.read_bytes().index(b"only the leader"), b"flipped")
+    cluster[2].start()
+    write(cluster, "gap-at-end", b"later")
+    assert read(cluster, "gap-at-end")[: len(RECORDS) + 1] == [*RECORDS, b"later"]
+
+
 def test_a_consumer_that_retries_a_batch_with_a_wrong_checksum_gets_it_from_another_replica(cluster):
     overwrite(with_segments(cluster, "retried")[1], 200_000, b"flipped")
     assert read(cluster, "retried") == RECORDS

@@ -266,6 +266,11 @@ impl Log {
         &self.producers
     }
 
+    /// See [`Producers::forget_batches_from`].
+    pub fn forget_producer_batches_from(&mut self, offset: Offset) {
+        self.producers.forget_batches_from(offset);
+    }
+
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: Now) {
         self.producers.expire(now.mono, self.config.producer_id_expiration_ms);

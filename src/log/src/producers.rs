@@ -318,6 +318,11 @@ impl Producers {
         self.verifying.expire(now, expiration_ms);
     }
 
+    /// For batches that were lost before their acknowledgement. A retry of one must not count as a duplicate.
+    pub fn forget_batches_from(&mut self, offset: Offset) {
+        self.entries.values_mut().for_each(|entry| entry.batches.retain(|batch| batch.last_offset < offset));
+    }
+
     /// Voids all guards: under another leader a marker may have been written.
     pub fn forget_verifications(&mut self) {
         self.verifying.clear();

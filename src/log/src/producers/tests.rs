@@ -47,6 +47,16 @@ fn a_repeat_of_one_of_the_last_five_gets_its_first_offset_an_older_one_is_out_of
 }
 
 #[test]
+fn the_retry_of_a_lost_batch_is_appended_again() {
+    let mut producers = Producers::default();
+    send(&mut producers, 0, 0, 0, 2).unwrap();
+    send(&mut producers, 2, 0, 2, 2).unwrap();
+    producers.forget_batches_from(Offset(2));
+    assert!(matches!(send(&mut producers, 4, 0, 0, 2), Ok(Checked::Duplicate(_))));
+    assert_eq!(send(&mut producers, 4, 0, 2, 2), Ok(Checked::Fresh));
+}
+
+#[test]
 fn an_epoch_below_minus_one_is_old_for_everybody() {
     let mut producers = Producers::default();
     let refused = send(&mut producers, 0, -2, 0, 1);

@@ -19,6 +19,7 @@ use corelog_log::recovery::loss::mark_damaged;
 use corelog_log::recovery::repair::{Filling, Hole, SegmentRepair};
 use corelog_log::removal::deleted::{delete_segments, remove_after};
 use corelog_log::removal::retention::Breach;
+use corelog_record::BatchBuilder;
 use corelog_ring::{errno, runtime};
 use futures_lite::future::or;
 use std::io;
@@ -287,6 +288,7 @@ impl Repairer {
             if missing > 0 {
                 lost += missing;
                 locked(segment).leave_unfilled(hole.clone());
+                self.mark_log_end(segment, wanted).await?;
             }
         }
         let (name, file) = (&self.name, self.partition()?.file_of(locked(segment).end().plus(-1)));
@@ -302,6 +304,21 @@ impl Repairer {
             tracing::error!(topic = %name.topic, partition = %name, file = %file.display(), "{lost} offsets of the segment are on no replica; readers skip them");
         }
         Ok(())
+    }
+
+    /// Ends a leader's log with an empty batch if its last offsets are `lost`. Followers could not reach its end otherwise, and
+    /// without them it takes no writes.
+    async fn mark_log_end(&self, segment: &Segment, lost: Range<Offset>) -> Result<(), Obstacle> {
+        let (partition, last) = (self.partition()?, lost.end.plus(-1));
+        let is_needed = partition.leads().is_some() && !lost.is_empty() && lost.end == partition.end_offset();
+        let Some(epoch) = partition.with_log(|log| log.epochs().epoch_at(last)).filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let unacknowledged = lost.start.max(partition.high_watermark());
+        partition.with_log(|log| log.forget_producer_batches_from(unacknowledged));
+        drop(partition);
+        let batch = BatchBuilder::new(last).leader_epoch(epoch).build();
+        self.on(segment, move |segment| segment.append(&batch)).await
     }
 
     async fn copy_until(&self, segment: &Segment, hole: Option<&Hole>) -> Result<(), Obstacle> {
