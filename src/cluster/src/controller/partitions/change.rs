@@ -218,7 +218,10 @@ impl PartitionChange<'_> {
 
     fn clean_leader(&self) -> Option<BrokerId> {
         let target = &self.target;
-        let complete = if target.isr.is_empty() { &target.elr } else { &target.isr };
+        // A repaired replica joins the ISR before it reports its directory again, and can be left alone there.
+        let is_stranded =
+            |id: &BrokerId| self.current.leader == BrokerId::NONE && target.directory_of(*id) == Uuid::LOST;
+        let complete = if target.isr.iter().all(is_stranded) { &target.elr } else { &target.isr };
         let preferred = target.replicas.first().filter(|_| self.election == Election::Preferred);
         let candidates = preferred.into_iter().chain([&self.current.leader]).chain(&target.replicas);
         let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;

@@ -463,3 +463,16 @@ fn many_partitions_are_asked_about_and_elected_in_bounded_steps() {
     assert_eq!((asked, offline), (3 * 12_001, 0));
     assert_eq!(cluster.node.image().imbalanced_partition_count(), 0, "of equal logs the preferred replica wins");
 }
+
+#[test]
+fn an_eligible_replica_leads_if_the_isr_has_only_one_that_is_still_reported_as_lost() {
+    let mut brokers = Brokers::new(WITH_ELR, &[]);
+    brokers.crash(&[3]);
+    brokers.cluster.assign(2, Uuid::LOST);
+    brokers.cluster.propose(&[1, 2], |_| {});
+    brokers.crash(&[1]);
+    assert_eq!(brokers.cluster.state(), "-1 [2] [1]");
+    // It was only cut off, so it has the same registration.
+    brokers.cluster.beat(1, |_| {});
+    assert_eq!(brokers.cluster.state(), "1 [1] []");
+}
